@@ -106,7 +106,7 @@ func (b *bench) start(ctx context.Context, kinds []kind, rtt, syncs time.Duratio
 		if c.dir, err = os.MkdirTemp(b.dir, fmt.Sprintf("%s-%s-", k.engine, rtt)); err != nil {
 			return all, err
 		}
-		if c.hub, err = newHub(rtt, syncs > 0); err != nil {
+		if c.hub, err = newHub(rtt, syncs > 0, b.mtu); err != nil {
 			return all, err
 		}
 		all = append(all, c)

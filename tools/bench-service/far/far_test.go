@@ -3,9 +3,14 @@
 package main
 
 import (
+	"context"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread" // for the bubbles
+	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
 func TestLoadsAreParsed(t *testing.T) {
@@ -47,6 +52,50 @@ func TestLinkLosesAndJitters(t *testing.T) {
 	if lost < 700 || lost > 1300 || least.Round(time.Millisecond/10) != 8*time.Millisecond || most.Round(time.Millisecond/10) != 12*time.Millisecond {
 		t.Errorf("%d lost, delays from %s to %s", lost, least, most)
 	}
+}
+
+func TestPortDropsLongPackets(t *testing.T) {
+	l := link{sizeMax: 1450}
+	for size, want := range map[int]bool{1450: true, 1451: false} {
+		if _, ok := l.accept(time.Now(), size); ok != want {
+			t.Errorf("a packet of %d bytes: accepted %t", size, ok)
+		}
+	}
+}
+
+func TestFirewallAdmitsOnlyNewConnections(t *testing.T) {
+	const tcp, udp, syn, ack = 6, 17, 0x02, 0x10
+	f := firewall{}
+	for i, c := range []struct {
+		protocol, port, flags byte
+		want                  bool
+	}{{tcp, 1, ack, false}, {udp, 1, 0, true}, {tcp, 2, syn, true}, {tcp, 2, ack, true}, {tcp, 1, ack, false}} {
+		packet := make([]byte, 40)
+		packet[0], packet[9], packet[21], packet[33] = 0x45, c.protocol, c.port, c.flags
+		if got := f.admits(packet); got != c.want {
+			t.Errorf("packet %d: admitted %t", i, got)
+		}
+	}
+}
+
+func TestWritesAreSteadyOnlyAfterTenInARow(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		writes := 0
+		failAt := func(fails func() bool) store.Store {
+			return store.Store{Put: func(context.Context, string, []byte) error {
+				if writes++; fails() {
+					return errOverloaded
+				}
+				return nil
+			}}
+		}
+		if got := untilSteady(t.Context(), failAt(func() bool { return writes == 10 }), time.Now()); got != 10*writePause {
+			t.Errorf("after a failure of the tenth write: %s", got)
+		}
+		if got := untilSteady(t.Context(), failAt(func() bool { return writes%10 == 0 }), time.Now()); got != outageMax {
+			t.Errorf("if each tenth write fails: %s", got)
+		}
+	})
 }
 
 func TestTableCountsGoals(t *testing.T) {

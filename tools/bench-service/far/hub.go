@@ -19,10 +19,12 @@ type hub struct {
 	sites []*site
 	done  chan struct{}
 
-	mu     sync.Mutex
-	links  [nodes][nodes]link   // from, to
-	holds  [nodes]time.Duration // what is added to each sync
-	closed bool
+	mu       sync.Mutex
+	links    [nodes][nodes]link   // from, to
+	ports    [nodes]link          // what a site sends passes its port first
+	firewall firewall             // nil lets all pass
+	holds    [nodes]time.Duration // what is added to each sync
+	closed   bool
 	// dialling is held for reading during a dial, so that no site is closed meanwhile.
 	dialling sync.RWMutex
 
@@ -46,10 +48,10 @@ const (
 	idleMax = 100 * time.Millisecond
 )
 
-func newHub(rtt time.Duration, holdSyncs bool) (*hub, error) {
+func newHub(rtt time.Duration, holdSyncs bool, mtu int) (*hub, error) {
 	h := &hub{done: make(chan struct{})}
 	for i := range nodes {
-		s, err := newSite(i, holdSyncs)
+		s, err := newSite(i, holdSyncs, mtu)
 		if err != nil {
 			h.closeSites()
 			return nil, err
@@ -70,6 +72,20 @@ func (h *hub) eachLink(f func(from, to int, l *link)) {
 			f(from, to, &h.links[from][to])
 		}
 	}
+}
+
+// setPort limits what a node sends to all others together.
+func (h *hub) setPort(node int, port link) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.ports[node] = port
+}
+
+// forgetConnections ends the TCP connections between the sites, without their knowing. New ones work.
+func (h *hub) forgetConnections() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.firewall = firewall{}
 }
 
 // holdSyncs makes each sync of a node take longer.
@@ -117,7 +133,7 @@ func (h *hub) run() {
 		fds[i] = unix.PollFd{Fd: int32(s.tun), Events: unix.POLLIN}
 		fds[nodes+i] = unix.PollFd{Fd: int32(s.disk), Events: unix.POLLIN}
 	}
-	for buf := make([]byte, mtu); ; {
+	for buf := make([]byte, mtuMax); ; {
 		wait := unix.NsecToTimespec(int64(max(0, time.Until(h.deliver()))))
 		if _, err := unix.Ppoll(fds[:], &wait, nil); err != nil {
 			continue // a signal
@@ -162,7 +178,11 @@ func (h *hub) receive(from int, buf []byte) {
 		if n < 20 || buf[0]>>4 != 4 || to < 0 || to >= nodes || len(h.packets[from][to]) >= packetsMax {
 			continue
 		}
-		if due, ok := h.links[from][to].accept(time.Now(), n); ok {
+		sent, ok := h.ports[from].accept(time.Now(), n)
+		if !ok || h.firewall != nil && !h.firewall.admits(buf[:n]) {
+			continue
+		}
+		if due, ok := h.links[from][to].accept(sent, n); ok {
 			q := h.packets[from][to]
 			if len(q) > 0 && due.Before(q[len(q)-1].due) {
 				due = q[len(q)-1].due

@@ -9,10 +9,12 @@ import (
 
 // A link is one direction between two sites.
 type link struct {
-	delay  time.Duration
-	jitter time.Duration // the delay varies evenly by so much in both directions
-	loss   float64       // the share of packets that are lost
-	rate   float64       // bytes a second; 0 is no limit
+	delay   time.Duration
+	jitter  time.Duration // the delay varies evenly by so much in both directions
+	loss    float64       // the share of packets that are lost
+	rate    float64       // bytes a second; 0 is no limit
+	queue   time.Duration // how long a packet may wait for a limited link, if that is more than the default
+	sizeMax int           // longer packets are lost; 0 is no limit
 
 	free    time.Time // when a limited link has sent all that it has accepted
 	carried int64     // bytes
@@ -23,12 +25,12 @@ const backlogMin = 20 * time.Millisecond
 
 // accept returns when a packet arrives, or false if it is lost.
 func (l *link) accept(now time.Time, size int) (due time.Time, ok bool) {
-	if l.loss > 0 && rand.Float64() < l.loss {
+	if l.loss > 0 && rand.Float64() < l.loss || l.sizeMax > 0 && size > l.sizeMax {
 		return due, false
 	}
 	if l.rate > 0 {
 		backlog := max(0, l.free.Sub(now))
-		if backlog > max(backlogMin, 2*l.delay) {
+		if backlog > max(backlogMin, 2*l.delay, l.queue) {
 			return due, false
 		}
 		l.free = now.Add(backlog + time.Duration(float64(size)/l.rate*float64(time.Second)))

@@ -53,6 +53,7 @@ var parts = []part{
 	{"failover", "The leader is killed: pause of writes in ms, median and longest", atEachRTT((*bench).failover)},
 	{"catchup", "A follower catches up: share of its link, and seconds from its start", atEachRTT((*bench).catchUp)},
 	{"loss", "1 % of packets lost, and jitter: new views or terms, and p50, p99 of writes in ms", (*bench).loss},
+	{"outages", "Outages: seconds until writes go on steadily, median and range", (*bench).outages},
 }
 
 // bench has the flags, and what all parts share.
@@ -62,6 +63,9 @@ type bench struct {
 	rtts, slow  []time.Duration // slow has the times of a sync for the part "syncs"
 	loads       []load          // empty: each part has its own
 	rounds      int
+	faults      []outage
+	runs        int // of each fault
+	mtu         int // of the clusters that are started next
 	turn        time.Duration
 	lossFor     time.Duration
 	link        float64 // Mbit/s
@@ -89,7 +93,7 @@ func main() {
 }
 
 func parseFlags() (*bench, error) {
-	b := new(bench)
+	b := &bench{mtu: mtuMax}
 	var names []string
 	for _, p := range parts {
 		names = append(names, p.name)
@@ -97,7 +101,9 @@ func parseFlags() (*bench, error) {
 	diarchy := flag.String("diarchy", "", "path of the program diarchy; to compare builds, several paths separated by commas")
 	etcd := flag.String("etcd", "", "path of the program etcd; if empty, etcd is left out")
 	engines := flag.String("engines", "vsr,raft", "Diarchy's engines, each perhaps with options: vsr+pipeline=8+heartbeat=50ms")
-	chosen := flag.String("parts", strings.Join(names, ","), "what to measure")
+	chosen := flag.String("parts", strings.Join(names[:len(names)-1], ","), "what to measure; outages must be asked for")
+	faults := flag.String("faults", "kill,silent,forget,mtu,narrow", "the faults of the part outages")
+	flag.IntVar(&b.runs, "runs", 5, "how often the part outages measures each fault")
 	rtts := flag.String("rtt", "2ms,5ms,20ms,80ms", "round trips between nodes")
 	syncs := flag.String("syncs", "1ms,5ms", "times of a sync, for the part syncs")
 	loads := flag.String("loads", "", "instead of each part's own: put@300 is 300 writes a second at random times, get@25% a quarter of\n"+
@@ -109,10 +115,10 @@ func parseFlags() (*bench, error) {
 	flag.StringVar(&b.dir, "dir", "/var/tmp", "directory for the data, on a disk")
 	flag.BoolVar(&b.keep, "keep", false, "keep the nodes' logs and data")
 	flag.Parse()
-	if *diarchy == "" || b.rounds < 1 || b.turn <= 0 || b.lossFor <= 0 || b.link <= 0 || flag.NArg() > 0 {
-		return nil, errors.New("-diarchy must be set, -rounds, -turn, -loss-for and -link must be positive, and only flags may be given")
+	if *diarchy == "" || b.rounds < 1 || b.runs < 1 || b.turn <= 0 || b.lossFor <= 0 || b.link <= 0 || flag.NArg() > 0 {
+		return nil, errors.New("-diarchy must be set, -rounds, -runs, -turn, -loss-for and -link must be positive, and only flags may be given")
 	}
-	var errs [5]error
+	var errs [6]error
 	b.kinds, errs[0] = kindsOf(*diarchy, *engines, *etcd)
 	b.rtts, errs[1] = list("-rtt", *rtts, parseDuration)
 	b.slow, errs[2] = list("-syncs", *syncs, parseDuration)
@@ -125,6 +131,7 @@ func parseFlags() (*bench, error) {
 		}
 		return name, nil
 	})
+	b.faults, errs[5] = list("-faults", *faults, parseOutage)
 	return b, errors.Join(errs[:]...)
 }
 

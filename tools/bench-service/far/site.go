@@ -18,7 +18,7 @@ import (
 
 const (
 	nodes          = 3
-	mtu            = 9000
+	mtuMax         = 9000
 	insideVariable = "BENCH_FAR_INSIDE"
 	favourFD       = 3 // inside, the pipe to favour
 )
@@ -77,7 +77,7 @@ type site struct {
 	disk int // the syncs of the site's processes, or -1 if they are not held
 }
 
-func newSite(i int, holdSyncs bool) (*site, error) {
+func newSite(i int, holdSyncs bool, mtu int) (*site, error) {
 	s := &site{work: make(chan func()), tun: -1, disk: -1}
 	go func() {
 		runtime.LockOSThread() // for good, so that the thread ends with the goroutine
@@ -92,7 +92,7 @@ func newSite(i int, holdSyncs bool) (*site, error) {
 		if s.tun, err = unix.Open("/dev/net/tun", unix.O_RDWR|unix.O_CLOEXEC|unix.O_NONBLOCK, 0); err != nil {
 			return fmt.Errorf("open /dev/net/tun: %w", err)
 		}
-		if err = configure(s.tun, ip(i)); err == nil && holdSyncs {
+		if err = configure(s.tun, ip(i), mtu); err == nil && holdSyncs {
 			s.disk, err = interceptSyncs()
 		}
 		return err
@@ -105,7 +105,7 @@ func newSite(i int, holdSyncs bool) (*site, error) {
 }
 
 // configure gives the calling thread's namespace its loopback device and a TUN device.
-func configure(tun int, addr net.IP) error {
+func configure(tun int, addr net.IP, mtu int) error {
 	socket, err := unix.Socket(unix.AF_INET, unix.SOCK_DGRAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		return os.NewSyscallError("socket", err)
@@ -124,7 +124,7 @@ func configure(tun int, addr net.IP) error {
 		set(tun, "far", unix.TUNSETIFF, func(r *unix.Ifreq) { r.SetUint16(unix.IFF_TUN | unix.IFF_NO_PI) }),
 		set(socket, "far", unix.SIOCSIFADDR, func(r *unix.Ifreq) { _ = r.SetInet4Addr(addr) }),
 		set(socket, "far", unix.SIOCSIFNETMASK, func(r *unix.Ifreq) { _ = r.SetInet4Addr(net.CIDRMask(24, 32)) }),
-		set(socket, "far", unix.SIOCSIFMTU, func(r *unix.Ifreq) { r.SetUint32(mtu) }),
+		set(socket, "far", unix.SIOCSIFMTU, func(r *unix.Ifreq) { r.SetUint32(uint32(mtu)) }),
 		set(socket, "far", unix.SIOCSIFFLAGS, up),
 		set(socket, "lo", unix.SIOCSIFFLAGS, up),
 	)
