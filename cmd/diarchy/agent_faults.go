@@ -47,7 +47,10 @@ func (h *parentFaults) inject(f dev.Faults) {
 			cut |= streamnet.FromNode
 		}
 		gossip[l.Gossip] = cut
-		h.links.Set(engine.NodeID(l.Node), streamnet.LinkFault{Cut: cut, Delay: l.Delay, Jitter: l.Jitter, Loss: l.Loss})
+		if l.CutGossip {
+			gossip[l.Gossip] = streamnet.BothWays
+		}
+		h.links.Set(engine.NodeID(l.Node), streamnet.LinkFault{Cut: cut, Delay: l.Delay, Jitter: l.Jitter, Loss: l.Loss, Rate: l.Rate})
 	}
 	h.gossip.Store(&gossip)
 	h.clock.Store(int64(f.Clock))

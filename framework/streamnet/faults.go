@@ -48,6 +48,8 @@ type LinkFault struct {
 	// lost packet arrives one round trip after the next packet that gets through, or after a
 	// round trip and 200 ms if that is sooner. All later bytes wait for it.
 	Loss float64
+	// Rate limits the bytes that arrive on each connection in a second; 0 is no limit.
+	Rate int
 }
 
 // Set replaces the state of the link with a node.
@@ -134,7 +136,7 @@ func (l *faultLink) change(edit func(*faultState)) {
 
 // slowsArrivals reports whether arriving bytes are delayed or blocked.
 func (s *faultState) slowsArrivals() bool {
-	return s.Cut&FromNode != 0 || s.Delay > 0 || s.Jitter > 0 || s.Loss > 0
+	return s.Cut&FromNode != 0 || s.Delay > 0 || s.Jitter > 0 || s.Loss > 0 || s.Rate > 0
 }
 
 // waitOpen waits until the link is open in both directions, so that a handshake can

@@ -29,6 +29,7 @@ type lateQueue struct {
 	bytes  int
 	end    error // returned after the last piece, and not before endDue
 	endDue time.Time
+	sent   time.Time // when a connection with a Rate has carried all pieces
 }
 
 // latePiece is what one read of the connection returned.
@@ -49,9 +50,16 @@ func (q *lateQueue) hasRoom() bool {
 // before it, and those packets come one round trip later. Without such a packet the sender
 // waits for its timeout.
 func (q *lateQueue) put(p []byte, f LinkFault) {
-	piece := latePiece{data: append([]byte(nil), p...), due: time.Now().Add(f.drawDelay())}
-	again := piece.due.Add(2*f.Delay + f.Jitter)
+	piece := latePiece{data: append([]byte(nil), p...)}
 	q.mu.Lock()
+	if now := time.Now(); f.Rate <= 0 || q.sent.Before(now) {
+		q.sent = now
+	}
+	if f.Rate > 0 {
+		q.sent = q.sent.Add(time.Duration(len(p)) * time.Second / time.Duration(f.Rate))
+	}
+	piece.due = q.sent.Add(f.drawDelay())
+	again := piece.due.Add(2*f.Delay + f.Jitter)
 	if f.losesOneOf(1) {
 		piece.due, piece.unnoticed = again.Add(sentAgainAfter), true
 	} else {

@@ -19,8 +19,11 @@ type faultState struct {
 	// delay, jitter and loss apply to all connections between nodes.
 	delay, jitter time.Duration
 	loss          float64
-	disks         map[*Node]DiskFault
-	clocks        map[*Node]time.Duration
+	// narrow sends only so many bytes a second on each connection, and noGossip is cut off from gossip. Both may be nil.
+	narrow, noGossip *Node
+	rate             int
+	disks            map[*Node]DiskFault
+	clocks           map[*Node]time.Duration
 }
 
 type link struct{ from, to *Node }
@@ -88,6 +91,16 @@ func (cl *Cluster) SlowNetwork(delay, jitter time.Duration, loss float64) error 
 	return cl.changeFaults(func(h *faultState) { h.delay, h.jitter, h.loss = delay, jitter, loss })
 }
 
+// NarrowLinks lets one node send only so many bytes a second on each connection. Gossip is not affected. Nil removes the fault.
+func (cl *Cluster) NarrowLinks(a *Node, rate int) error {
+	return cl.changeFaults(func(h *faultState) { h.narrow, h.rate = a, rate })
+}
+
+// BlockGossip cuts only the gossip of one node. Nil removes the fault.
+func (cl *Cluster) BlockGossip(a *Node) error {
+	return cl.changeFaults(func(h *faultState) { h.noGossip = a })
+}
+
 // SlowDisk makes each disk sync of the node's engines take longer by d. It replaces the
 // disk's other faults.
 func (cl *Cluster) SlowDisk(a *Node, d time.Duration) error {
@@ -151,10 +164,14 @@ func (cl *Cluster) faultsOf(n *Node) Faults {
 		if o == n || !known {
 			continue // a node without an id has never been ready, so it has no connections yet
 		}
-		f.Links = append(f.Links, LinkFault{
+		l := LinkFault{
 			Node: id, Gossip: Loopback(o.Gossip), CutTo: h.cut[link{n, o}], CutFrom: h.cut[link{o, n}],
-			Delay: h.delay, Jitter: h.jitter, Loss: h.loss,
-		})
+			Delay: h.delay, Jitter: h.jitter, Loss: h.loss, CutGossip: h.noGossip == n || h.noGossip == o,
+		}
+		if h.narrow == o {
+			l.Rate = h.rate
+		}
+		f.Links = append(f.Links, l)
 	}
 	return f
 }

@@ -30,6 +30,10 @@ type LinkFault struct {
 	// the share of the data, from 0 to 1, that is lost and must be sent again.
 	Delay, Jitter time.Duration
 	Loss          float64
+	// Rate limits the bytes a second that each connection brings from the other node; 0 is no limit.
+	Rate int
+	// CutGossip drops the gossip with the other node, in both directions.
+	CutGossip bool
 }
 
 // DiskFault is the fault of a node's disk. Slow is added to the duration of each sync. Full
