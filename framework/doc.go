@@ -30,6 +30,8 @@
 //	room      memory and disk: who is short, and who can take a replica
 //	rollcall  whether this node's clock is right, and whether a group was recovered without it
 //	donor     whose state may replace whose, after a change of builds
+//	links     whether this node's links are too narrow for it to lead
+//	probation which nodes keep failing, and are offered no leadership
 //	helm      one replica's way through a switch of engines
 //
 // # What is here
@@ -49,6 +51,7 @@
 //	how a group is told to skip         node_crash.go
 //	if a committed entry is lost        node_contradicted.go
 //	if the node is a copy               node_copy.go
+//	if the network only half works      node_links.go
 //	what needs no running node          node_offline.go
 //
 // Older programs use the names in alias_*.go and node_deprecated.go.

@@ -13,7 +13,9 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/helm"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
+	"github.com/diarchy/diarchy/framework/internal/links"
 	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/probation"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
@@ -82,6 +84,9 @@ type nodeEnv struct {
 	room     *room.Watch      // which nodes are short of memory or disk
 	rollCall *rollcall.Caller // the cluster's time, and recoveries without this node
 	lineage  *lineage.Keeper  // whether the data directory is an old copy: node_copy.go
+
+	probation *probation.Watch // which nodes keep failing: node_links.go
+	links     *links.Monitor   // whether this node's links are narrow
 }
 
 // newNode connects the parts of a node. It opens no file and starts nothing.
@@ -107,6 +112,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 		Cluster: env.identity.cluster, Hosted: replicas.groups, Changed: env.changed, Log: env.log,
 	})
 	env.lineage = newLineage(env, replicas)
+	env.probation, env.links = watchNetwork(env, replicas)
 
 	n := &Node{nodeEnv: env, replicas: replicas, watcher: &watcher{nodeEnv: env}, creating: make(chan struct{}, 1)}
 	n.survey = &survey{nodeEnv: env, replicas: n.replicas}
@@ -166,6 +172,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	for _, loop := range []func(context.Context){
 		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.depot.keepFiles, n.depot.discardOld,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
+		n.probation.Run, n.links.Run,
 	} {
 		loops.Go(func() { loop(running) })
 	}

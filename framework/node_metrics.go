@@ -29,6 +29,7 @@ type nodeMetrics struct {
 	survives, voters, votersWanted, groupProblem              series
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
 	left, reserve, era, switching, copied                     series
+	narrowLink, onProbation, gossipBlocked                    series
 }
 
 type series struct {
@@ -81,6 +82,10 @@ func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
 		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
 		copied:   gauge("copy_conflict", "1 while the node counts as an old copy of itself, has lately met one, or cannot store the marks that tell them apart."),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
+
+		narrowLink:    gauge("link_narrow", "1 while this node finds that its link to another is narrow.", "node"),
+		onProbation:   gauge("probation_seconds", "How much longer a node is on probation, as far as this node knows.", "node"),
+		gossipBlocked: gauge("gossip_blocked", "1 while gossip counts a node as failed although this node's leaders hear from it.", "node"),
 	}
 	m.all = all
 	return m
@@ -115,6 +120,7 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	for id, ahead := range m.others.Heard.Clocks() {
 		send(m.clock, ahead.Seconds(), v.NodeName(id))
 	}
+	m.collectNetwork(send)
 	table := m.replicas.all()
 	for id, r := range table.byID {
 		info := r.info()

@@ -219,7 +219,7 @@ func (pl *planner) leadershipToGive() (*replica.Group, engine.NodeID) {
 	led, v := pl.replicas.led(), pl.views.Get()
 	ledBy := func(id engine.NodeID) int {
 		info := pl.others.Heard.Node(id)
-		if len(info.Short) > 0 { // it would hand the leadership on, so it counts as no less busy
+		if len(info.Short) > 0 || pl.probation.Left(id) > 0 { // it would not keep the leadership, so it counts as no less busy
 			return len(led)
 		}
 		return info.Leads

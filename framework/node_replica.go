@@ -214,12 +214,8 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		},
 		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
 		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.Heard.Replica(id, peer) },
-		MayLead: func(node engine.NodeID) bool {
-			v := r.views.Get()
-			g := v.ByID[id]
-			return g == nil || v.State.MayLead(g, node)
-		},
-		ShortLog: func() bool { return r.views.Get().Crowded[info.Name] },
+		MayLead:   r.mayLead,
+		ShortLog:  func() bool { return r.views.Get().Crowded[info.Name] },
 		SkipsCrashes: func() bool {
 			if g := r.views.Get().ByID[id]; g != nil {
 				return g.OnCrash == service.Skip

@@ -35,6 +35,9 @@ func (n *Node) Propose(ctx context.Context, group string, c service.Command) (se
 
 func (n *Node) proposeIn(ctx context.Context, group string, c service.Command) (service.Receipt, error) {
 	t, err := n.resolveForCommand(ctx, group)
+	if err == nil {
+		err = n.links.Refusal(t.info.ID)
+	}
 	if err != nil {
 		return service.Receipt{}, err
 	}
@@ -51,6 +54,10 @@ func (n *Node) ProposeAsync(ctx context.Context, group string, cs []service.Comm
 	watched, ended := n.watcher.watchAll(ctx, group, cs, done)
 	b := batch[service.Command, service.Receipt]{watched, ended}
 	if t, ok := n.router.lookup(group); ok && !t.info.System {
+		if err := n.links.Refusal(t.info.ID); err != nil {
+			b.fail(err)
+			return
+		}
 		routeStream(ctx, n.router, t, writes, b)
 		return
 	}

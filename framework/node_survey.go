@@ -36,6 +36,7 @@ func (sv *survey) self() service.NodeInfo {
 	}
 	info.Short, info.Engines = sv.room.Lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
 	info.ClockAhead, info.Copy = sv.rollCall.ClockAhead(), sv.lineage.Status()
+	info.Narrow, info.Outages = sv.links.Narrow(), sv.probation.Report()
 	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
@@ -147,6 +148,7 @@ func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engin
 		return health.Answer{Reached: err == nil, Info: sv.others.Heard.Node(node), Reports: reports}
 	}
 	own := health.Answer{Reached: true, Info: sv.self(), Reports: map[engine.UUID]health.Report{}}
+	own.Info.Unseen = sv.gossip.Roster(sv.views.Get()).Unseen()
 	own.CatalogueIsNew = time.Since(sv.views.Get().Seen) < health.NewFor
 	for _, id := range groups {
 		if r := sv.replicas.get(id); r != nil {

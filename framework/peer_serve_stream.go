@@ -43,6 +43,9 @@ func (s *peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbo
 		}
 	}
 	g, err := s.group(ops[0].Group)
+	if err == nil {
+		err = s.links.Refusal(engine.UUID(ops[0].Group))
+	}
 	if err != nil {
 		fail(err)
 		return

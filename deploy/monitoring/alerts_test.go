@@ -269,6 +269,25 @@ func TestNodeCopiedAlert_monitoring(t *testing.T) {
 	f.awaitAlert("NodeCopied")
 }
 
+// TestNetworkAlerts_monitoring narrows the links of a leader, and then blocks its gossip.
+func TestNetworkAlerts_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	cl := start(t, func(int) string { return groups }, "on-raft", "on-vsr")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	g, first := f.connect().Group("on-raft"), cl.Nodes[0]
+	eventually.NoError(t, "the first node leads", func() error { return g.Transfer(t.Context(), first.Name) })
+	f.do(cl.NarrowLinks(first, 20_000))
+	stop := f.repeat(func(ctx context.Context) { _, _ = g.KV().Put(ctx, "key", make([]byte, 8000), 0) })
+	f.awaitAlert("LinkNarrow")
+	f.awaitAlert("NodeOnProbation", fmt.Sprintf("node=%q", first.Name))
+	stop()
+	f.do(cl.NarrowLinks(nil, 0))
+	f.do(cl.BlockGossip(first))
+	f.awaitAlert("GossipBlocked", fmt.Sprintf("node=%q", first.Name))
+}
+
 // TestArchiveFaultAlerts_monitoring deletes a group's pieces, and then adds one that the group has not written.
 func TestArchiveFaultAlerts_monitoring(t *testing.T) {
 	if !*long {

@@ -155,6 +155,21 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNodeCopied", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_link_narrow{job="diarchy",instance="n1",node="n2"}', values: '1+0x10'}
+      - {series: 'diarchy_link_narrow{job="diarchy",instance="n1",node="n3"}', values: '0+0x10'}
+      - {series: 'diarchy_probation_seconds{job="diarchy",instance="n2",node="n1"}', values: '30+0x10'}
+      - {series: 'diarchy_probation_seconds{job="diarchy",instance="n2",node="n3"}', values: '60 0+0x9'}
+      - {series: 'diarchy_gossip_blocked{job="diarchy",instance="n2",node="n3"}', values: '1+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 1m} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 8m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="DiarchyLinkNarrow", alertstate="firing", instance="n1", job="diarchy", node="n2", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="DiarchyNodeOnProbation", alertstate="firing", job="diarchy", node="n1", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="DiarchyGossipBlocked", alertstate="firing", job="diarchy", node="n3", severity="warning"}', value: 1}
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_clock_ahead_seconds{job="diarchy",instance="n1",node="n2"}', values: '-0.4+0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once

@@ -193,6 +193,30 @@ groups:
           summary: '{{ $labels.instance }} is a copy of a node, has met one, or cannot guard against one'
           description: 'Usually a virtual machine was cloned, or put back to an image. ''diarchy status'' says which.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-copy-of-a-node
+      - alert: DiarchyLinkNarrow
+        expr: 'diarchy_link_narrow > 0'
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The link from {{ $labels.instance }} to {{ $labels.node }} is narrow'
+          description: 'Another link carries ten times as much. ''diarchy status'' has the rates.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-link-is-narrow
+      - alert: DiarchyNodeOnProbation
+        expr: 'max by (job, node) (diarchy_probation_seconds) > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.node }} keeps failing, or has a narrow link'
+          description: 'It is offered no leadership meanwhile.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-node-is-on-probation
+      - alert: DiarchyGossipBlocked
+        expr: 'max by (job, node) (diarchy_gossip_blocked) > 0'
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Gossip counts {{ $labels.node }} as failed, although its replicas work'
+          description: 'Usually a firewall blocks a gossip port. replace_after would move its replicas away.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#gossip-is-blocked
       - alert: DiarchyClocksApart
         expr: 'max by (job, node) (abs(diarchy_clock_ahead_seconds)) > 0.25'
         for: 5m

@@ -63,6 +63,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 			ID: n.ID, Name: n.Name, Zone: n.Zone, Version: cmp.Or(a.Info.Version, n.Version), Reachable: a.Reached, Draining: n.Draining, NeededBy: []string{},
 		}
 		problems = append(problems, nodeProblems(n, &a)...)
+		problems = append(problems, networkProblems(s, n, sv)...)
 		if !a.Reached {
 			away = append(away, n.ID)
 		}

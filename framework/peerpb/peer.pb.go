@@ -143,6 +143,219 @@ func (x *Stamp) GetData() []byte {
 	return nil
 }
 
+type Padding struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Padding) Reset() {
+	*x = Padding{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Padding) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Padding) ProtoMessage() {}
+
+func (x *Padding) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Padding.ProtoReflect.Descriptor instead.
+func (*Padding) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *Padding) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+type MeasureRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The other ends of the links. The node skips itself.
+	Nodes         []string `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeasureRequest) Reset() {
+	*x = MeasureRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeasureRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeasureRequest) ProtoMessage() {}
+
+func (x *MeasureRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeasureRequest.ProtoReflect.Descriptor instead.
+func (*MeasureRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
+}
+
+func (x *MeasureRequest) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+type MeasureReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Those that could be measured.
+	Links []*MeasuredLink `protobuf:"bytes,1,rep,name=links,proto3" json:"links,omitempty"`
+	// How much longer the caller should keep its leaderships even if its links are
+	// narrow, because a node has given way for that lately.
+	HoldNs        int64 `protobuf:"varint,2,opt,name=hold_ns,json=holdNs,proto3" json:"hold_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeasureReply) Reset() {
+	*x = MeasureReply{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeasureReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeasureReply) ProtoMessage() {}
+
+func (x *MeasureReply) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeasureReply.ProtoReflect.Descriptor instead.
+func (*MeasureReply) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
+}
+
+func (x *MeasureReply) GetLinks() []*MeasuredLink {
+	if x != nil {
+		return x.Links
+	}
+	return nil
+}
+
+func (x *MeasureReply) GetHoldNs() int64 {
+	if x != nil {
+		return x.HoldNs
+	}
+	return 0
+}
+
+// As health.Link.
+type MeasuredLink struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	To            string                 `protobuf:"bytes,1,opt,name=to,proto3" json:"to,omitempty"`
+	RoundTripNs   int64                  `protobuf:"varint,2,opt,name=round_trip_ns,json=roundTripNs,proto3" json:"round_trip_ns,omitempty"`
+	Bytes         uint32                 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	TookNs        int64                  `protobuf:"varint,4,opt,name=took_ns,json=tookNs,proto3" json:"took_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *MeasuredLink) Reset() {
+	*x = MeasuredLink{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *MeasuredLink) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*MeasuredLink) ProtoMessage() {}
+
+func (x *MeasuredLink) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use MeasuredLink.ProtoReflect.Descriptor instead.
+func (*MeasuredLink) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
+}
+
+func (x *MeasuredLink) GetTo() string {
+	if x != nil {
+		return x.To
+	}
+	return ""
+}
+
+func (x *MeasuredLink) GetRoundTripNs() int64 {
+	if x != nil {
+		return x.RoundTripNs
+	}
+	return 0
+}
+
+func (x *MeasuredLink) GetBytes() uint32 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *MeasuredLink) GetTookNs() int64 {
+	if x != nil {
+		return x.TookNs
+	}
+	return 0
+}
+
 type Greeting struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The sender's own clock, in nanoseconds since 1970.
@@ -154,7 +367,7 @@ type Greeting struct {
 
 func (x *Greeting) Reset() {
 	*x = Greeting{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -166,7 +379,7 @@ func (x *Greeting) String() string {
 func (*Greeting) ProtoMessage() {}
 
 func (x *Greeting) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -179,7 +392,7 @@ func (x *Greeting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Greeting.ProtoReflect.Descriptor instead.
 func (*Greeting) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Greeting) GetClockNs() int64 {
@@ -207,7 +420,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -219,7 +432,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -232,7 +445,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *Recovery) GetGroup() []byte {
@@ -258,7 +471,7 @@ type PrepareLevelRequest struct {
 
 func (x *PrepareLevelRequest) Reset() {
 	*x = PrepareLevelRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -270,7 +483,7 @@ func (x *PrepareLevelRequest) String() string {
 func (*PrepareLevelRequest) ProtoMessage() {}
 
 func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -283,7 +496,7 @@ func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareLevelRequest.ProtoReflect.Descriptor instead.
 func (*PrepareLevelRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *PrepareLevelRequest) GetLevel() uint32 {
@@ -301,7 +514,7 @@ type Empty struct {
 
 func (x *Empty) Reset() {
 	*x = Empty{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -313,7 +526,7 @@ func (x *Empty) String() string {
 func (*Empty) ProtoMessage() {}
 
 func (x *Empty) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -326,7 +539,7 @@ func (x *Empty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Empty.ProtoReflect.Descriptor instead.
 func (*Empty) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 // Error is framework.Error; it travels as a detail of the gRPC status, and in
@@ -345,7 +558,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -357,7 +570,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -370,7 +583,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Error) GetCode() string {
@@ -424,7 +637,7 @@ type Ops struct {
 
 func (x *Ops) Reset() {
 	*x = Ops{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -436,7 +649,7 @@ func (x *Ops) String() string {
 func (*Ops) ProtoMessage() {}
 
 func (x *Ops) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -449,7 +662,7 @@ func (x *Ops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ops.ProtoReflect.Descriptor instead.
 func (*Ops) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *Ops) GetOps() []*Op {
@@ -479,7 +692,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -491,7 +704,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -504,7 +717,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Op) GetRef() uint64 {
@@ -579,7 +792,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -591,7 +804,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -604,7 +817,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -631,7 +844,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -643,7 +856,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -656,7 +869,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Outcome) GetRef() uint64 {
@@ -735,7 +948,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -747,7 +960,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -760,7 +973,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *QueryRequest) GetGroup() []byte {
@@ -828,7 +1041,7 @@ type QueryBatch struct {
 
 func (x *QueryBatch) Reset() {
 	*x = QueryBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -840,7 +1053,7 @@ func (x *QueryBatch) String() string {
 func (*QueryBatch) ProtoMessage() {}
 
 func (x *QueryBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -853,7 +1066,7 @@ func (x *QueryBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryBatch.ProtoReflect.Descriptor instead.
 func (*QueryBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *QueryBatch) GetQueries() []*QueryRequest {
@@ -872,7 +1085,7 @@ type QueryReplies struct {
 
 func (x *QueryReplies) Reset() {
 	*x = QueryReplies{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -884,7 +1097,7 @@ func (x *QueryReplies) String() string {
 func (*QueryReplies) ProtoMessage() {}
 
 func (x *QueryReplies) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -897,7 +1110,7 @@ func (x *QueryReplies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReplies.ProtoReflect.Descriptor instead.
 func (*QueryReplies) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueryReplies) GetReplies() []*QueryReply {
@@ -923,7 +1136,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -935,7 +1148,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -948,7 +1161,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueryReply) GetValue() []byte {
@@ -1016,7 +1229,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1028,7 +1241,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1041,7 +1254,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SessionRequest) GetGroup() []byte {
@@ -1107,7 +1320,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1119,7 +1332,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1132,7 +1345,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *EventsRequest) GetGroup() []byte {
@@ -1180,7 +1393,7 @@ type EventsReply struct {
 
 func (x *EventsReply) Reset() {
 	*x = EventsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1192,7 +1405,7 @@ func (x *EventsReply) String() string {
 func (*EventsReply) ProtoMessage() {}
 
 func (x *EventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1205,7 +1418,7 @@ func (x *EventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsReply.ProtoReflect.Descriptor instead.
 func (*EventsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *EventsReply) GetEvents() []*Event {
@@ -1235,7 +1448,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1247,7 +1460,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1260,7 +1473,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *Event) GetTopic() []byte {
@@ -1313,7 +1526,7 @@ type CallsRequest struct {
 
 func (x *CallsRequest) Reset() {
 	*x = CallsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1325,7 +1538,7 @@ func (x *CallsRequest) String() string {
 func (*CallsRequest) ProtoMessage() {}
 
 func (x *CallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1338,7 +1551,7 @@ func (x *CallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsRequest.ProtoReflect.Descriptor instead.
 func (*CallsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *CallsRequest) GetGroup() []byte {
@@ -1392,7 +1605,7 @@ type CallsReply struct {
 
 func (x *CallsReply) Reset() {
 	*x = CallsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1404,7 +1617,7 @@ func (x *CallsReply) String() string {
 func (*CallsReply) ProtoMessage() {}
 
 func (x *CallsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1417,7 +1630,7 @@ func (x *CallsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsReply.ProtoReflect.Descriptor instead.
 func (*CallsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *CallsReply) GetEnds() []*CallEnd {
@@ -1442,7 +1655,7 @@ type CallEnd struct {
 
 func (x *CallEnd) Reset() {
 	*x = CallEnd{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1454,7 +1667,7 @@ func (x *CallEnd) String() string {
 func (*CallEnd) ProtoMessage() {}
 
 func (x *CallEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1467,7 +1680,7 @@ func (x *CallEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEnd.ProtoReflect.Descriptor instead.
 func (*CallEnd) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CallEnd) GetNumber() uint64 {
@@ -1522,7 +1735,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1534,7 +1747,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1547,7 +1760,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *TailRequest) GetGroup() []byte {
@@ -1573,7 +1786,7 @@ type TailBatch struct {
 
 func (x *TailBatch) Reset() {
 	*x = TailBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1798,7 @@ func (x *TailBatch) String() string {
 func (*TailBatch) ProtoMessage() {}
 
 func (x *TailBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1811,7 @@ func (x *TailBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailBatch.ProtoReflect.Descriptor instead.
 func (*TailBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *TailBatch) GetEntries() []*TailEntry {
@@ -1619,7 +1832,7 @@ type TailEntry struct {
 
 func (x *TailEntry) Reset() {
 	*x = TailEntry{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1631,7 +1844,7 @@ func (x *TailEntry) String() string {
 func (*TailEntry) ProtoMessage() {}
 
 func (x *TailEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1644,7 +1857,7 @@ func (x *TailEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEntry.ProtoReflect.Descriptor instead.
 func (*TailEntry) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TailEntry) GetNumber() uint64 {
@@ -1679,7 +1892,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1691,7 +1904,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1704,7 +1917,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *InspectRequest) GetGroup() []byte {
@@ -1731,7 +1944,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1743,7 +1956,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1756,7 +1969,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *WaitRequest) GetGroup() []byte {
@@ -1782,7 +1995,7 @@ type WaitReply struct {
 
 func (x *WaitReply) Reset() {
 	*x = WaitReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1794,7 +2007,7 @@ func (x *WaitReply) String() string {
 func (*WaitReply) ProtoMessage() {}
 
 func (x *WaitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1807,7 +2020,7 @@ func (x *WaitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitReply.ProtoReflect.Descriptor instead.
 func (*WaitReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *WaitReply) GetNumber() uint64 {
@@ -1827,7 +2040,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1839,7 +2052,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1852,7 +2065,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *StatusRequest) GetGroups() [][]byte {
@@ -1873,7 +2086,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1885,7 +2098,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1898,7 +2111,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *StatusReply) GetNode() []byte {
@@ -1927,7 +2140,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1939,7 +2152,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1952,7 +2165,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *Replica) GetGroup() []byte {
@@ -1980,7 +2193,7 @@ type CatalogueRequest struct {
 
 func (x *CatalogueRequest) Reset() {
 	*x = CatalogueRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1992,7 +2205,7 @@ func (x *CatalogueRequest) String() string {
 func (*CatalogueRequest) ProtoMessage() {}
 
 func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2005,7 +2218,7 @@ func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueRequest.ProtoReflect.Descriptor instead.
 func (*CatalogueRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CatalogueRequest) GetIncarnation() uint32 {
@@ -2041,7 +2254,7 @@ type CatalogueReply struct {
 
 func (x *CatalogueReply) Reset() {
 	*x = CatalogueReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2053,7 +2266,7 @@ func (x *CatalogueReply) String() string {
 func (*CatalogueReply) ProtoMessage() {}
 
 func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2066,7 +2279,7 @@ func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReply.ProtoReflect.Descriptor instead.
 func (*CatalogueReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *CatalogueReply) GetIncarnation() uint32 {
@@ -2104,7 +2317,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2116,7 +2329,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2129,7 +2342,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *MemberRequest) GetGroup() []byte {
@@ -2187,7 +2400,7 @@ type MachineRequest struct {
 
 func (x *MachineRequest) Reset() {
 	*x = MachineRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2199,7 +2412,7 @@ func (x *MachineRequest) String() string {
 func (*MachineRequest) ProtoMessage() {}
 
 func (x *MachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2212,7 +2425,7 @@ func (x *MachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRequest.ProtoReflect.Descriptor instead.
 func (*MachineRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *MachineRequest) GetGroup() []byte {
@@ -2274,7 +2487,7 @@ type MachineReply struct {
 
 func (x *MachineReply) Reset() {
 	*x = MachineReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2286,7 +2499,7 @@ func (x *MachineReply) String() string {
 func (*MachineReply) ProtoMessage() {}
 
 func (x *MachineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2299,7 +2512,7 @@ func (x *MachineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineReply.ProtoReflect.Descriptor instead.
 func (*MachineReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MachineReply) GetName() string {
@@ -2326,7 +2539,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2338,7 +2551,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2351,7 +2564,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *RebuildRequest) GetGroup() []byte {
@@ -2377,7 +2590,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2602,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2615,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *AcceptRequest) GetGroup() []byte {
@@ -2421,7 +2634,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2433,7 +2646,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2446,7 +2659,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2470,7 +2683,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2482,7 +2695,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2495,7 +2708,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2550,7 +2763,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2562,7 +2775,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2575,7 +2788,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2602,7 +2815,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2614,7 +2827,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2627,7 +2840,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -2655,7 +2868,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2667,7 +2880,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2680,7 +2893,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -2710,7 +2923,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2722,7 +2935,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2735,7 +2948,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -2782,7 +2995,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2794,7 +3007,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2807,7 +3020,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -2855,7 +3068,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2867,7 +3080,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2880,7 +3093,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -2901,7 +3114,19 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x03try\x18\x03 \x01(\bR\x03try\x12\x18\n" +
 	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"\x1b\n" +
 	"\x05Stamp\x12\x12\n" +
-	"\x04data\x18\x01 \x01(\fR\x04data\"`\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"\x1d\n" +
+	"\aPadding\x12\x12\n" +
+	"\x04data\x18\x01 \x01(\fR\x04data\"&\n" +
+	"\x0eMeasureRequest\x12\x14\n" +
+	"\x05nodes\x18\x01 \x03(\tR\x05nodes\"\\\n" +
+	"\fMeasureReply\x123\n" +
+	"\x05links\x18\x01 \x03(\v2\x1d.diarchy.peer.v1.MeasuredLinkR\x05links\x12\x17\n" +
+	"\ahold_ns\x18\x02 \x01(\x03R\x06holdNs\"q\n" +
+	"\fMeasuredLink\x12\x0e\n" +
+	"\x02to\x18\x01 \x01(\tR\x02to\x12\"\n" +
+	"\rround_trip_ns\x18\x02 \x01(\x03R\vroundTripNs\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\rR\x05bytes\x12\x17\n" +
+	"\atook_ns\x18\x04 \x01(\x03R\x06tookNs\"`\n" +
 	"\bGreeting\x12\x19\n" +
 	"\bclock_ns\x18\x01 \x01(\x03R\aclockNs\x129\n" +
 	"\n" +
@@ -3101,7 +3326,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\x85\x12\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\x8b\x13\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3136,7 +3361,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\fPrepareLevel\x12$.diarchy.peer.v1.PrepareLevelRequest\x1a\x16.diarchy.peer.v1.Empty\x128\n" +
 	"\x06Depart\x12\x16.diarchy.peer.v1.Empty\x1a\x16.diarchy.peer.v1.Empty\x12=\n" +
 	"\x05Greet\x12\x19.diarchy.peer.v1.Greeting\x1a\x19.diarchy.peer.v1.Greeting\x129\n" +
-	"\aWitness\x12\x16.diarchy.peer.v1.Stamp\x1a\x16.diarchy.peer.v1.Stamp\x12D\n" +
+	"\aWitness\x12\x16.diarchy.peer.v1.Stamp\x1a\x16.diarchy.peer.v1.Stamp\x129\n" +
+	"\x05Probe\x12\x18.diarchy.peer.v1.Padding\x1a\x16.diarchy.peer.v1.Empty\x12I\n" +
+	"\aMeasure\x12\x1f.diarchy.peer.v1.MeasureRequest\x1a\x1d.diarchy.peer.v1.MeasureReply\x12D\n" +
 	"\aProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12F\n" +
 	"\vTakeProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.EmptyB-Z+github.com/diarchy/diarchy/framework/peerpbb\x06proto3"
 
@@ -3152,138 +3379,147 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 46)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*ProgramRequest)(nil),      // 0: diarchy.peer.v1.ProgramRequest
 	(*Stamp)(nil),               // 1: diarchy.peer.v1.Stamp
-	(*Greeting)(nil),            // 2: diarchy.peer.v1.Greeting
-	(*Recovery)(nil),            // 3: diarchy.peer.v1.Recovery
-	(*PrepareLevelRequest)(nil), // 4: diarchy.peer.v1.PrepareLevelRequest
-	(*Empty)(nil),               // 5: diarchy.peer.v1.Empty
-	(*Error)(nil),               // 6: diarchy.peer.v1.Error
-	(*Ops)(nil),                 // 7: diarchy.peer.v1.Ops
-	(*Op)(nil),                  // 8: diarchy.peer.v1.Op
-	(*Outcomes)(nil),            // 9: diarchy.peer.v1.Outcomes
-	(*Outcome)(nil),             // 10: diarchy.peer.v1.Outcome
-	(*QueryRequest)(nil),        // 11: diarchy.peer.v1.QueryRequest
-	(*QueryBatch)(nil),          // 12: diarchy.peer.v1.QueryBatch
-	(*QueryReplies)(nil),        // 13: diarchy.peer.v1.QueryReplies
-	(*QueryReply)(nil),          // 14: diarchy.peer.v1.QueryReply
-	(*SessionRequest)(nil),      // 15: diarchy.peer.v1.SessionRequest
-	(*EventsRequest)(nil),       // 16: diarchy.peer.v1.EventsRequest
-	(*EventsReply)(nil),         // 17: diarchy.peer.v1.EventsReply
-	(*Event)(nil),               // 18: diarchy.peer.v1.Event
-	(*CallsRequest)(nil),        // 19: diarchy.peer.v1.CallsRequest
-	(*CallsReply)(nil),          // 20: diarchy.peer.v1.CallsReply
-	(*CallEnd)(nil),             // 21: diarchy.peer.v1.CallEnd
-	(*TailRequest)(nil),         // 22: diarchy.peer.v1.TailRequest
-	(*TailBatch)(nil),           // 23: diarchy.peer.v1.TailBatch
-	(*TailEntry)(nil),           // 24: diarchy.peer.v1.TailEntry
-	(*InspectRequest)(nil),      // 25: diarchy.peer.v1.InspectRequest
-	(*WaitRequest)(nil),         // 26: diarchy.peer.v1.WaitRequest
-	(*WaitReply)(nil),           // 27: diarchy.peer.v1.WaitReply
-	(*StatusRequest)(nil),       // 28: diarchy.peer.v1.StatusRequest
-	(*StatusReply)(nil),         // 29: diarchy.peer.v1.StatusReply
-	(*Replica)(nil),             // 30: diarchy.peer.v1.Replica
-	(*CatalogueRequest)(nil),    // 31: diarchy.peer.v1.CatalogueRequest
-	(*CatalogueReply)(nil),      // 32: diarchy.peer.v1.CatalogueReply
-	(*MemberRequest)(nil),       // 33: diarchy.peer.v1.MemberRequest
-	(*MachineRequest)(nil),      // 34: diarchy.peer.v1.MachineRequest
-	(*MachineReply)(nil),        // 35: diarchy.peer.v1.MachineReply
-	(*RebuildRequest)(nil),      // 36: diarchy.peer.v1.RebuildRequest
-	(*AcceptRequest)(nil),       // 37: diarchy.peer.v1.AcceptRequest
-	(*TakeStateRequest)(nil),    // 38: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 39: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 40: diarchy.peer.v1.PayloadRequest
-	(*StageRequest)(nil),        // 41: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 42: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 43: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 44: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 45: diarchy.peer.v1.ReportReply
+	(*Padding)(nil),             // 2: diarchy.peer.v1.Padding
+	(*MeasureRequest)(nil),      // 3: diarchy.peer.v1.MeasureRequest
+	(*MeasureReply)(nil),        // 4: diarchy.peer.v1.MeasureReply
+	(*MeasuredLink)(nil),        // 5: diarchy.peer.v1.MeasuredLink
+	(*Greeting)(nil),            // 6: diarchy.peer.v1.Greeting
+	(*Recovery)(nil),            // 7: diarchy.peer.v1.Recovery
+	(*PrepareLevelRequest)(nil), // 8: diarchy.peer.v1.PrepareLevelRequest
+	(*Empty)(nil),               // 9: diarchy.peer.v1.Empty
+	(*Error)(nil),               // 10: diarchy.peer.v1.Error
+	(*Ops)(nil),                 // 11: diarchy.peer.v1.Ops
+	(*Op)(nil),                  // 12: diarchy.peer.v1.Op
+	(*Outcomes)(nil),            // 13: diarchy.peer.v1.Outcomes
+	(*Outcome)(nil),             // 14: diarchy.peer.v1.Outcome
+	(*QueryRequest)(nil),        // 15: diarchy.peer.v1.QueryRequest
+	(*QueryBatch)(nil),          // 16: diarchy.peer.v1.QueryBatch
+	(*QueryReplies)(nil),        // 17: diarchy.peer.v1.QueryReplies
+	(*QueryReply)(nil),          // 18: diarchy.peer.v1.QueryReply
+	(*SessionRequest)(nil),      // 19: diarchy.peer.v1.SessionRequest
+	(*EventsRequest)(nil),       // 20: diarchy.peer.v1.EventsRequest
+	(*EventsReply)(nil),         // 21: diarchy.peer.v1.EventsReply
+	(*Event)(nil),               // 22: diarchy.peer.v1.Event
+	(*CallsRequest)(nil),        // 23: diarchy.peer.v1.CallsRequest
+	(*CallsReply)(nil),          // 24: diarchy.peer.v1.CallsReply
+	(*CallEnd)(nil),             // 25: diarchy.peer.v1.CallEnd
+	(*TailRequest)(nil),         // 26: diarchy.peer.v1.TailRequest
+	(*TailBatch)(nil),           // 27: diarchy.peer.v1.TailBatch
+	(*TailEntry)(nil),           // 28: diarchy.peer.v1.TailEntry
+	(*InspectRequest)(nil),      // 29: diarchy.peer.v1.InspectRequest
+	(*WaitRequest)(nil),         // 30: diarchy.peer.v1.WaitRequest
+	(*WaitReply)(nil),           // 31: diarchy.peer.v1.WaitReply
+	(*StatusRequest)(nil),       // 32: diarchy.peer.v1.StatusRequest
+	(*StatusReply)(nil),         // 33: diarchy.peer.v1.StatusReply
+	(*Replica)(nil),             // 34: diarchy.peer.v1.Replica
+	(*CatalogueRequest)(nil),    // 35: diarchy.peer.v1.CatalogueRequest
+	(*CatalogueReply)(nil),      // 36: diarchy.peer.v1.CatalogueReply
+	(*MemberRequest)(nil),       // 37: diarchy.peer.v1.MemberRequest
+	(*MachineRequest)(nil),      // 38: diarchy.peer.v1.MachineRequest
+	(*MachineReply)(nil),        // 39: diarchy.peer.v1.MachineReply
+	(*RebuildRequest)(nil),      // 40: diarchy.peer.v1.RebuildRequest
+	(*AcceptRequest)(nil),       // 41: diarchy.peer.v1.AcceptRequest
+	(*TakeStateRequest)(nil),    // 42: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 43: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 44: diarchy.peer.v1.PayloadRequest
+	(*StageRequest)(nil),        // 45: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 46: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 47: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 48: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 49: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
-	3,  // 0: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
-	8,  // 1: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
-	10, // 2: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
-	6,  // 3: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
-	11, // 4: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
-	14, // 5: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
-	6,  // 6: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
-	18, // 7: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
-	21, // 8: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
-	24, // 9: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
-	30, // 10: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
-	7,  // 11: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
-	11, // 12: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
-	12, // 13: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
-	15, // 14: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
-	22, // 15: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
-	26, // 16: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
-	16, // 17: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
-	19, // 18: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
-	19, // 19: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
-	15, // 20: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
-	28, // 21: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
-	31, // 22: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
-	33, // 23: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
-	34, // 24: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	34, // 25: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	34, // 26: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	25, // 27: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
-	36, // 28: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	37, // 29: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	38, // 30: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	39, // 31: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	40, // 32: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	41, // 33: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	42, // 34: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	42, // 35: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	43, // 36: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	44, // 37: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	4,  // 38: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	5,  // 39: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	2,  // 40: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	1,  // 41: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	0,  // 42: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 43: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	9,  // 44: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	14, // 45: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	13, // 46: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	5,  // 47: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	23, // 48: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	27, // 49: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	17, // 50: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	20, // 51: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	20, // 52: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	5,  // 53: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	29, // 54: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	32, // 55: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	5,  // 56: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	45, // 57: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	45, // 58: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	35, // 59: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	45, // 60: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	5,  // 61: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	5,  // 62: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	5,  // 63: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	5,  // 64: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	44, // 65: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	5,  // 66: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	44, // 67: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	44, // 68: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	44, // 69: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	45, // 70: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	5,  // 71: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	5,  // 72: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	2,  // 73: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	1,  // 74: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	44, // 75: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	5,  // 76: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	44, // [44:77] is the sub-list for method output_type
-	11, // [11:44] is the sub-list for method input_type
-	11, // [11:11] is the sub-list for extension type_name
-	11, // [11:11] is the sub-list for extension extendee
-	0,  // [0:11] is the sub-list for field type_name
+	5,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
+	7,  // 1: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
+	12, // 2: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
+	14, // 3: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
+	10, // 4: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
+	15, // 5: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
+	18, // 6: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
+	10, // 7: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
+	22, // 8: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
+	25, // 9: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
+	28, // 10: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
+	34, // 11: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
+	11, // 12: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
+	15, // 13: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
+	16, // 14: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
+	19, // 15: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
+	26, // 16: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
+	30, // 17: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
+	20, // 18: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
+	23, // 19: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
+	23, // 20: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
+	19, // 21: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
+	32, // 22: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
+	35, // 23: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
+	37, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
+	38, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
+	38, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	38, // 27: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	29, // 28: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	40, // 29: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	41, // 30: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	42, // 31: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	43, // 32: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	44, // 33: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	45, // 34: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	46, // 35: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	46, // 36: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	47, // 37: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	48, // 38: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	8,  // 39: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	9,  // 40: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	6,  // 41: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	1,  // 42: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	2,  // 43: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	3,  // 44: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	0,  // 45: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 46: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	13, // 47: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	18, // 48: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	17, // 49: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	9,  // 50: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	27, // 51: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	31, // 52: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	21, // 53: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	24, // 54: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	24, // 55: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	9,  // 56: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	33, // 57: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	36, // 58: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	9,  // 59: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	49, // 60: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	49, // 61: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	39, // 62: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	49, // 63: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	9,  // 64: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	9,  // 65: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	9,  // 66: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	9,  // 67: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	48, // 68: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	9,  // 69: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	48, // 70: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	48, // 71: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	48, // 72: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	49, // 73: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	9,  // 74: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	9,  // 75: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	6,  // 76: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	1,  // 77: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	9,  // 78: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	4,  // 79: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	48, // 80: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	9,  // 81: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	47, // [47:82] is the sub-list for method output_type
+	12, // [12:47] is the sub-list for method input_type
+	12, // [12:12] is the sub-list for extension type_name
+	12, // [12:12] is the sub-list for extension extendee
+	0,  // [0:12] is the sub-list for field type_name
 }
 
 func init() { file_framework_peerpb_peer_proto_init() }
@@ -3297,7 +3533,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   46,
+			NumMessages:   50,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

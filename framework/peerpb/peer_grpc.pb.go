@@ -56,6 +56,8 @@ const (
 	Peer_Depart_FullMethodName       = "/diarchy.peer.v1.Peer/Depart"
 	Peer_Greet_FullMethodName        = "/diarchy.peer.v1.Peer/Greet"
 	Peer_Witness_FullMethodName      = "/diarchy.peer.v1.Peer/Witness"
+	Peer_Probe_FullMethodName        = "/diarchy.peer.v1.Peer/Probe"
+	Peer_Measure_FullMethodName      = "/diarchy.peer.v1.Peer/Measure"
 	Peer_Program_FullMethodName      = "/diarchy.peer.v1.Peer/Program"
 	Peer_TakeProgram_FullMethodName  = "/diarchy.peer.v1.Peer/TakeProgram"
 )
@@ -136,6 +138,10 @@ type PeerClient interface {
 	// Witness gives a node the caller's newest mark. The stamps are those of the
 	// handshake, by which nodes notice a copy of a data directory.
 	Witness(ctx context.Context, in *Stamp, opts ...grpc.CallOption) (*Stamp, error)
+	// Probe does nothing: the caller measures how long its bytes take. Measure makes
+	// this node probe its own links. Older releases do not have these methods.
+	Probe(ctx context.Context, in *Padding, opts ...grpc.CallOption) (*Empty, error)
+	Measure(ctx context.Context, in *MeasureRequest, opts ...grpc.CallOption) (*MeasureReply, error)
 	// Program streams this node's bundle of a deployed program.
 	Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
@@ -514,6 +520,26 @@ func (c *peerClient) Witness(ctx context.Context, in *Stamp, opts ...grpc.CallOp
 	return out, nil
 }
 
+func (c *peerClient) Probe(ctx context.Context, in *Padding, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Peer_Probe_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) Measure(ctx context.Context, in *MeasureRequest, opts ...grpc.CallOption) (*MeasureReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MeasureReply)
+	err := c.cc.Invoke(ctx, Peer_Measure_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[8], Peer_Program_FullMethodName, cOpts...)
@@ -619,6 +645,10 @@ type PeerServer interface {
 	// Witness gives a node the caller's newest mark. The stamps are those of the
 	// handshake, by which nodes notice a copy of a data directory.
 	Witness(context.Context, *Stamp) (*Stamp, error)
+	// Probe does nothing: the caller measures how long its bytes take. Measure makes
+	// this node probe its own links. Older releases do not have these methods.
+	Probe(context.Context, *Padding) (*Empty, error)
+	Measure(context.Context, *MeasureRequest) (*MeasureReply, error)
 	// Program streams this node's bundle of a deployed program.
 	Program(*ProgramRequest, grpc.ServerStreamingServer[Chunk]) error
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
@@ -725,6 +755,12 @@ func (UnimplementedPeerServer) Greet(context.Context, *Greeting) (*Greeting, err
 }
 func (UnimplementedPeerServer) Witness(context.Context, *Stamp) (*Stamp, error) {
 	return nil, status.Error(codes.Unimplemented, "method Witness not implemented")
+}
+func (UnimplementedPeerServer) Probe(context.Context, *Padding) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method Probe not implemented")
+}
+func (UnimplementedPeerServer) Measure(context.Context, *MeasureRequest) (*MeasureReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Measure not implemented")
 }
 func (UnimplementedPeerServer) Program(*ProgramRequest, grpc.ServerStreamingServer[Chunk]) error {
 	return status.Error(codes.Unimplemented, "method Program not implemented")
@@ -1243,6 +1279,42 @@ func _Peer_Witness_Handler(srv interface{}, ctx context.Context, dec func(interf
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Probe_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(Padding)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Probe(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Probe_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Probe(ctx, req.(*Padding))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_Measure_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MeasureRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Measure(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Measure_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Measure(ctx, req.(*MeasureRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Program_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ProgramRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1370,6 +1442,14 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Witness",
 			Handler:    _Peer_Witness_Handler,
+		},
+		{
+			MethodName: "Probe",
+			Handler:    _Peer_Probe_Handler,
+		},
+		{
+			MethodName: "Measure",
+			Handler:    _Peer_Measure_Handler,
 		},
 		{
 			MethodName: "TakeProgram",

@@ -283,6 +283,10 @@ type NodeInfo struct {
 	ClockAhead time.Duration `json:"clock_ahead,omitempty"`
 	// Copy is nil unless the node is a copy of another, has lately met one, or would not notice one.
 	Copy *CopyStatus `json:"copy,omitempty"`
+	// Narrow is nil unless the node has found that some of its links are narrow.
+	Narrow *NarrowLinks `json:"narrow,omitempty"`
+	// Outages has the recent outages that the node knows of: those of other nodes, and its own.
+	Outages []Outages `json:"outages,omitempty"`
 	// StandsAside is true if its followers close their machines in a shortage of memory. Those of earlier
 	// releases do not, nor those of a node without a data directory.
 	StandsAside bool `json:"stands_aside,omitempty"`

@@ -25,6 +25,8 @@ type Nodes struct {
 	// Now and CallTimeout are those of framework.NodeConfig.
 	Now         func() time.Time
 	CallTimeout time.Duration
+	// Learn gets each status of another node, with the time of the question by the monotonic clock. It may be nil.
+	Learn func(info *service.NodeInfo, asked time.Time)
 }
 
 // Call makes a call that may be repeated, so that no failure of the connection means "may have happened".
@@ -75,7 +77,7 @@ func (o *Nodes) AskStatus(ctx context.Context, node engine.NodeID, groups []engi
 	for _, g := range groups {
 		q.Groups = append(q.Groups, g[:])
 	}
-	asked := o.Now()
+	asked, began := o.Now(), time.Now()
 	reply, err := Call(ctx, o, node, (*peer.Peer).Status, q)
 	answered := o.Now()
 	if err != nil {
@@ -100,6 +102,9 @@ func (o *Nodes) AskStatus(ctx context.Context, node engine.NodeID, groups []engi
 		out[id] = rep
 	}
 	info.Self = false
+	if o.Learn != nil { // first, so that nobody sees that a replica is fit before it sees that its node is on probation
+		o.Learn(&info, began)
+	}
 	o.Heard.put(info, out)
 	return out, nil
 }

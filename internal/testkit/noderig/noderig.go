@@ -80,6 +80,9 @@ func (c *Cluster) Cut(some, others []string) (heal func()) {
 	return c.net.Inject(memnet.Fault{From: some, To: others, Cut: true})
 }
 
+// Inject begins any fault of the network. The result ends it.
+func (c *Cluster) Inject(f memnet.Fault) (undo func()) { return c.net.Inject(f) }
+
 // Serve starts a node with a client port at Info.ClientAddr. It sets port.Service.
 func (c *Cluster) Serve(conf framework.NodeConfig, port server.Config) *inprocess.Member {
 	c.t.Helper()

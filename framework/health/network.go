@@ -1,0 +1,51 @@
+package health
+
+import (
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// networkProblems are those of a node that answers, although its network only half works or has failed lately.
+func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []service.Problem) {
+	if n.Former != "" || !sv[n.ID].Reached {
+		return nil
+	}
+	add := func(severity service.Severity, name, text string) {
+		text = "node " + n.Name + " " + text
+		found = append(found, service.Problem{Name: name, Severity: severity, Node: n.Name, Text: text, Command: "diarchy members"})
+	}
+	if narrow := sv[n.ID].Info.Narrow; narrow != nil {
+		add(service.Warning, "narrow-link", DescribeNarrow(s, narrow))
+	}
+	if sv.gossipMisses(n.ID) {
+		add(service.Warning, "gossip-blocked", "works, but gossip counts it as failed, so it gets no new replicas, and replace_after "+
+			"would move its replicas away: open its gossip port for TCP and UDP")
+	}
+	if text := sv.describeProbation(n.ID); text != "" {
+		add(service.Note, "probation", text)
+	}
+	return found
+}
+
+// gossipMisses reports whether most other nodes count a node as failed. A node that gossip does not reach says the
+// same of all others, so one voice is not enough. A node whose replicas have all stopped may be leaving.
+func (sv Survey) gossipMisses(node engine.NodeID) bool {
+	works := len(sv[node].Reports) == 0
+	for _, r := range sv[node].Reports {
+		works = works || r.Status.Role != engine.RoleStopped.String()
+	}
+	voices, missing := 0, 0
+	for id, a := range sv {
+		if id == node || !a.Reached || a.Info.Unseen == nil {
+			continue
+		}
+		voices++
+		if slices.Contains(a.Info.Unseen, node) {
+			missing++
+		}
+	}
+	return works && 2*missing > voices
+}
