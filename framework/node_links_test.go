@@ -197,6 +197,21 @@ func TestNodeThatKeepsFailingIsOnProbation(t *testing.T) {
 	})
 }
 
+// Such a node is a fit follower, so it would get the leadership back after each outage.
+func TestNodeWhoseLongPacketsVanishIsOnProbation(t *testing.T) {
+	withLinks(t, nil, func(r *linkRig) {
+		r.transfer("system", 2)
+		r.placeOnFirst()
+		defer r.cluster.Inject(memnet.Fault{From: []string{"n1"}, OneWay: true, Quality: memnet.Quality{MTU: 3000}})()
+		r.write(1)
+		r.within(time.Minute, "n1 is on probation", func() bool {
+			return slices.ContainsFunc(append(r.nodes[1].Self().Outages, r.nodes[2].Self().Outages...), func(o service.Outages) bool {
+				return o.Node == r.nodes[0].id && o.Count >= 2
+			})
+		})
+	})
+}
+
 func TestBalanceSparesANodeOnProbation(t *testing.T) {
 	withLinks(t, func(c *NodeConfig) { c.BalanceLeaders = c.Name == "n2" }, func(r *linkRig) {
 		r.transfer("system", 2)

@@ -59,6 +59,9 @@ func (e *replica) admitOne(rpc raft.RPC) {
 		if e.refuseForLostEnd(rpc) {
 			return
 		}
+		if req, ok := req.(*raft.TimeoutNowRequest); ok && len(req.ID) == 0 { // raft names the sender of its own, in a transfer
+			e.trans.seized.Store(e.store.term.Load() + 1)
+		}
 	}
 	e.passToRaft(rpc)
 }

@@ -79,6 +79,9 @@ func TestLeaderWhoseEntriesReachNobodyGivesWay(t *testing.T) {
 			if next == nil {
 				t.Fatalf("no other replica leads:\n%s", c.Describe())
 			}
+			if next.E.Status().Handed {
+				t.Error("the new leader reports a transfer, although its predecessor has failed")
+			}
 			at := next.Write(longCommand)
 			undo()
 			l.Host.UntilThrough(at)

@@ -72,7 +72,7 @@ type transport struct {
 	// handed is the newest term in which this replica campaigned because the previous leader
 	// transferred leadership to it.
 	handed atomic.Uint64
-	// seized is the newest term in which it campaigned because the leader's process had ended (succeed.go).
+	// seized is the newest term in which it campaigned because the leader had ended (succeed.go) or reached nobody (reach.go).
 	seized atomic.Uint64
 	// silent is true while this replica lets the others elect a leader (reach.go).
 	silent atomic.Bool
