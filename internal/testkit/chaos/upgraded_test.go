@@ -164,6 +164,7 @@ func (u *upgrade) replace(n *node, program string) {
 		u.t.Fatal(err)
 	}
 	u.run(n, program, true)
+	u.awaitName(n)
 	groups := []string{service.SystemGroup, group}
 	if u.mixed != nil {
 		groups = append(groups, mixedGroup)
@@ -180,6 +181,24 @@ func (u *upgrade) replace(n *node, program string) {
 		})
 	}
 	u.settled()
+}
+
+// awaitName waits until the name of a node that has started anew no longer means its predecessor.
+func (u *upgrade) awaitName(n *node) {
+	u.t.Helper()
+	u.retry(n.name+" has taken over its name", func(ctx context.Context) error {
+		self, err := n.rpc.Status(ctx, &pb.StatusRequest{})
+		if err != nil {
+			return err
+		}
+		known, err := u.nodes[0].rpc.ListNodes(ctx, &pb.ListNodesRequest{})
+		for _, other := range known.GetNodes() {
+			if other.GetName() == n.name && other.GetId() != self.GetNode().GetId() {
+				return fmt.Errorf("node %s has it", other.GetId())
+			}
+		}
+		return err
+	})
 }
 
 // within calls f with a time limit.
