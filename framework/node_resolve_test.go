@@ -26,18 +26,24 @@ func (m *crashingNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 	return m.notes.Apply(ctx, b, results)
 }
 
+// withCrashingNotes starts three nodes, whose group "orders" crashes on the command "deadly".
+func withCrashingNotes(t *testing.T) (*rig, []*rigNode) {
+	r := newRig(t, newSharedWorld().driver())
+	r.tune = func(c *NodeConfig) {
+		c.Machines = func(string, string) (fsm.Factory, error) {
+			return func(context.Context) (fsm.Machine, error) { return &crashingNotes{}, nil }, nil
+		}
+	}
+	nodes := r.form(3)
+	r.create(nodes[0], "orders", 3)
+	return r, nodes
+}
+
 // The status of a halted group says what to do, and every node accepts the operator's
 // decision.
 func TestHaltedGroupIsResolvedThroughAnyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, newSharedWorld().driver())
-		r.tune = func(c *NodeConfig) {
-			c.Machines = func(string, string) (fsm.Factory, error) {
-				return func(context.Context) (fsm.Machine, error) { return &crashingNotes{}, nil }, nil
-			}
-		}
-		nodes := r.form(3)
-		r.create(nodes[0], "orders", 3)
+		r, nodes := withCrashingNotes(t)
 		r.propose(nodes[0], "orders", "before")
 		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("deadly")})
 		advice := "diarchy group resolve orders --at 2 --skip"
@@ -131,14 +137,7 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 // The node that has stopped was heard a moment ago, and that must not count.
 func TestSkipWithoutAMemberNeedsConsentThroughAnyNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		r := newRig(t, newSharedWorld().driver())
-		r.tune = func(c *NodeConfig) {
-			c.Machines = func(string, string) (fsm.Factory, error) {
-				return func(context.Context) (fsm.Machine, error) { return &crashingNotes{}, nil }, nil
-			}
-		}
-		nodes := r.form(3)
-		r.create(nodes[0], "orders", 3)
+		r, nodes := withCrashingNotes(t)
 		_, _ = nodes[1].Propose(r.ctx(15*time.Second), "orders", Command{Data: []byte("deadly")})
 		r.eventually("all are halted", func() bool {
 			return !slices.ContainsFunc(nodes, func(n *rigNode) bool { s, _ := n.LocalStatus("orders"); return s.Machine.State != "halted" })
