@@ -62,6 +62,21 @@ func (c *Client) DrainNode(ctx context.Context, r *pb.DrainNodeRequest) (*pb.Dra
 	return unary(ctx, c, true, r, pb.DiarchyClient.DrainNode)
 }
 
+// Rebalance makes the next few moves that spread replicas over the zones, and evenly over the nodes.
+// Repeat the call until the response's Done is true. A dry run changes nothing, and lists all moves.
+func (c *Client) Rebalance(ctx context.Context, dryRun bool) (*pb.RebalanceResponse, error) {
+	if dryRun {
+		return read(ctx, c, &pb.RebalanceRequest{DryRun: true}, pb.DiarchyClient.Rebalance)
+	}
+	return unary(ctx, c, true, &pb.RebalanceRequest{}, pb.DiarchyClient.Rebalance)
+}
+
+// SetAutoMoves says whether the cluster makes by itself the moves that let a group survive more. A retry is safe.
+func (c *Client) SetAutoMoves(ctx context.Context, on bool) error {
+	_, err := unary(ctx, c, true, &pb.SetAutoMovesRequest{On: on}, pb.DiarchyClient.SetAutoMoves)
+	return err
+}
+
 // Members lists the gossip pool as the first node sees it.
 func (c *Client) Members(ctx context.Context) ([]*pb.PoolMember, error) {
 	res, err := onFirstNode(ctx, c, true, &pb.MembersRequest{}, pb.DiarchyClient.Members)
@@ -164,6 +179,12 @@ func (g *Group) SetQuota(ctx context.Context, bytes int64) error {
 // sender of a skipped command gets ErrSkipped. A retry is safe.
 func (g *Group) SetOnCrash(ctx context.Context, do string) error {
 	_, err := unary(ctx, g.c, true, &pb.SetOnCrashRequest{Group: g.name, OnCrash: do}, pb.DiarchyClient.SetOnCrash)
+	return err
+}
+
+// SetTied ties the group to its nodes, or unties it. Automatic moves and Rebalance leave a tied group out. A retry is safe.
+func (g *Group) SetTied(ctx context.Context, tied bool) error {
+	_, err := unary(ctx, g.c, true, &pb.SetTiedRequest{Group: g.name, Tied: tied}, pb.DiarchyClient.SetTied)
 	return err
 }
 

@@ -171,6 +171,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
 		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.depot.keepFiles, n.depot.discardOld,
+		n.planner.improve,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
 		n.probation.Run, n.links.Run,
 	} {

@@ -63,7 +63,8 @@ type NodeConfig struct {
 	Memory func() service.Room
 
 	// SystemEngine is the system group's engine ("raft"), SystemOptions its settings.
-	// SystemReplicas is how many of the founding nodes vote in the system group (5).
+	// SystemReplicas is how many of the founding nodes vote in the system group (5). A system group
+	// that was founded with fewer than three voters grows to three, unless this is less on any node.
 	SystemEngine   string
 	SystemOptions  map[string]string
 	SystemReplicas int

@@ -30,6 +30,7 @@ type nodeMetrics struct {
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
 	left, reserve, era, switching, copied                     series
 	narrowLink, onProbation, gossipBlocked                    series
+	survivesZones                                             series
 }
 
 type series struct {
@@ -67,6 +68,7 @@ func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
 		memberContact: gauge("member_contact_timestamp_seconds", "On the leader: when another member last answered.", "group", "member"),
 
 		survives:        gauge("group_survives_losses", "On the leader: how many more voters the group can lose.", "group"),
+		survivesZones:   gauge("group_survives_zone_losses", "On the leader, if nodes have zones: how many zones the group can lose.", "group"),
 		voters:          gauge("group_voters", "On the leader: how many voters the group has.", "group"),
 		votersWanted:    gauge("group_voters_wanted", "On the leader: how many voters the group should have at least.", "group"),
 		groupProblem:    gauge("group_problem", "On the leader: 1 for each kind of problem that the group has.", "group", "problem", "severity"),
@@ -168,8 +170,11 @@ func (m *nodeMetrics) collectReplica(r *hosted, group string, send func(series, 
 func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send func(series, float64, ...string)) {
 	v, info := m.views.Get(), r.info()
 	group := info.Name
-	gs := health.Group(v.State, cmp.Or(v.ByID[r.id], &catalogue.Group{GroupInfo: info}), r.knownReports())
+	gs := health.Group(v.State, cmp.Or(v.ByID[r.id], &catalogue.Group{GroupInfo: info}), r.knownReports(), m.gossip.Roster(v).Unseen()...)
 	send(m.survives, float64(gs.Health.Survives), group)
+	if health.HasZones(v.State) {
+		send(m.survivesZones, float64(gs.Health.SurvivesZones), group)
+	}
 	send(m.voters, float64(gs.Health.Voters), group)
 	send(m.votersWanted, float64(gs.Health.Wanted), group)
 	seen := map[string]bool{}

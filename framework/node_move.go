@@ -181,7 +181,7 @@ func (j *job) step(whole context.Context, g plan.Group) error {
 	switch stalled := time.Since(j.stalled); {
 	case step.Refusal != nil:
 		return j.giveUp(ctx, step.Refusal)
-	case stalled > stalledMax, stalled > goneTicks*j.cfg.Tick && j.gossip.Gone(j.To):
+	case stalled > stalledMax, stalled > goneTicks*j.cfg.Tick && slices.ContainsFunc(j.Targets(), j.gossip.Gone):
 		return j.giveUp(ctx, engine.ErrNotCaughtUp.Because("%s; the change was given up", step.Wait))
 	case step.Wait != nil:
 		return step.Wait

@@ -159,6 +159,10 @@ func (mv *mover) recordVote(ctx context.Context, t target, c engine.Change) {
 // remove removes a member from the group, and then from the catalogue, so that its node
 // stops the replica.
 func (mv *mover) remove(ctx context.Context, t target, c engine.Change, r service.ChangeRequest) error {
+	unplace := catalogue.Command{Op: catalogue.OpUnplace, ID: t.info.ID, Target: c.Node}
+	if g := mv.views.Get().ByID[t.info.ID]; g != nil && plan.RemovalTies(g, c.Node) {
+		unplace.Tie = catalogue.Tied
+	}
 	calledOff, err := mv.callOff(ctx, t, c.Node, r)
 	if err != nil {
 		return err
@@ -173,7 +177,7 @@ func (mv *mover) remove(ctx context.Context, t target, c engine.Change, r servic
 	default:
 		return err
 	}
-	if _, err := mv.catalogue.propose(ctx, catalogue.Command{Op: catalogue.OpUnplace, ID: t.info.ID, Target: c.Node}, nil); err != nil {
+	if _, err := mv.catalogue.propose(ctx, unplace, nil); err != nil {
 		return engine.ErrMaybe.Because("the node is no longer a member, but the catalogue may still list its replica: %s; repeat the command", err)
 	}
 	return nil

@@ -86,7 +86,9 @@ func (rg *registration) register(ctx context.Context) {
 	if v.State.FeatureLevel() >= level.Zones {
 		self.Zone = rg.cfg.Zone
 	}
-	if have := v.Nodes[rg.cfg.ID]; have != nil && have.Name == self.Name && have.Version == self.Version && have.Zone == self.Zone {
+	self.SmallSystem = v.State.FeatureLevel() >= level.Rebalancing && rg.cfg.SystemReplicas < catalogue.SystemVoters
+	have := v.Nodes[rg.cfg.ID]
+	if have != nil && have.Name == self.Name && have.Version == self.Version && have.Zone == self.Zone && have.SmallSystem == self.SmallSystem {
 		if rg.set(nil) {
 			rg.warnOfPredecessors(v)
 		}

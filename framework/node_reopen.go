@@ -242,6 +242,9 @@ func (r *hosted) Report() (rep health.Report) {
 		rep = r.reportDown()
 	}
 	rep.New = time.Now().Before(r.newUntil)
+	if rep.Leads() && !rep.Status.Usage.Counted && !r.info().System {
+		rep.FileBytes = r.room.FileBytes(r.id)
+	}
 	return rep
 }
 

@@ -73,7 +73,7 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]se
 				spec.Nodes = append(spec.Nodes, here)
 			}
 		}
-		if len(spec.Nodes) < len(g.Nodes) || v.State.CheckFree(spec.Nodes) != nil {
+		if len(spec.Nodes) < len(g.Nodes) || v.State.CheckFree(spec.Nodes) != nil || !g.IsTied() {
 			spec.Nodes = nil // the catalogue chooses among the nodes that exist and stay
 		}
 		err := n.CheckSpec(spec)

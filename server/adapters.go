@@ -31,6 +31,7 @@ type adapters struct {
 	leaderPlacer  optional[service.LeaderPlacer]
 	player        optional[service.Player]
 	quotas        optional[service.Quotas]
+	rebalancer    optional[service.Rebalancer]
 	releaseStatus optional[service.Releases]
 	selector      optional[service.Selector]
 	switcher      optional[service.Switcher]
@@ -61,6 +62,7 @@ func adapt(s service.Service) adapters {
 		leaderPlacer:  orRefuse[service.LeaderPlacer](s, "this node cannot place leaders"),
 		player:        orRefuse[service.Player](s, "this node cannot play exports"),
 		quotas:        orRefuse[service.Quotas](s, "this node cannot set quotas"),
+		rebalancer:    orRefuse[service.Rebalancer](s, "this node cannot rebalance"),
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),
 		switcher:      orRefuse[service.Switcher](s, "this node cannot switch engines"),

@@ -129,6 +129,7 @@ func healthPB(h service.GroupHealth) *pb.GroupHealth {
 	}
 	return &pb.GroupHealth{
 		Serves: h.Serves, Voters: int64(h.Voters), Working: int64(h.Working), Wanted: int64(h.Wanted), Survives: int64(h.Survives),
+		SurvivesZones: int64(h.SurvivesZones), NeedsZones: h.NeedsZones, Tied: h.Tied,
 		Problems: each(h.Problems, func(p service.Problem) *pb.Problem {
 			return &pb.Problem{Name: p.Name, Severity: string(p.Severity), Node: p.Node, Text: p.Text, Command: p.Command}
 		}),

@@ -122,6 +122,12 @@ const (
 	DiarchyFinishUpgradeProcedure = "/diarchy.v1.Diarchy/FinishUpgrade"
 	// DiarchyDrainNodeProcedure is the fully-qualified name of the Diarchy's DrainNode RPC.
 	DiarchyDrainNodeProcedure = "/diarchy.v1.Diarchy/DrainNode"
+	// DiarchyRebalanceProcedure is the fully-qualified name of the Diarchy's Rebalance RPC.
+	DiarchyRebalanceProcedure = "/diarchy.v1.Diarchy/Rebalance"
+	// DiarchySetAutoMovesProcedure is the fully-qualified name of the Diarchy's SetAutoMoves RPC.
+	DiarchySetAutoMovesProcedure = "/diarchy.v1.Diarchy/SetAutoMoves"
+	// DiarchySetTiedProcedure is the fully-qualified name of the Diarchy's SetTied RPC.
+	DiarchySetTiedProcedure = "/diarchy.v1.Diarchy/SetTied"
 	// DiarchyPlaceLeaderProcedure is the fully-qualified name of the Diarchy's PlaceLeader RPC.
 	DiarchyPlaceLeaderProcedure = "/diarchy.v1.Diarchy/PlaceLeader"
 	// DiarchySetQuotaProcedure is the fully-qualified name of the Diarchy's SetQuota RPC.
@@ -232,6 +238,13 @@ type DiarchyClient interface {
 	// DrainNode takes one step towards a node's departure for good: it moves one replica to
 	// another node, or ends the node if none is left. Repeat it until done is set.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	// Rebalance makes the next few moves that spread replicas over the zones, and evenly over
+	// the nodes. Repeat it until the answer is done.
+	Rebalance(context.Context, *RebalanceRequest) (*RebalanceResponse, error)
+	// SetAutoMoves says whether the cluster makes by itself the moves that let a group survive more.
+	SetAutoMoves(context.Context, *SetAutoMovesRequest) (*SetAutoMovesResponse, error)
+	// SetTied says whether a group is left out of automatic moves and of Rebalance.
+	SetTied(context.Context, *SetTiedRequest) (*SetTiedResponse, error)
 	// PlaceLeader says where a group's leader should be.
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
@@ -519,6 +532,24 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("DrainNode")),
 			connect.WithClientOptions(opts...),
 		),
+		rebalance: connect.NewClient[RebalanceRequest, RebalanceResponse](
+			httpClient,
+			baseURL+DiarchyRebalanceProcedure,
+			connect.WithSchema(diarchyMethods.ByName("Rebalance")),
+			connect.WithClientOptions(opts...),
+		),
+		setAutoMoves: connect.NewClient[SetAutoMovesRequest, SetAutoMovesResponse](
+			httpClient,
+			baseURL+DiarchySetAutoMovesProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SetAutoMoves")),
+			connect.WithClientOptions(opts...),
+		),
+		setTied: connect.NewClient[SetTiedRequest, SetTiedResponse](
+			httpClient,
+			baseURL+DiarchySetTiedProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SetTied")),
+			connect.WithClientOptions(opts...),
+		),
 		placeLeader: connect.NewClient[PlaceLeaderRequest, PlaceLeaderResponse](
 			httpClient,
 			baseURL+DiarchyPlaceLeaderProcedure,
@@ -609,6 +640,9 @@ type diarchyClient struct {
 	releaseStatus    *connect.Client[ReleaseStatusRequest, ReleaseStatusResponse]
 	finishUpgrade    *connect.Client[FinishUpgradeRequest, FinishUpgradeResponse]
 	drainNode        *connect.Client[DrainNodeRequest, DrainNodeResponse]
+	rebalance        *connect.Client[RebalanceRequest, RebalanceResponse]
+	setAutoMoves     *connect.Client[SetAutoMovesRequest, SetAutoMovesResponse]
+	setTied          *connect.Client[SetTiedRequest, SetTiedResponse]
 	placeLeader      *connect.Client[PlaceLeaderRequest, PlaceLeaderResponse]
 	setQuota         *connect.Client[SetQuotaRequest, SetQuotaResponse]
 	setOnCrash       *connect.Client[SetOnCrashRequest, SetOnCrashResponse]
@@ -977,6 +1011,33 @@ func (c *diarchyClient) DrainNode(ctx context.Context, req *DrainNodeRequest) (*
 	return nil, err
 }
 
+// Rebalance calls diarchy.v1.Diarchy.Rebalance.
+func (c *diarchyClient) Rebalance(ctx context.Context, req *RebalanceRequest) (*RebalanceResponse, error) {
+	response, err := c.rebalance.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetAutoMoves calls diarchy.v1.Diarchy.SetAutoMoves.
+func (c *diarchyClient) SetAutoMoves(ctx context.Context, req *SetAutoMovesRequest) (*SetAutoMovesResponse, error) {
+	response, err := c.setAutoMoves.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetTied calls diarchy.v1.Diarchy.SetTied.
+func (c *diarchyClient) SetTied(ctx context.Context, req *SetTiedRequest) (*SetTiedResponse, error) {
+	response, err := c.setTied.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // PlaceLeader calls diarchy.v1.Diarchy.PlaceLeader.
 func (c *diarchyClient) PlaceLeader(ctx context.Context, req *PlaceLeaderRequest) (*PlaceLeaderResponse, error) {
 	response, err := c.placeLeader.CallUnary(ctx, connect.NewRequest(req))
@@ -1134,6 +1195,13 @@ type DiarchyHandler interface {
 	// DrainNode takes one step towards a node's departure for good: it moves one replica to
 	// another node, or ends the node if none is left. Repeat it until done is set.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	// Rebalance makes the next few moves that spread replicas over the zones, and evenly over
+	// the nodes. Repeat it until the answer is done.
+	Rebalance(context.Context, *RebalanceRequest) (*RebalanceResponse, error)
+	// SetAutoMoves says whether the cluster makes by itself the moves that let a group survive more.
+	SetAutoMoves(context.Context, *SetAutoMovesRequest) (*SetAutoMovesResponse, error)
+	// SetTied says whether a group is left out of automatic moves and of Rebalance.
+	SetTied(context.Context, *SetTiedRequest) (*SetTiedResponse, error)
 	// PlaceLeader says where a group's leader should be.
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
@@ -1417,6 +1485,24 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("DrainNode")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchyRebalanceHandler := connect.NewUnaryHandlerSimple(
+		DiarchyRebalanceProcedure,
+		svc.Rebalance,
+		connect.WithSchema(diarchyMethods.ByName("Rebalance")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchySetAutoMovesHandler := connect.NewUnaryHandlerSimple(
+		DiarchySetAutoMovesProcedure,
+		svc.SetAutoMoves,
+		connect.WithSchema(diarchyMethods.ByName("SetAutoMoves")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchySetTiedHandler := connect.NewUnaryHandlerSimple(
+		DiarchySetTiedProcedure,
+		svc.SetTied,
+		connect.WithSchema(diarchyMethods.ByName("SetTied")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchyPlaceLeaderHandler := connect.NewUnaryHandlerSimple(
 		DiarchyPlaceLeaderProcedure,
 		svc.PlaceLeader,
@@ -1547,6 +1633,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyFinishUpgradeHandler.ServeHTTP(w, r)
 		case DiarchyDrainNodeProcedure:
 			diarchyDrainNodeHandler.ServeHTTP(w, r)
+		case DiarchyRebalanceProcedure:
+			diarchyRebalanceHandler.ServeHTTP(w, r)
+		case DiarchySetAutoMovesProcedure:
+			diarchySetAutoMovesHandler.ServeHTTP(w, r)
+		case DiarchySetTiedProcedure:
+			diarchySetTiedHandler.ServeHTTP(w, r)
 		case DiarchyPlaceLeaderProcedure:
 			diarchyPlaceLeaderHandler.ServeHTTP(w, r)
 		case DiarchySetQuotaProcedure:
@@ -1740,6 +1832,18 @@ func (UnimplementedDiarchyHandler) FinishUpgrade(context.Context, *FinishUpgrade
 
 func (UnimplementedDiarchyHandler) DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.DrainNode is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) Rebalance(context.Context, *RebalanceRequest) (*RebalanceResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Rebalance is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SetAutoMoves(context.Context, *SetAutoMovesRequest) (*SetAutoMovesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetAutoMoves is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SetTied(context.Context, *SetTiedRequest) (*SetTiedResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetTied is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error) {

@@ -34,7 +34,9 @@ func groupCommand(io stdio) *cobra.Command {
 		changeCommand("promote", pb.ChangeOp_CHANGE_OP_PROMOTE, "Make a learner a voter, once it has caught up"),
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
-		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand())
+		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(),
+		groupTieCommand("tie", "Keep the cluster from moving a group's replicas by its own choice", "is tied to its nodes"),
+		groupTieCommand("untie", "Let the cluster choose the nodes of a group again", "is not tied to its nodes"))
 	section(cmd, "Repair a group, when 'diarchy status' says so",
 		groupRebuildCommand(), groupAcceptCommand(), groupResolveCommand(), groupRecoverCommand())
 	return targetFlags(cmd)
@@ -203,6 +205,7 @@ func groupHealthOf(m *pb.GroupHealth) *service.GroupHealth {
 	h := &service.GroupHealth{
 		Serves: m.GetServes(), Voters: int(m.GetVoters()), Working: int(m.GetWorking()), Wanted: int(m.GetWanted()),
 		Survives: int(m.GetSurvives()), Problems: []service.Problem{},
+		SurvivesZones: int(m.GetSurvivesZones()), NeedsZones: m.GetNeedsZones(), Tied: m.GetTied(),
 	}
 	for _, p := range m.GetProblems() {
 		h.Problems = append(h.Problems, service.Problem{
@@ -240,6 +243,9 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		fmt.Fprintf(w, "voters that work: %s; the group survives %s\n", votersText(*h), survivesText(*h))
 	} else if h != nil {
 		fmt.Fprintf(w, "voters that work: %s; the group takes no commands\n", votersText(*h))
+	}
+	if s.Health != nil && s.Health.Tied {
+		fmt.Fprintln(w, "the group is tied to its nodes")
 	}
 	if s.Group.OnCrash != "" {
 		fmt.Fprintf(w, "the group %s\n", onCrashText(s.Group.OnCrash))

@@ -21,7 +21,7 @@ func statusCommand(stdio) *cobra.Command {
 	return targetFlags(&cobra.Command{
 		Use: "status", Short: "Show the cluster's problems, nodes and groups",
 		Long: "Show the whole cluster on one screen: its problems, each with the command that helps, then\n" +
-			"its nodes and groups. Long lists are cut short; -o json has everything. It needs no quorum.\n\n" +
+			"its nodes, zones and groups. Long lists are cut short; -o json has everything. It needs no quorum.\n\n" +
 			"The exit code is 0 only if all is well. A note is about something that you may have chosen\n" +
 			"or that passes by itself, and does not count.",
 		Example: "  diarchy status\n  diarchy status --addr n1.internal:7960,n2.internal:7960 -o json",
@@ -101,6 +101,12 @@ func printCluster(w io.Writer, h service.ClusterHealth) error {
 		return err
 	}
 	fmt.Fprintln(w)
+	if len(h.Zones) > 0 {
+		if err := printZones(w, h.Zones); err != nil {
+			return err
+		}
+		fmt.Fprintln(w)
+	}
 	return printGroups(w, h.Groups)
 }
 
@@ -153,6 +159,21 @@ func printNodes(w io.Writer, nodes []service.NodeHealth) error {
 	return writeTable(w, []string{"NODE", "STATE", "ZONE", "RELEASE", "REPLICAS", "LEADS", "CAN STOP NOW"}, rows)
 }
 
+func printZones(w io.Writer, zones []service.ZoneHealth) error {
+	var rows [][]string
+	for _, z := range zones {
+		stop := "yes"
+		switch {
+		case z.Reachable == 0:
+			stop = "-"
+		case len(z.NeededBy) > 0:
+			stop = "no: needed by " + someOf(z.NeededBy)
+		}
+		rows = append(rows, []string{z.Name, fmt.Sprintf("%d of %d", z.Reachable, z.Nodes), stop})
+	}
+	return writeTable(w, []string{"ZONE", "NODES UP", "CAN STOP NOW"}, rows)
+}
+
 // groupRanks orders groups by their worst problem; "" is for a group without one.
 var groupRanks = []service.Severity{service.Critical, service.Warning, service.Note, ""}
 
@@ -203,17 +224,25 @@ func votersText(h service.GroupHealth) string {
 	return fmt.Sprintf("%d of %d", h.Working, h.Voters)
 }
 
-// survivesText says how many more voters a group can lose.
+// survivesText says how many more voters a group can lose, and which zones.
 func survivesText(h service.GroupHealth) string {
 	switch {
 	case !h.Serves:
 		return "does not serve"
 	case h.Survives == 0:
 		return "no loss"
-	case h.Survives == 1:
-		return "1 loss"
 	}
-	return fmt.Sprintf("%d losses", h.Survives)
+	text := fmt.Sprintf("%d losses", h.Survives)
+	if h.Survives == 1 {
+		text = "1 loss"
+	}
+	switch {
+	case h.SurvivesZones > 0:
+		text += ", or " + countOf(h.SurvivesZones, "zone")
+	case len(h.NeedsZones) > 0:
+		text += ", but not zone " + strings.Join(h.NeedsZones, " or ")
+	}
+	return text
 }
 
 // someOf lists the first few names, and counts the others.

@@ -20,7 +20,7 @@ const (
 	OpRegister    Op = "register"    // Node, Takeover, Level: the highest feature level at which the node can work
 	OpCreate      Op = "create"      // ID (a random number from the proposer), Spec, Nodes: the candidates for its replicas
 	OpPlace       Op = "place"       // ID, Target
-	OpUnplace     Op = "unplace"     // ID, Target
+	OpUnplace     Op = "unplace"     // ID, Target; Tie, if an operator's choice has removed the replica
 	OpDestroy     Op = "destroy"     // ID
 	OpCleaned     Op = "cleaned"     // ID, Target: the node has removed its data of the destroyed group
 	OpUpgrade     Op = "upgrade"     // ID, Machine, At: the log position from which the group runs the machine
@@ -40,6 +40,8 @@ const (
 	OpSwitch      Op = "switch"      // ID, Incarnation, Eras, Stage: see switch.go
 	OpDeploy      Op = "deploy"      // Program, Nodes: those that have it
 	OpDiscard     Op = "discard"     // Program: it is no longer needed, unless it has changed since
+	OpTie         Op = "tie"         // ID, Tie
+	OpAutoMoves   Op = "auto-moves"  // Cancel: turns automatic moves on; with Cancel, off
 )
 
 // Command is one command, as JSON.
@@ -68,6 +70,7 @@ type Command struct {
 	OnCrash     service.OnCrash    `json:"on_crash,omitempty"`
 	Eras        *service.Eras      `json:"eras,omitempty"`
 	Program     *Program           `json:"program,omitempty"`
+	Tie         Tie                `json:"tie,omitempty"`
 }
 
 // Encode returns the command's bytes for the log.
@@ -114,6 +117,13 @@ func (s *State) apply(data []byte) (any, error) {
 		return nil, s.forget(c)
 	case OpRaise:
 		return nil, s.raise(c)
+	}
+	return s.applyByLevel(c)
+}
+
+// applyByLevel executes the commands that are unknown below their feature level.
+func (s *State) applyByLevel(c Command) (any, error) {
+	switch c.Op {
 	case OpMove, OpStage, OpVote:
 		if s.FeatureLevel() >= level.Moves {
 			return nil, s.onGroup(c, s.applyMove)
@@ -133,6 +143,15 @@ func (s *State) apply(data []byte) (any, error) {
 	case OpDeploy, OpDiscard:
 		if s.FeatureLevel() >= level.Deploys {
 			return nil, s.changePrograms(c)
+		}
+	case OpTie:
+		if s.FeatureLevel() >= level.Rebalancing {
+			return nil, s.onGroup(c, setTie)
+		}
+	case OpAutoMoves:
+		if s.FeatureLevel() >= level.Rebalancing {
+			s.AutoMoves = !c.Cancel
+			return nil, nil
 		}
 	case OpLimit:
 		if s.FeatureLevel() >= level.GrantSettings {
@@ -167,7 +186,7 @@ func (s *State) init(c Command) error {
 		}
 		return nil
 	}
-	s.Cluster, s.Level = c.Cluster, c.Level
+	s.Cluster, s.Level, s.AutoMoves = c.Cluster, c.Level, c.Level >= level.Rebalancing
 	nodes := service.SortedIDs(c.Nodes)
 	s.addGroup(Group{
 		GroupInfo: service.GroupInfo{GroupSpec: *c.Spec, ID: c.ID, Placed: nodes, System: true},
@@ -182,6 +201,7 @@ func (s *State) register(c Command) error {
 	}
 	n := *c.Node
 	n.Former, n.Draining = "", false
+	n.SmallSystem = n.SmallSystem && s.FeatureLevel() >= level.Rebalancing
 	if err := checkNode(n); err != nil {
 		return err
 	}
@@ -307,6 +327,9 @@ func (s *State) unplaceOne(g *Group, c Command) error {
 	}
 	if m := g.Move; m != nil && m.To == c.Target {
 		g.Move = nil // it could never end
+	}
+	if c.Tie == Tied {
+		s.tie(g)
 	}
 	s.unplace(g, c.Target)
 	return nil

@@ -20,6 +20,13 @@ type Move struct {
 	To   engine.NodeID `json:"to,omitempty"`
 	// Vote: the new replica is to be a voter.
 	Vote bool `json:"vote,omitempty"`
+	// Second is a learner that gets its vote together with To. If it cannot, To gives its own back.
+	Second engine.NodeID `json:"second,omitempty"`
+	// Planned: the cluster has chosen the move, and no operator. Auto: none has asked for it either.
+	Planned bool `json:"planned,omitempty"`
+	Auto    bool `json:"auto,omitempty"`
+	// Ties: an operator has chosen the new voter, so the finished move ties the group.
+	Ties bool `json:"ties,omitempty"`
 	// Force: the operator accepts steps that endanger the quorum.
 	Force bool `json:"force,omitempty"`
 	// Added: To had no replica before the move.
@@ -31,6 +38,17 @@ type Move struct {
 
 // InPlace reports whether the new replica is on the node of the old one.
 func (m *Move) InPlace() bool { return m.From == m.To }
+
+// Promotes reports whether the move only gives learners a vote.
+func (m *Move) Promotes() bool { return m.From == "" && m.Vote && m.Planned }
+
+// Targets returns To, and Second if there is one.
+func (m *Move) Targets() []engine.NodeID {
+	if m.Second == "" {
+		return []engine.NodeID{m.To}
+	}
+	return []engine.NodeID{m.To, m.Second}
+}
 
 // A Stage is a point in a move that changes the catalogue.
 type Stage string
@@ -48,7 +66,9 @@ const (
 func (s *State) applyMove(g *Group, c Command) error {
 	switch {
 	case c.Op == OpVote:
-		g.setVote(c.Target, !c.Cancel)
+		if g.setVote(c.Target, !c.Cancel) {
+			s.tie(g)
+		}
 		return nil
 	case c.Move == nil:
 		return engine.ErrInvalid.Because("%s names no move", c.Op)
@@ -61,6 +81,9 @@ func (s *State) applyMove(g *Group, c Command) error {
 }
 
 func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
+	if s.FeatureLevel() < level.Rebalancing {
+		m.Second, m.Planned, m.Auto, m.Ties = "", false, false, false // as on the replicas of earlier releases
+	}
 	switch {
 	case g.Move != nil && g.Move.ID == m.ID:
 		return nil
@@ -70,6 +93,8 @@ func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 		return g.checkNoSwitch()
 	case m.From == "" && m.To == "":
 		return engine.ErrInvalid.Because("a move needs a node")
+	case m.Planned && g.IsTied(), m.Auto && !s.AutoMoves:
+		return engine.ErrChangeInProgress.Because("an operator has meanwhile kept the cluster from moving group %q", g.Name)
 	}
 	m.Added, m.Cleared, m.Back = m.To != "" && !slices.Contains(g.Placed, m.To), false, false
 	if m.Added {
@@ -106,7 +131,13 @@ func (s *State) reach(g *Group, stage Stage, votes bool) error {
 		}
 	case Finished:
 		if g.Move = nil; votes {
-			g.Learners = without(g.Learners, m.To)
+			g.Learners = without(without(g.Learners, m.To), m.Second)
+		}
+		if m.Promotes() || m.To == "" {
+			s.noteGrowth(g)
+		}
+		if m.Ties {
+			s.tie(g)
 		}
 		if !m.InPlace() {
 			s.unplace(g, m.From)
@@ -135,14 +166,18 @@ func without(ids []engine.NodeID, id engine.NodeID) []engine.NodeID {
 	return slices.DeleteFunc(ids, func(x engine.NodeID) bool { return x == id })
 }
 
-// setVote records that an operator has promoted or demoted a replica.
-func (g *Group) setVote(id engine.NodeID, votes bool) {
+// setVote records that an operator has promoted or demoted a replica. It reports whether that was a choice: it
+// has changed something, and does not just give the group a vote back that it has lost.
+func (g *Group) setVote(id engine.NodeID, votes bool) (chosen bool) {
 	switch isLearner := slices.Contains(g.Learners, id); {
 	case votes && isLearner:
+		chosen = g.Lost == 0
 		g.Learners, g.Lost = without(g.Learners, id), max(0, g.Lost-1)
 	case !votes && slices.Contains(g.Placed, id):
+		chosen = !isLearner
 		g.Learners = service.SortedIDs(append(g.Learners, id))
 	}
+	return chosen
 }
 
 // votesOwed is how many voters a group was created with, less those that operators have given up.

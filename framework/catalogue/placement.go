@@ -80,7 +80,7 @@ func (s *State) choose(have, free []engine.NodeID, count int) []engine.NodeID {
 }
 
 // Spare returns the candidate that should take over a group's replica from a node; "" if
-// there is none.
+// there is none. For a voter's successor, only the zones of the other voters count.
 func (s *State) Spare(g *Group, from engine.NodeID, candidates []engine.NodeID) engine.NodeID {
 	var free []engine.NodeID
 	for _, id := range candidates {
@@ -88,7 +88,11 @@ func (s *State) Spare(g *Group, from engine.NodeID, candidates []engine.NodeID) 
 			free = append(free, id)
 		}
 	}
-	if best := s.choose(without(slices.Clone(g.Placed), from), free, 1); len(best) > 0 {
+	have := g.Voters()
+	if slices.Contains(g.Learners, from) {
+		have = slices.Clone(g.Placed)
+	}
+	if best := s.choose(without(have, from), free, 1); len(best) > 0 {
 		return best[0]
 	}
 	return ""

@@ -50,6 +50,9 @@ type State struct {
 	Restored *RestoredGrant `json:"restored,omitempty"`
 	// Programs are the deployed builds, the oldest first: see programs.go.
 	Programs []Program `json:"programs,omitempty"`
+	// AutoMoves: the cluster moves replicas by itself, so that groups survive more. It begins as true only in a
+	// cluster that was founded at level.Rebalancing or later. In others, nobody knows which voters operators have chosen.
+	AutoMoves bool `json:"auto_moves,omitempty"`
 }
 
 // Node is a node that has joined the cluster.
@@ -63,6 +66,8 @@ type Node struct {
 	Draining bool `json:"draining,omitempty"`
 	// Zone names the node's rack or data centre: nodes in one zone can fail together.
 	Zone string `json:"zone,omitempty"`
+	// SmallSystem: the node is configured for a system group of fewer than SystemVoters voters.
+	SmallSystem bool `json:"small_system,omitempty"`
 }
 
 // Group is what the catalogue stores about a group. Founders are the nodes in Placed that may
@@ -80,6 +85,8 @@ type Group struct {
 	// group has lost in recoveries and not got back. See WantedVoters.
 	Learners []engine.NodeID `json:"learners,omitempty"`
 	Lost     int             `json:"lost,omitempty"`
+	// Tie is what operators have last done or said about the group's voters. See IsTied.
+	Tie Tie `json:"tie,omitempty"`
 }
 
 // tombstone remembers a destroyed group until all nodes with a replica of that group have

@@ -39,7 +39,8 @@ var (
 func postpone(problems []service.Problem, verbs []string, when string) {
 	for i := range problems {
 		p := &problems[i]
-		if slices.ContainsFunc(verbs, func(verb string) bool { return strings.HasPrefix(p.Command, groupCommand(verb, p.Groups[0])+" ") }) {
+		has := func(verb string) bool { return strings.HasPrefix(p.Command, groupCommand(verb, p.Groups[0])+" ") }
+		if slices.ContainsFunc(verbs, has) || p.Command == rebalanceCommand { // that needs all that any of the verbs needs
 			quoted := "'" + p.Command + "'"
 			p.Text, p.Command = strings.Replace(p.Text, quoted, quoted+" (once "+when+")", 1), groupCommand("status", p.Groups[0])
 		}

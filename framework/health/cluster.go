@@ -96,6 +96,9 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		out.Nodes = append(out.Nodes, *n)
 	}
 	slices.SortFunc(out.Nodes, func(a, b service.NodeHealth) int { return cmp.Compare(a.Name, b.Name) })
+	if out.AutoMoves = s.AutoMoves; HasZones(s) {
+		out.Zones = zonesOf(out.Nodes, out.Groups)
+	}
 	out.Problems = merge(problems)
 	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note
 	return out
@@ -162,8 +165,8 @@ func merge(all []service.Problem) []service.Problem {
 	out, index, covered, risks := []service.Problem{}, map[kind]int{}, map[kind]bool{}, map[int]int{}
 	for _, p := range all {
 		k := kind{name: p.Name, node: p.Node}
-		if slices.Contains(ofOneMachine, p.Name) {
-			k.text = p.Text // its advice names the group
+		if slices.Contains(ofOneMachine, p.Name) || slices.Contains(ofPlacement, p.Name) {
+			k.text = p.Text // it names the group, or its zones
 		}
 		for _, s := range p.Covers {
 			if covered[kind{name: s.Name, node: s.Node}] = true; p.Node == "" && s.Node != "" {

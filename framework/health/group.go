@@ -70,7 +70,7 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 	for _, m := range gs.Membership.Members {
 		ids = append(ids, m.ID)
 	}
-	h, answering := &gs.Health, 0
+	h, answering, working := &gs.Health, 0, Spread{}
 	for _, id := range service.SortedIDs(ids) {
 		r := replicaStatus(s, id, reports, &leader)
 		gs.Replicas = append(gs.Replicas, r)
@@ -79,12 +79,18 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 		}
 		if isVoter(&r) && r.Condition.Works() {
 			h.Working++
+			working[ZoneOf(s, id)]++
 		}
 	}
 	h.Voters, h.Wanted = gs.Membership.Voters(), s.WantedVoters(g, gs.Membership)
 	h.Serves = leader.Leads() && Of(&gs, leader.Status.Node).Condition.Works() && answering >= quorum(h.Voters)
+	h.Tied = g.IsTied()
 	if h.Serves {
-		h.Survives = max(0, h.Working-quorum(h.Voters))
+		survives := Survives(h.Voters, working)
+		h.Survives = survives.Nodes
+		if HasZones(s) {
+			h.SurvivesZones, h.NeedsZones = survives.Zones, survives.Needs
+		}
 	}
 	h.Problems, gs.Problems = groupProblems(s, g, &gs, reports, &leader, away), []string{}
 	for _, p := range h.Problems {

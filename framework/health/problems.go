@@ -52,6 +52,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkQuorum()
 	e.checkRoom(leader.NoRoom)
 	e.checkVoters()
+	e.checkPlacement()
 	e.checkSwitch(leader.SwitchFor)
 	e.checkQuota()
 	e.postponeRefused()
@@ -281,12 +282,19 @@ func DescribeMove(s *catalogue.State, m *catalogue.Move, gs *service.GroupStatus
 	switch from, to := s.NameOf(m.From), s.NameOf(m.To); {
 	case m.InPlace():
 		text = "the replica on " + to + " is being replaced by a new one"
+	case m.Second != "":
+		text = "the learners on " + to + " and " + s.NameOf(m.Second) + " are being promoted"
+	case m.Promotes():
+		text = "the learner on " + to + " is being promoted"
 	case m.From == "":
 		text = "a replica is being added on " + to
 	case m.To == "":
 		text = "the replica on " + from + " is being removed"
 	default:
 		text = "a replica is moving from " + from + " to " + to
+	}
+	if m.Auto {
+		text += ", by the cluster's own choice"
 	}
 	switch fresh := Of(gs, m.To); {
 	case m.Back:

@@ -31,6 +31,8 @@ type Report struct {
 	// The other fields are set by a leader. Earlier releases send no Followers.
 	Peers     []engine.PeerProgress      `json:"peers,omitempty"`
 	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`
+	// FileBytes is the size of its log and snapshots, if its machine does not count its size; 0 if that is not known.
+	FileBytes int64 `json:"file_bytes,omitempty"`
 	// Stuck has the followers that make no progress, each with the reason.
 	Stuck map[engine.NodeID]string `json:"stuck,omitempty"`
 	// NoRoom is why the leader takes only commands that free room; "" if it takes all.

@@ -105,7 +105,15 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 	case g.isVoter(from) && g.isVoter(to) && h.Voters <= h.Wanted:
 		return nil, engine.ErrConflict.Because("node %s is a voter of group %q already, so the group would have one voter fewer: choose another node, or use 'diarchy group remove'", name(to), g.Name)
 	}
-	return &catalogue.Move{From: from, To: to, Vote: g.owesVote(from)}, nil
+	ties := g.owesVote(from) && g.State.Successor(from) == "" // to replace a lost disk is a repair, and no choice of nodes
+	return &catalogue.Move{From: from, To: to, Vote: g.owesVote(from), Ties: ties}, nil
+}
+
+// RemovalTies reports whether an operator ties a group by removing a replica: a voter, or one that the cluster would
+// otherwise put back.
+func RemovalTies(g *catalogue.Group, id engine.NodeID) bool {
+	planned := g.Move != nil && g.Move.Planned && g.Move.To == id
+	return planned || slices.Contains(g.Placed, id) && (g.System || !slices.Contains(g.Learners, id))
 }
 
 // StaysInPlace is the refusal to replace a voter that runs by a replica on the same node.
@@ -119,17 +127,38 @@ func lacksOnlyItsMachine(r *service.ReplicaStatus) bool {
 	return r.Err == "" && (r.Machine.State == "down" || r.Machine.State == "halted")
 }
 
-// systemVotersMin is how many voters the system group keeps, unless the operator agrees to
-// fewer.
-const systemVotersMin = 3
+// successor returns the node that should get the place of a replica that leaves its node, or "". It reports too
+// whether the group can do without one.
+//
+// The learners of the system group are the cluster's own while automatic moves are on. They must not stand in the
+// way: one can take a voter's place, and one that has no other node in its zone just goes.
+func (g Group) successor(from engine.NodeID, candidates []engine.NodeID) (to engine.NodeID, dispensable bool) {
+	if !g.System || !g.State.AutoMoves {
+		return g.State.Spare(g.Group, from, candidates), false
+	}
+	zone := func(id engine.NodeID) string { return health.ZoneOf(g.State, id) }
+	if !g.owesVote(from) {
+		sameZone := slices.DeleteFunc(slices.Clone(candidates), func(id engine.NodeID) bool { return zone(id) != zone(from) })
+		return g.State.Spare(g.Group, from, sameZone), true
+	}
+	to = g.State.Spare(g.Group, from, candidates)
+	voters := health.SpreadOf(g.State, slices.DeleteFunc(g.Voters(), func(id engine.NodeID) bool { return id == from }))
+	for _, id := range g.Learners {
+		ready := g.isMember(id) && !g.isVoter(id) && !g.isLeaving(id) && health.Of(g.Status, id).Condition.Works()
+		if ready && (to == "" || voters[zone(id)] <= voters[zone(to)]) {
+			to = id
+		}
+	}
+	return to, false
+}
 
 // Evacuate chooses the move that takes a replica off its node, to the best of the candidates. If none
-// can take it, it is removed if "shrink" is true, or if the system group keeps systemVotersMin voters.
+// can take it, it is removed if "shrink" is true, or if the system group keeps enough voters.
 func (g Group) Evacuate(from engine.NodeID, candidates []engine.NodeID, shrink bool) (*catalogue.Move, error) {
 	if m := g.Move; m != nil && !m.InPlace() && g.isUnderWay(from, m.To) {
 		return m, nil
 	}
-	to := g.State.Spare(g.Group, from, candidates)
+	to, dispensable := g.successor(from, candidates)
 	if to == "" && len(g.Placed) == 1 {
 		return nil, engine.ErrConflict.Because("node %s has the only replica of group %q, and no other node can take it: start another node first, or destroy the group", g.State.NameOf(from), g.Name)
 	}
@@ -145,7 +174,7 @@ func (g Group) Evacuate(from engine.NodeID, candidates []engine.NodeID, shrink b
 		return nil, nil
 	case !g.isMember(from) && !g.owesVote(from):
 		to = ""
-	case to == "" && !shrink && (!g.System || left < systemVotersMin):
+	case to == "" && !shrink && !dispensable && (!g.System || left < catalogue.SystemVoters):
 		return nil, engine.ErrConflict.Because("no other node can take the replica of group %q: start another node first, or use --shrink to leave the group with %d replicas", g.Name, len(g.Placed)-1)
 	}
 	return &catalogue.Move{From: from, To: to, Vote: to != "" && g.owesVote(from)}, nil

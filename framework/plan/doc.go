@@ -1,5 +1,6 @@
-// Package plan decides how the members of a group change: which move begins (begin.go), and what
-// the next step of a move is (next.go).
+// Package plan decides how the members of a group change: which move begins (begin.go), what the next
+// step of a move is (next.go), which moves the cluster chooses itself (rebalance.go), and how long
+// those wait (waits.go).
 //
 // Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
 //

@@ -46,8 +46,12 @@ func (g Group) Next(m *catalogue.Move, a Attempt) Step {
 	}
 	fresh := health.Of(g.Status, m.To)
 	switch {
+	case m.Promotes():
+		return g.promote(m)
 	case m.Back:
 		return g.undo(m)
+	case m.Planned && g.IsTied() && !g.isVoter(m.To):
+		return Step{Refusal: errTied}
 	case m.To == "":
 		return g.leave(m.From, a)
 	case m.To != m.From && !g.isVoter(m.To) && g.isLeaving(m.To):
@@ -73,6 +77,36 @@ func (g Group) Next(m *catalogue.Move, a Attempt) Step {
 		return change(engine.Promote, m.To)
 	}
 	return g.leave(m.From, a)
+}
+
+var errTied = engine.ErrConflict.Because("an operator has tied the group to its nodes")
+
+// promote gives one learner a vote, or two. With two it is both or neither: between the two steps the group has two
+// voters, and stops with the loss of either. So it begins only while both work, and waits for no slow one after that.
+func (g Group) promote(m *catalogue.Move) Step {
+	pending := slices.DeleteFunc(m.Targets(), g.isVoter)
+	halfway := len(pending) < len(m.Targets())
+	switch {
+	case len(pending) == 0:
+		return Step{Stage: catalogue.Finished}
+	case m.Back && g.isVoter(m.To) && !g.IsTied(): // in a group that was tied meanwhile, the vote may be the operator's
+		return change(engine.Demote, m.To)
+	case m.Back:
+		return Step{Stage: catalogue.Abandoned}
+	case g.IsTied() && !halfway:
+		return Step{Refusal: errTied}
+	}
+	for _, id := range pending {
+		switch fresh := health.Of(g.Status, id); {
+		case !g.isMember(id) || g.isLeaving(id):
+			return Step{Refusal: engine.ErrConflict.Because("node %s is being drained, or is no member any more", g.State.NameOf(id))}
+		case !fresh.Condition.Works():
+			step := g.await(fresh)
+			step.Stalled = step.Stalled || halfway
+			return step
+		}
+	}
+	return change(engine.Promote, pending[0])
 }
 
 func (g Group) isLeaving(id engine.NodeID) bool {

@@ -81,6 +81,12 @@ type GroupHealth struct {
 	Wanted  int `json:"wanted"`
 	// Survives is how many more voters the group can lose; 0 if it does not serve.
 	Survives int `json:"survives"`
+	// SurvivesZones is how many whole zones it can lose now, whichever they are. If that is none, NeedsZones has those
+	// whose loss would stop it. Both are empty if it does not serve, or if no node has a zone.
+	SurvivesZones int      `json:"survives_zones,omitempty"`
+	NeedsZones    []string `json:"needs_zones,omitempty"`
+	// Tied is true if the group is tied to its nodes: see Rebalancer.
+	Tied bool `json:"tied,omitempty"`
 	// Problems has the same problems as GroupStatus.Problems, the worst first.
 	Problems []Problem `json:"problems"`
 }
@@ -133,6 +139,23 @@ type ClusterHealth struct {
 	// Nodes and Groups are sorted by name.
 	Nodes  []NodeHealth   `json:"nodes"`
 	Groups []GroupSummary `json:"groups"`
+	// Zones is sorted by name too, and is empty if no node has a zone.
+	Zones []ZoneHealth `json:"zones,omitempty"`
+	// AutoMoves is true if the cluster moves replicas by itself, so that groups survive more.
+	AutoMoves bool `json:"auto_moves,omitempty"`
+}
+
+// NoZone stands for the nodes without a zone, in a cluster where others have one. They count as one more zone.
+const NoZone = "(none)"
+
+// ZoneHealth is one zone in ClusterHealth.
+type ZoneHealth struct {
+	Name string `json:"name"`
+	// Nodes is how many nodes the zone has, and Reachable how many of them answer.
+	Nodes     int `json:"nodes"`
+	Reachable int `json:"reachable"`
+	// NeededBy are the groups that would lose their quorum if all these nodes stopped now.
+	NeededBy []string `json:"needed_by"`
 }
 
 // NodeHealth is one node in ClusterHealth.

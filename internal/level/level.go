@@ -105,6 +105,9 @@ const (
 	ArchiveForks = 6
 	// RestoreFirst: the catalogue says which groups a restore has created. These refuse commands until they are loaded.
 	RestoreFirst = 6
+	// Rebalancing: the cluster can choose moves itself. The catalogue says whether it does so unasked, and which
+	// groups are tied to their nodes. The system group can grow.
+	Rebalancing = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

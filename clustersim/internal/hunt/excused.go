@@ -41,6 +41,7 @@ var excuses = map[string]string{
 	`"no problem" is true`:                           advice,
 	`"no problem" knows of a replica that is behind`: advice,
 	"status names a node that gossip misses":         advice,
+	`"no problem" outlives the loss of a zone`:       advice,
 	"a restart waits for lost votes":                 advice,
 	"what the machine says of its snapshot is told":  advice,
 	"no intact disk is called damaged":               advice,

@@ -150,7 +150,7 @@ func (m *mending) isWell(s *pb.GroupStatusResponse) error {
 // choice, and a group's time stays ahead after a leader's clock was.
 func problems(s *pb.GroupStatusResponse) []string {
 	return slices.DeleteFunc(slices.Clone(s.GetProblems()), func(p string) bool {
-		return strings.Contains(p, "an even number") || strings.Contains(p, "behind the group's time") && !strings.Contains(p, "at risk")
+		return isPlacementNote(s, p) || strings.Contains(p, "an even number") || strings.Contains(p, "behind the group's time") && !strings.Contains(p, "at risk")
 	})
 }
 
@@ -179,6 +179,8 @@ func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
 			all = append(all, o.drain(words[1], true))
 		} else if words := rebuildIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.rebuild(nameOf(s), words[1]))
+		} else if asksForRebalance(p) {
+			all = append(all, o.rebalance())
 		}
 	}
 	return all

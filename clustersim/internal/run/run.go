@@ -36,7 +36,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
-		operator.OverlapKinds(o), operator.HalfwayKinds(o), planted)
+		operator.OverlapKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -54,6 +54,7 @@ func Counters() []string {
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
 	names = append(names, operator.HalfwayCounters()...)
+	names = append(names, operator.ZoneCounters()...)
 	names = append(names, clients.Counters()...)
 	return names
 }
@@ -112,6 +113,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Overlap,
 		op.Throw,
 		op.Wait,
+		op.LoseZones,
 		op.Rehearse,
 		op.ChangeBuilds,
 		users.Stop,

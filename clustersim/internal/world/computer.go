@@ -1,6 +1,7 @@
 package world
 
 import (
+	"cmp"
 	"fmt"
 	"net"
 	"slices"
@@ -42,6 +43,8 @@ type Computer struct {
 	// BlindToMemory is a planted fault: the node measures no shortage.
 	BlindToMemory atomic.Bool
 	hogs          atomic.Int32 // how many steps use up its memory
+	// FalseZone is a planted fault: the node names this zone. It is set before the first start.
+	FalseZone string
 
 	mu      sync.Mutex
 	enabled bool
@@ -143,7 +146,7 @@ func (c *Computer) PowerCut() {
 // config returns the agent's configuration.
 func (c *Computer) config() *config.Config {
 	s, conf := c.w.Plan.Setup, config.New()
-	conf.Name, conf.DataDir, conf.Zone = c.Name, DataDir, c.zone
+	conf.Name, conf.DataDir, conf.Zone = c.Name, DataDir, cmp.Or(c.FalseZone, c.zone)
 	conf.ReplaceAfter, conf.BalanceLeaders, conf.ManualUpgrade = s.ReplaceAfter, s.BalanceLeaders, s.ManualUpgrade
 	at := func(addr string) config.Listener { return config.Listener{Bind: addr, Advertise: addr} }
 	conf.Gossip.Listener, conf.Peer, conf.Client.Listener = at(c.gossipAddr()), at(net.JoinHostPort(c.Host, PeerPort)), at(c.ClientAddr())

@@ -51,8 +51,8 @@ func (r Roster) HasLeft(name string) bool {
 	})
 }
 
-// isUpgrading reports whether the nodes that are alive run different releases.
-func (r Roster) isUpgrading() bool {
+// IsUpgrading reports whether the nodes that are alive run different releases.
+func (r Roster) IsUpgrading() bool {
 	return slices.ContainsFunc(r.members, func(m service.NodeInfo) bool { return m.Status == "alive" && m.Version != r.version })
 }
 
@@ -102,7 +102,7 @@ func (r Roster) Absences(before Absences, now time.Time) Absences {
 // Overdue returns the nodes whose replicas are to be replaced, because they have been gone for the
 // given time. If that is 0, there are none.
 func (r Roster) Overdue(gone Absences, now time.Time, after time.Duration) (ids []engine.NodeID) {
-	if after <= 0 || !r.hasGossip || r.isUpgrading() { // a node may be down only because it is being upgraded
+	if after <= 0 || !r.hasGossip || r.IsUpgrading() { // a node may be down only because it is being upgraded
 		return nil
 	}
 	for id, since := range gone {

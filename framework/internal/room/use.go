@@ -31,12 +31,40 @@ const (
 // Use returns the newest measurement. If that one is old, it first starts another one and waits for it
 // briefly: a disk that hangs must not delay the caller.
 func (r *Watch) Use() Use {
-	u := &r.use
-	if r.cfg.Dir.Volatile {
-		return Use{}
+	if running := r.renewUse(); running != nil {
+		timer := time.NewTimer(measureWait)
+		defer timer.Stop()
+		select {
+		case <-running:
+		case <-timer.C:
+		}
 	}
+	return r.use.latest()
+}
+
+// FileBytes returns the size of a replica's log and snapshots, or 0 if that was not measured lately. It never
+// waits, but starts a measurement for the next call.
+func (r *Watch) FileBytes(group engine.UUID) int64 {
+	r.renewUse()
+	last := r.use.latest()
+	if time.Since(last.at) > 2*measureEvery {
+		return 0
+	}
+	return int64(last.Replicas[group].Log + last.Replicas[group].Snapshots)
+}
+
+func (u *use) latest() Use {
 	u.mu.Lock()
-	if u.running == nil && time.Since(u.last.at) >= measureEvery {
+	defer u.mu.Unlock()
+	return u.last
+}
+
+// renewUse starts a measurement if the last is old. It returns the channel of the one that is running, or nil.
+func (r *Watch) renewUse() <-chan struct{} {
+	u := &r.use
+	u.mu.Lock()
+	defer u.mu.Unlock()
+	if !r.cfg.Dir.Volatile && u.running == nil && time.Since(u.last.at) >= measureEvery {
 		u.running = make(chan struct{})
 		go func() {
 			now := r.measureUse()
@@ -47,19 +75,7 @@ func (r *Watch) Use() Use {
 			u.mu.Unlock()
 		}()
 	}
-	running := u.running
-	u.mu.Unlock()
-	if running != nil {
-		timer := time.NewTimer(measureWait)
-		defer timer.Stop()
-		select {
-		case <-running:
-		case <-timer.C:
-		}
-	}
-	u.mu.Lock()
-	defer u.mu.Unlock()
-	return u.last
+	return u.running
 }
 
 func (r *Watch) measureUse() Use {

@@ -1,0 +1,125 @@
+package health
+
+import (
+	"cmp"
+	"maps"
+	"slices"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// This file has the problems of a group's placement. They are about where the voters are, whether these work or not.
+
+const (
+	needsZone      = "needs-zone"
+	systemTooSmall = "system-too-small"
+	zoneUncovered  = "zone-without-catalogue"
+
+	rebalanceCommand = "diarchy rebalance"
+)
+
+// ofPlacement are those problems. Their texts name zones, and no group.
+var ofPlacement = []string{needsZone, systemTooSmall, zoneUncovered}
+
+func (e *examination) checkPlacement() {
+	zoned := HasZones(e.state)
+	if !zoned && !e.System || e.group.Move != nil || !HasLeader(e.GroupStatus) || e.Health.Voters < e.Health.Wanted {
+		return
+	}
+	var members, voters, others []engine.NodeID
+	for _, m := range e.Membership.Members {
+		if members = append(members, m.ID); m.Suffrage == engine.Voter {
+			voters = append(voters, m.ID)
+		}
+	}
+	if !e.System && Survives(len(voters), SpreadOf(e.state, voters)).Zones > 0 {
+		return // the usual case, which need not look at all nodes
+	}
+	for i := range e.state.Nodes {
+		if n := &e.state.Nodes[i]; n.IsFree() && !slices.Contains(voters, n.ID) && !slices.Contains(e.away, n.ID) {
+			others = append(others, n.ID)
+		}
+	}
+	spare := SpreadOf(e.state, others)
+	if e.state.SystemMayGrow(e.group) && Lacks(len(voters), len(others)) > 0 {
+		e.addMovable(systemTooSmall, "the loss of one node can stop the catalogue: it has %d of the 3 voters that the cluster has nodes for",
+			len(voters))
+	} else if zoned {
+		e.checkZones(SpreadOf(e.state, voters), spare)
+	}
+	if !e.System {
+		return
+	}
+	if zones := Uncovered(SpreadOf(e.state, members), spare); len(zones) > 0 {
+		e.addMovable(zoneUncovered, "the catalogue has no replica in zone %s, so it could not be recovered there", series(zones, "or"))
+	}
+}
+
+func (e *examination) checkZones(voters, spare Spread) {
+	needs := Survives(e.Health.Voters, voters).Needs
+	if len(needs) == 0 {
+		return
+	}
+	const text = "the loss of zone %s stops the group"
+	switch zones := series(needs, "or"); {
+	case MostZones(voters, spare) > 0:
+		e.addMovable(needsZone, text+", and another placement would survive the loss of any zone", zones)
+	case e.Health.Voters < 3:
+		e.add(service.Note, needsZone, "", text+": it takes three voters in three zones to survive the loss of any", zones)
+	default:
+		e.add(service.Note, needsZone, "", text+": to survive the loss of any, it needs nodes in more zones, or more nodes in the others", zones)
+	}
+}
+
+// addMovable notes a problem that the moves of package plan mend, and says how they come about.
+func (e *examination) addMovable(name, format string, args ...any) {
+	p := e.add(service.Warning, name, "", format, args...)
+	switch {
+	case e.state.FeatureLevel() < level.Rebalancing:
+		p.Severity = service.Note // a warning would hold up the upgrade that brings the remedy
+		mention(p, "; '%s' mends that once the cluster's upgrade is finished", rebalanceCommand)
+	case e.group.IsTied():
+		p.Severity = service.Note
+		mention(p, "; the group is tied to its nodes, see '%s'", "diarchy group untie --help")
+	case e.Health.Working < e.Health.Voters || e.Switch != nil:
+		mention(p, "; '%s' mends that once all voters work, and no switch is under way", rebalanceCommand)
+	case e.state.AutoMoves:
+		advise(p, "; the cluster mends that by itself when the nodes have been up for long enough, and '%s' does it now", rebalanceCommand)
+	default:
+		advise(p, "; '%s' mends that", rebalanceCommand)
+		mention(p, ", and '%s' lets the cluster do so by itself", rebalanceCommand+" --auto on")
+	}
+}
+
+// zonesOf sums the nodes up by zone. A zone is needed by the groups that need it as a whole, or one of its nodes.
+func zonesOf(nodes []service.NodeHealth, groups []service.GroupSummary) (out []service.ZoneHealth) {
+	zones := map[string]*service.ZoneHealth{}
+	for _, n := range nodes {
+		name := cmp.Or(n.Zone, service.NoZone)
+		if zones[name] == nil {
+			zones[name] = &service.ZoneHealth{Name: name, NeededBy: []string{}}
+		}
+		z := zones[name]
+		z.Nodes++
+		if n.Reachable {
+			z.Reachable++
+		}
+		z.NeededBy = append(z.NeededBy, n.NeededBy...)
+	}
+	for _, g := range groups {
+		for _, name := range g.Health.NeedsZones {
+			if z := zones[name]; z != nil {
+				z.NeededBy = append(z.NeededBy, g.Name)
+			}
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(zones)) {
+		z := zones[name]
+		slices.Sort(z.NeededBy)
+		z.NeededBy = slices.Compact(z.NeededBy)
+		out = append(out, *z)
+	}
+	return out
+}

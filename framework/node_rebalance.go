@@ -1,0 +1,240 @@
+package framework
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"sync"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/view"
+	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// This file has the moves of plan.Improve and plan.Rebalance on an operator's command. node_improve.go makes
+// the former by itself.
+
+var _ service.Rebalancer = (*Node)(nil)
+
+// Rebalance implements service.Rebalancer.
+func (n *Node) Rebalance(ctx context.Context, dryRun bool) (service.RebalanceReport, error) {
+	ctx, cancel := withDefaultTimeout(ctx, replaceTimeout)
+	defer cancel()
+	rep, err := n.planner.rebalance(ctx, dryRun)
+	return rep, n.router.clientError(err)
+}
+
+// SetAutoMoves implements service.Rebalancer.
+func (n *Node) SetAutoMoves(ctx context.Context, on bool) error {
+	return n.changeRebalancing(ctx, "automatic moves", catalogue.Command{Op: catalogue.OpAutoMoves, Cancel: !on})
+}
+
+// SetTied implements service.Rebalancer.
+func (n *Node) SetTied(ctx context.Context, group string, tied bool) error {
+	t, err := n.catalogue.resolve(ctx, group)
+	if err != nil {
+		return err
+	}
+	c := catalogue.Command{Op: catalogue.OpTie, ID: t.info.ID, Tie: catalogue.Untied}
+	if tied {
+		c.Tie = catalogue.Tied
+	}
+	return n.changeRebalancing(ctx, "tying a group to its nodes", c)
+}
+
+func (n *Node) changeRebalancing(ctx context.Context, what string, c catalogue.Command) error {
+	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
+	defer cancel()
+	n.catalogue.renew(ctx)
+	if err := n.views.Get().NeedsLevel(what, level.Rebalancing); err != nil {
+		return err
+	}
+	_, err := n.catalogue.change(ctx, c)
+	return n.router.clientError(err)
+}
+
+// A prospect is what the nodes have answered about some groups, and about their own room.
+type prospect struct {
+	state  *catalogue.State
+	groups []plan.Group
+	nodes  []service.NodeInfo // those that are free, and have a sound disk and room to spare
+	bytes  map[engine.UUID]int64
+}
+
+func (pl *planner) prospect(ctx context.Context, v *view.View, groups []*catalogue.Group) *prospect {
+	answers := pl.survey.askAbout(ctx, v.State, groups)
+	p := &prospect{state: v.State, bytes: map[engine.UUID]int64{}}
+	for _, g := range groups {
+		reports := answers.On(g.ID)
+		judged := forPlan(v.State, g, reports)
+		p.groups = append(p.groups, judged)
+		switch use := health.UsageOf(judged.Status); {
+		case use.Counted:
+			p.bytes[g.ID] = use.Size
+		case g.System:
+			encoded, _ := json.Marshal(v.State) // no field can fail
+			p.bytes[g.ID] = int64(len(encoded))
+		default:
+			p.bytes[g.ID] = cmp.Or(reports.Best().FileBytes, -1)
+		}
+	}
+	for _, id := range pl.gossip.Roster(v).Candidates() {
+		if a := answers[id]; a.Reached && a.Info.Disk.Hangs == 0 && len(a.Info.Short) == 0 {
+			p.nodes = append(p.nodes, room.WithPlaced(a.Info, v.State))
+		}
+	}
+	return p
+}
+
+// takers is a plan.Takers.
+func (p *prospect) takers(g *catalogue.Group) (ids []engine.NodeID) {
+	for _, info := range p.nodes {
+		if slices.Contains(info.Engines, g.Engine) && room.ForReplica(info, g.GroupSpec) == nil {
+			ids = append(ids, info.ID)
+		}
+	}
+	return ids
+}
+
+func (p *prospect) describe(proposal plan.Proposal) service.PlannedMove {
+	m := service.PlannedMove{Group: proposal.Group.Name, From: p.state.NameOf(proposal.Move.From), Purpose: proposal.Purpose}
+	for _, id := range proposal.Move.Targets() {
+		m.To = append(m.To, p.state.NameOf(id))
+	}
+	if proposal.Copies {
+		m.Bytes = p.bytes[proposal.Group.ID]
+	}
+	return m
+}
+
+// mayBegin returns the proposals that can begin now: the first of each group, and only so many that the whole
+// cluster has no more than beginsMax planned moves, however long these take.
+func mayBegin(s *catalogue.State, proposals []plan.Proposal) []plan.Proposal {
+	room, first := beginsMax, map[engine.UUID]bool{}
+	for _, g := range s.AllGroups() {
+		if g.Move != nil && g.Move.Planned {
+			room--
+		}
+	}
+	var now []plan.Proposal
+	for _, p := range proposals {
+		if len(now) < room && !first[p.Group.ID] {
+			now = append(now, p)
+		}
+		first[p.Group.ID] = true
+	}
+	return now
+}
+
+// beginProposed records a proposed move in the catalogue.
+func (pl *planner) beginProposed(ctx context.Context, p plan.Proposal) (*job, error) {
+	t, err := pl.mover.router.target(p.Group.ID, p.Group.Name)
+	if err != nil {
+		return nil, err
+	}
+	return pl.mover.begin(ctx, t, p.Group, p.Move, false)
+}
+
+// rebalance makes the next moves. If there are none, it first waits for the planned moves of others, and briefly for
+// groups that are held: just after a move, a new leader has yet to hear from all voters.
+func (pl *planner) rebalance(ctx context.Context, dryRun bool) (rep service.RebalanceReport, err error) {
+	var seen uint64
+	for patience := restTicks; ; notify.Sleep(ctx, pl.cfg.Tick) {
+		known := pl.catalogue.renew(ctx)
+		v := pl.views.Get()
+		if err := v.NeedsLevel("rebalancing", level.Rebalancing); err != nil {
+			return rep, err
+		}
+		p := pl.prospect(ctx, v, v.State.AllGroups())
+		if ctx.Err() != nil { // then no node has answered
+			return rep, engine.ErrDeadline.Because("no move could begin in time: 'diarchy status' shows those that are under way")
+		}
+		slices.SortStableFunc(p.groups, func(a, b plan.Group) int { return cmp.Compare(p.bytes[a.ID], p.bytes[b.ID]) })
+		proposals := plan.Rebalance(v.State, p.groups, p.takers)
+		skipped, passing, busy := skippedOf(p.groups)
+		rep = service.RebalanceReport{Skipped: skipped, AutoMoves: v.State.AutoMoves}
+		switch now := mayBegin(v.State, proposals); {
+		case dryRun:
+			for _, proposal := range proposals {
+				rep.Moves = append(rep.Moves, p.describe(proposal))
+			}
+			unmeasured := slices.ContainsFunc(rep.Moves, func(m service.PlannedMove) bool { return m.Bytes < 0 })
+			if rep.Done = !unmeasured || patience < restTicks; rep.Done {
+				return rep, nil
+			}
+			patience-- // the question has made the leaders measure their files
+		case !known && patience == 0:
+			return rep, engine.ErrNoQuorum.Because("no replica can move while the group system has no leader: see 'diarchy status'")
+		case known && len(now) > 0:
+			if rep.Moves, err = pl.carryOut(ctx, p, now); err != nil || len(rep.Moves) > 0 {
+				rep.Left = len(proposals) - len(rep.Moves)
+				return rep, err
+			}
+		case known && (busy || len(proposals) > 0):
+			if seen = cmp.Or(seen, v.State.Number); seen != v.State.Number { // others make progress, so the caller's time begins anew
+				rep.Left = len(proposals)
+				return rep, nil
+			}
+		case !known, passing && patience > 0:
+			patience--
+		default:
+			rep.Done = true
+			return rep, nil
+		}
+	}
+}
+
+// skippedOf lists the groups that are held. It reports whether that may pass for any of them, and whether one
+// has a planned move that can go on.
+func skippedOf(groups []plan.Group) (skipped []service.SkippedGroup, passing, busy bool) {
+	whys := map[string]string{}
+	for _, g := range groups {
+		if why, passes := g.Held(); why != "" {
+			whys[g.Name], passing = why, passing || passes
+		}
+		busy = busy || g.Move != nil && g.Move.Planned && health.HasLeader(g.Status)
+	}
+	for _, name := range slices.Sorted(maps.Keys(whys)) {
+		skipped = append(skipped, service.SkippedGroup{Group: name, Why: whys[name]})
+	}
+	return skipped, passing, busy
+}
+
+// carryOut makes moves side by side, and returns those that were made. An error is that of one move, and says
+// nothing of the others. It is no error if another change came first.
+func (pl *planner) carryOut(ctx context.Context, p *prospect, proposals []plan.Proposal) (made []service.PlannedMove, err error) {
+	errs := make([]error, len(proposals))
+	var running sync.WaitGroup
+	for i, proposal := range proposals {
+		running.Go(func() {
+			var j *job
+			if j, errs[i] = pl.beginProposed(ctx, proposal); errs[i] == nil {
+				errs[i] = j.run(ctx)
+			}
+		})
+	}
+	running.Wait()
+	for i, proposal := range proposals {
+		switch m := p.describe(proposal); {
+		case errs[i] == nil:
+			made = append(made, m)
+		case errors.Is(errs[i], engine.ErrChangeInProgress), errors.Is(errs[i], engine.ErrNoSuchGroup):
+		case err == nil:
+			failure := *engine.AsError(errs[i])
+			failure.Message = fmt.Sprintf("the move of group %q to %s: %s; repeat the command, or leave the group out with 'diarchy group tie %[1]s'",
+				m.Group, m.To[0], errs[i])
+			err = &failure
+		}
+	}
+	return made, err
+}
