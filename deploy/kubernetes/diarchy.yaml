@@ -58,6 +58,13 @@ spec:
         fsGroup: 65532
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
+      # A pod's volume keeps it in its first zone. ScheduleAnyway lets the pods start on nodes without zones too.
+      topologySpreadConstraints:
+        - topologyKey: topology.kubernetes.io/zone
+          maxSkew: 1
+          whenUnsatisfiable: ScheduleAnyway
+          labelSelector:
+            matchLabels: {app.kubernetes.io/name: diarchy}
       affinity:
         podAntiAffinity:
           preferredDuringSchedulingIgnoredDuringExecution:
@@ -75,6 +82,9 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            # Empty unless Kubernetes copies this label from the node to the pod: see docs/installing.md.
+            - name: DIARCHY_ZONE
+              valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: DIARCHY_CLIENT_ADVERTISE, value: "$(POD).diarchy-nodes.$(NAMESPACE).svc:7960"}
             - {name: DIARCHY_TLS_CERT_FILE, value: /run/diarchy/$(POD).pem}
             - {name: DIARCHY_TLS_KEY_FILE, value: /run/diarchy/$(POD)-key.pem}

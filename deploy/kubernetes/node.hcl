@@ -1,5 +1,5 @@
 # The configuration of all nodes. Each is named after its pod. diarchy.yaml sets what differs:
-# client.advertise, tls.cert_file and tls.key_file.
+# zone, client.advertise, tls.cert_file and tls.key_file.
 
 # The image names the volume's root in DIARCHY_DATA_DIR. A new node uses this directory instead
 # if everyone may write to that root, as on kind and k3s.

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
@@ -236,6 +237,22 @@ func TestNoRoomAlert_monitoring(t *testing.T) {
 		f.do(cl.FullDisk(n))
 	}
 	f.awaitAlert("NoRoom")
+}
+
+// TestBadlyPlacedAlert_monitoring has two voters of a group in one zone, and a third zone without any.
+func TestBadlyPlacedAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	cl := startNodes(t, 4, func(node int) string { return fmt.Sprintf("zone = \"%c\"\n", "aabc"[node]) })
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	c := f.connect()
+	f.do(c.SetAutoMoves(t.Context(), false))
+	_, err := c.CreateGroup(t.Context(), &pb.GroupSpec{Name: "orders", Nodes: []string{cl.Nodes[0].Name, cl.Nodes[1].Name, cl.Nodes[2].Name}})
+	f.do(err)
+	f.do(c.Group("orders").SetTied(t.Context(), false))
+	f.awaitAlert("BadlyPlaced", `group="orders"`)
+	f.await("the metric", `diarchy_group_survives_zone_losses{group="orders"} == 0`)
 }
 
 func TestArchiveAlert_monitoring(t *testing.T) {

@@ -109,6 +109,16 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaQuarantined", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="needs-zone",severity="warning"}', values: '1+0x19 stale'}
+      - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n2",problem="needs-zone",severity="warning"}', values: '_x20 1+0x20'} # another leader
+      - {series: 'diarchy_group_problem{job="diarchy",group="tied",instance="n1",problem="needs-zone",severity="note"}', values: '1+0x40'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 25m} # the cluster may still mend it
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 35m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyBadlyPlaced", alertstate="firing", group="orders", job="diarchy", problem="needs-zone", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="past-rewritten",severity="critical"}', values: '1+0x10'}
       - {series: 'diarchy_group_problem{job="diarchy",group="stock",instance="n1",problem="build-changed",severity="note"}', values: '1+0x10'}
     promql_expr_test:

@@ -34,6 +34,14 @@ groups:
           summary: 'Group {{ $labels.group }} has too few voters'
           description: 'It has {{ $value }} fewer than it should. ''diarchy status'' names the command that helps.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-replica-is-down-or-behind
+      - alert: DiarchyBadlyPlaced
+        expr: 'max by (job, group, problem) (diarchy_group_problem{problem=~"needs-zone|system-too-small|zone-without-catalogue",severity="warning"}) == 1'
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Group {{ $labels.group }} would survive more on other nodes'
+          description: 'It has the problem {{ $labels.problem }}. ''diarchy rebalance --dry-run'' shows the moves that help.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-group-is-badly-placed
       - alert: DiarchyReplicaDown
         expr: 'min by (job, group, member) (diarchy_member_up) == 0 or min by (job, group, instance) (diarchy_replica_running) == 0'
         for: 5m

@@ -66,7 +66,12 @@ group "on-vsr" {
 // configuration blocks of a node; the first node is 0.
 func start(t *testing.T, blocks func(node int) string, names ...string) *dev.Cluster {
 	t.Helper()
-	cl, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: t.TempDir(), Nodes: 3, BlocksOf: blocks, AnyPorts: true, Faults: true})
+	return startNodes(t, 3, blocks, names...)
+}
+
+func startNodes(t *testing.T, nodes int, blocks func(node int) string, names ...string) *dev.Cluster {
+	t.Helper()
+	cl, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: t.TempDir(), Nodes: nodes, BlocksOf: blocks, AnyPorts: true, Faults: true})
 	if err != nil {
 		t.Fatal(err)
 	}

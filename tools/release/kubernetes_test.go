@@ -69,6 +69,9 @@ func TestKubernetes(t *testing.T) {
 	if start, ready := c.StartupProbe.HTTPGet.Path, c.ReadinessProbe.HTTPGet.Path; start != "/readyz/restart" || ready != "/readyz/clients" {
 		t.Errorf("updates wait for %s, and the Service for %s", start, ready)
 	}
+	if spread := set.Spec.Template.Spec.TopologySpreadConstraints; len(spread) != 1 || spread[0].TopologyKey != corev1.LabelTopologyZone {
+		t.Errorf("the pods are not spread over zones: %+v", spread)
+	}
 	if budget.Spec.MaxUnavailable.IntValue() != 1 {
 		t.Errorf("disruption budget: %+v", budget.Spec)
 	}
