@@ -11,7 +11,7 @@ func (e *replica) registerMetrics(c *engine.Config) (unregister func(), err erro
 		enginekit.Gauge("term", "The newest term this replica knows.", func() float64 { return float64(e.Status().Term) }),
 		enginekit.Counter("snapshots_installed_total", "Snapshots of other replicas installed here.", nil, e.installs.Load),
 		enginekit.Counter("restarts_total", "Restarts of raft after a snapshot replaced entries that it still remembered.", nil, e.restarts.Load),
-		enginekit.Counter("silences_total", "Times that this replica stopped leading because its entries reached no majority.", nil, e.reach.silences.Load),
+		enginekit.Counter("silences_total", "Leaderships given up because entries reached no majority.", nil, e.reach.silences.Load),
 		enginekit.Counter("storage_stalls_total", "Storage calls that did not return in time.", nil, e.store.watch.count),
 	}
 	if _, _, known := e.logWrites(); known {

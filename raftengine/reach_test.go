@@ -150,3 +150,15 @@ func TestLeaderGivesWayWithoutNewConnections(t *testing.T) {
 		}
 	})
 }
+
+func TestLossyLinksCostNoLeader(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		term := l.E.Status().Term
+		c.Network.Memory().SetQualityAll(memnet.Quality{Delay: 40 * time.Millisecond, Loss: 0.01})
+		for end := time.Now().Add(10 * time.Minute); time.Now().Before(end); time.Sleep(time.Second) {
+			l.Write(longCommand)
+		}
+		l.wantToStay(term)
+	})
+}

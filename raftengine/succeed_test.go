@@ -38,13 +38,11 @@ func TestKilledLeaderIsReplacedAtOnce(t *testing.T) {
 			l.Write(longCommand)
 		}},
 		"the first is down": {5, 1, 1, func(_ *cluster, _ *node, f []*node) { f[0].kill() }},
-		"the first has stale connections": {3, 0, 1, func(c *cluster, l *node, f []*node) {
-			for _, to := range []*node{f[0], l} {
-				if err := c.Leader().E.Transfer(c.T.Context(), to.ID); err != nil {
-					c.T.Fatal(err)
-				}
+		"the first has stale connections": {3, 0, 1, func(c *cluster, _ *node, f []*node) {
+			to, req := f[1].E.id, &raft.RequestPreVoteRequest{RPCHeader: newTimeoutNow().RPCHeader}
+			if err := f[0].E.trans.RequestPreVote(to, raft.ServerAddress(to), req, new(raft.RequestPreVoteResponse)); err != nil {
+				c.T.Fatal(err)
 			}
-			time.Sleep(time.Second)
 			c.Network.Memory().Reset(string(f[0].ID), string(f[1].ID))
 		}},
 	} {
@@ -58,7 +56,8 @@ func TestKilledLeaderIsReplacedAtOnce(t *testing.T) {
 				for _, wait := range []time.Duration{250 * time.Millisecond, 10 * time.Second} {
 					time.Sleep(wait)
 					if s := f[tc.next].E.Status(); s.Role != engine.RoleLeader || s.Term != term+tc.terms || s.Handed {
-						t.Fatalf("after %s, want %s to lead in term %d; handed is %v:\n%s", wait, f[tc.next].ID, term+tc.terms, s.Handed, c.Describe())
+						t.Fatalf("after %s, want %s to lead in term %d; handed is %v:\n%s",
+							wait, f[tc.next].ID, term+tc.terms, s.Handed, c.Describe())
 					}
 				}
 			})

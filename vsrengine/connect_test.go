@@ -246,3 +246,42 @@ func TestDeadConnectionCausesNoDoubt(t *testing.T) {
 		}
 	})
 }
+
+// TestDeadConnectionEndsNoOther: the primary sends on the connections that the backups have offered. When those die, it
+// keeps its own, whose end would make the backups doubt it.
+func TestDeadConnectionEndsNoOther(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		for _, n := range c.Nodes {
+			n.Config.Options = map[string]string{"suspect_after": "10s"}
+		}
+		conns, lead := c.recordConns(), c.Nodes[2]
+		c.Start()
+		if first := c.Leader(); first != lead {
+			if err := first.E.Transfer(t.Context(), lead.ID); err != nil {
+				t.Fatal(err)
+			}
+		}
+		loseLongOp := func() {
+			undo := c.Network.Memory().Inject(memnet.Fault{Quality: memnet.Quality{MTU: 1400}})
+			ref := lead.Send(strings.Repeat("x", 4000))[0]
+			time.Sleep(3500 * time.Millisecond)
+			undo()
+			if err := lead.Outcome(ref).Err; err != nil {
+				t.Fatal(err)
+			}
+		}
+		conns.sharedBy(c.Leader(lead))
+		loseLongOp() // now there are older connections that work, so the idle ones do not count as forgotten too
+		time.Sleep(5 * time.Second)
+		shared := conns.sharedBy(lead)
+		conns.mu.Lock()
+		before := slices.DeleteFunc(slices.Clone(conns.all), func(c *dialedConn) bool { return c.closed.Load() })
+		conns.mu.Unlock()
+		loseLongOp()
+		for _, conn := range before {
+			if closed := conn.closed.Load(); closed != slices.Contains(shared, conn) {
+				t.Errorf("the connection from %s to %s: closed is %v", conn.LocalAddr(), conn.RemoteAddr(), closed)
+			}
+		}
+	})
+}

@@ -56,7 +56,8 @@ func (h *hub) checkLeader(node engine.NodeID) {
 			followers := h.followersOf(node)
 			turn := electionRoundTrips*roundTrip + time.Duration(len(followers))*electionWork
 			for g, l := range followers {
-				g.replica.LeaderEnded(Vacancy{Leader: raft.ServerID(node), Term: l.term, Turn: turn + g.patience, Spread: int(g.group.ID[15])})
+				v := Vacancy{Leader: raft.ServerID(node), Term: l.term, Turn: turn + g.patience, Spread: int(g.group.ID[15])}
+				g.replica.LeaderEnded(v)
 			}
 			return
 		case answered, errors.Is(err, context.DeadlineExceeded), !notify.Sleep(h.Context(), checkPause<<try):
