@@ -84,7 +84,11 @@ func (l *Ledger) enter(m *Machine, of engine.GroupIdentity, id ID) *history {
 		return h
 	}
 	h, g := &history{id: id, group: of, path: l.entries[:1:1]}, l.group(m.group)
-	l.histories[id], g.histories = h, append(g.histories, h)
+	l.histories[id] = h
+	if m.Past != FirstPast { // the image explains it
+		return h
+	}
+	g.histories = append(g.histories, h)
 	if lacks := g.unexplained(of); lacks != "" && g.expected[Create] > 0 { // the cluster makes groups of its own, to verify backups
 		l.fail(Caused, "%s is in the new history %x, which no %s explains", m, id[:4], lacks)
 	}

@@ -40,6 +40,9 @@ func VersionOf(machine string) string {
 // begin with the serial number of their entry, and the states of its sides.
 type Machine struct {
 	*kv.Machine
+	// Past may be set before the machine is opened.
+	Past Past
+
 	sides                sides
 	l                    *Ledger
 	node, group, version string
@@ -95,7 +98,7 @@ func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
 		if m.version == versions[BrokenMachine] {
 			m.l.fail(Agree, "%s serves, although its invariant is broken", m)
 		}
-		m.history = m.l.enter(m, group, id)
+		m.history = m.l.enter(m, group, m.Past.Of(id))
 		m.l.place(m)
 	})
 }

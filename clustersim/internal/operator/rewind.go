@@ -34,7 +34,7 @@ const (
 )
 
 // RewindCounters returns their names.
-func RewindCounters() []string { return []string{rewound, archiveGap} }
+func RewindCounters() []string { return []string{rewound, archiveGap, archiveForked, lineChosen} }
 
 // RewindKinds returns the steps of the continuous backup.
 func RewindKinds(o *Operator) []world.Kind {

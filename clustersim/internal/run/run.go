@@ -36,7 +36,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
-		operator.OverlapKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), planted)
+		operator.OverlapKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -117,6 +117,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Rehearse,
 		op.ChangeBuilds,
 		users.Stop,
+		op.Fork,
 		func() { bounds.Check(w) },
 		func() { bounds.Stop(w) },
 	} {

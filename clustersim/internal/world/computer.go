@@ -47,6 +47,7 @@ type Computer struct {
 	FalseZone string
 
 	mu      sync.Mutex
+	past    ledger.Past
 	enabled bool
 	holds   int
 	process *Process // nil while none runs

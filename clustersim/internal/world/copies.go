@@ -4,6 +4,8 @@ import (
 	"math/rand/v2"
 	"strings"
 
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
@@ -34,4 +36,48 @@ func (c *Computer) Clone(image SavedDisk) *Computer {
 	clone.Disk = newDisk(c.w, "clone of "+c.Name)
 	clone.Disk.Exchange(image)
 	return clone
+}
+
+// An Image has the disks of a whole cluster, all from one instant.
+type Image struct {
+	w         *World
+	computers []*Computer
+	disks     []SavedDisk
+}
+
+// SaveImage does not disturb the computers.
+func (w *World) SaveImage(r *rand.Rand, of []*Computer) Image {
+	image := Image{w: w, computers: of}
+	for _, c := range of {
+		image.disks = append(image.disks, c.Disk.SaveImage(r))
+	}
+	return image
+}
+
+// PutBack cuts the power of the computers, and starts them from the image, in the second past.
+func (image Image) PutBack() {
+	for i, c := range image.computers {
+		defer c.Hold()()
+		c.PowerCut()
+		c.Disk.Exchange(image.disks[i])
+		c.change(func() { c.past = ledger.SecondPast })
+	}
+}
+
+// StartCopy starts clones of the computers, in the second past. They reach each other and the store, but no other node.
+func (image Image) StartCopy() (clones []*Computer) {
+	cut := memnet.Fault{Cut: true}
+	for _, c := range image.w.Computers {
+		cut.From = append(cut.From, c.Host)
+	}
+	for i, c := range image.computers {
+		clones = append(clones, c.Clone(image.disks[i]))
+		cut.To = append(cut.To, clones[i].Host)
+	}
+	image.w.Net.Inject(cut)
+	for _, c := range clones {
+		c.joins, c.past = clones, ledger.SecondPast
+		c.Enable()
+	}
+	return clones
 }

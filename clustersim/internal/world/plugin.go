@@ -21,12 +21,17 @@ type plugin struct {
 // machines is World.Machines without a planted fault.
 func (w *World) machines(p *Process, group, name string) (fsm.Factory, error) {
 	factory, err := w.Ledger.Factory(p.Computer.Name, p.Alive, group, name)
-	if err != nil || w.Plan.Setup.PluginDelay == 0 {
-		return factory, err
+	if err != nil {
+		return nil, err
 	}
 	return func(ctx context.Context) (fsm.Machine, error) {
-		m, err := factory(ctx)
-		return &plugin{m.(*ledger.Machine), p.Computer, w.Plan.Setup.PluginDelay}, err
+		made, err := factory(ctx)
+		m := made.(*ledger.Machine)
+		m.Past = p.past
+		if w.Plan.Setup.PluginDelay == 0 {
+			return m, err
+		}
+		return &plugin{m, p.Computer, w.Plan.Setup.PluginDelay}, err
 	}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/agent"
@@ -23,6 +24,7 @@ type Process struct {
 	Computer *Computer
 
 	name      string
+	past      ledger.Past
 	fs        *files
 	net       *sockets
 	agent     atomic.Pointer[agent.Agent]
@@ -48,7 +50,10 @@ const (
 // startProcess does not block.
 func startProcess(c *Computer) *Process {
 	ctx, cancel := context.WithCancel(context.Background())
-	p := &Process{Computer: c, name: newProcessName(c), fs: newFiles(c.Disk), net: newSockets(c), terminate: cancel, ended: make(chan struct{})}
+	p := &Process{
+		Computer: c, name: newProcessName(c), past: c.past, fs: newFiles(c.Disk), net: newSockets(c),
+		terminate: cancel, ended: make(chan struct{}),
+	}
 	go p.run(ctx)
 	return p
 }

@@ -41,8 +41,9 @@ type World struct {
 	// Ledger knows what the machines were given.
 	Ledger *ledger.Ledger
 	Steps  Steps
-	// Store has the continuous backup. It outlives every computer.
-	Store memstore.Store
+	// Store has the continuous backup. It outlives every computer. SecondStore is the one that the nodes of the second past
+	// write to; only a planted fault makes it another.
+	Store, SecondStore memstore.Store
 	// SpoilBrittle is nil, or a planted fault that gets each new machine of BrittleGroup.
 	SpoilBrittle func(*Brittle)
 	// SpoilWaiting is nil, or a planted fault that changes which calls the machines of PatientGroup list.
@@ -77,6 +78,7 @@ func New(p plan.Plan, t *trace.Writer, drivers map[string]engine.Driver, engines
 		Plan: p, Trace: t, Net: memnet.New(p.Seed), Engines: engines, Store: memstore.New(),
 		counters: map[string]int{}, failed: make(chan struct{}),
 	}
+	w.SecondStore = w.Store
 	w.Drivers, w.Ledger = w.watchSeals(drivers), ledger.New(t, w.Fail)
 	w.Machines, w.Signers = w.machines, Deployer.Allowed(ProgramName+"*") // also for the built-in machines that it replaces
 	for _, g := range p.Setup.Groups {

@@ -39,6 +39,7 @@ type group struct {
 	// starting is the number of further calls of GroupStatus that report a leader which has not
 	// executed its log yet.
 	starting int
+	check    *service.ArchiveCheck
 }
 
 func newCluster(names ...string) *cluster {
@@ -86,6 +87,7 @@ func (c *cluster) GroupStatus(_ context.Context, name string) (service.GroupStat
 		return service.GroupStatus{}, engine.ErrNoSuchGroup
 	}
 	r := service.ReplicaStatus{Node: "n1", Reachable: true, Number: g.number, Applied: 9, Last: 9, Machine: service.MachineStatus{State: "running", Machine: g.Machine}}
+	r.ArchiveCheck = g.check
 	if g.starting > 0 {
 		g.starting--
 		r.Number, r.Applied = 0, 0

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
@@ -68,6 +69,25 @@ func TestSchedule(t *testing.T) {
 		second.Store(true) // it is 4 o'clock, and the node notices within 5 seconds that it leads
 		expect(time.Hour, "20000101T030000Z.backup 20000102T040005Z.backup")
 		expect(24*time.Hour, "20000102T040005Z.backup 20000103T030000Z.backup")
+	})
+}
+
+func TestAClusterThatMayBeACopyDeletesNoBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := newCluster("orders"), Dir(t.TempDir())
+		s := &Schedule{Cluster: c, store: dir, Keep: Keep{Last: 1}, Metrics: &Metrics{}, Logger: slog.New(slog.DiscardHandler)}
+		s.Leads, s.Continuous = func() bool { return true }, func() engine.UUID { return engine.UUID{1} }
+		s.Times, _ = ParseSchedule("0 3 * * *")
+		for i, forked := range []bool{true, true, true, false} {
+			c.groups["orders"].check = &service.ArchiveCheck{Forked: forked}
+			time.Sleep(time.Hour)
+			if _, err := s.runOnce(t.Context()); err != nil {
+				t.Fatal(err)
+			}
+			if got, want := strings.Fields(names(t, dir)), []int{1, 2, 3, 1}[i]; len(got) != want {
+				t.Fatalf("after backup %d: %v, want %d of them", i+1, got, want)
+			}
+		}
 	})
 }
 
