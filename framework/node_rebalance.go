@@ -231,8 +231,8 @@ func (pl *planner) carryOut(ctx context.Context, p *prospect, proposals []plan.P
 		case errors.Is(errs[i], engine.ErrChangeInProgress), errors.Is(errs[i], engine.ErrNoSuchGroup):
 		case err == nil:
 			failure := *engine.AsError(errs[i])
-			failure.Message = fmt.Sprintf("the move of group %q to %s: %s; repeat the command, or leave the group out with 'diarchy group tie %[1]s'",
-				m.Group, m.To[0], errs[i])
+			failure.Message = fmt.Sprintf("the move of group %q to %s: %s; repeat the command, "+
+				"or leave the group out with 'diarchy group tie %[1]s'", m.Group, m.To[0], errs[i])
 			err = &failure
 		}
 	}

@@ -88,7 +88,8 @@ func (rg *registration) register(ctx context.Context) {
 	}
 	self.SmallSystem = v.State.FeatureLevel() >= level.Rebalancing && rg.cfg.SystemReplicas < catalogue.SystemVoters
 	have := v.Nodes[rg.cfg.ID]
-	if have != nil && have.Name == self.Name && have.Version == self.Version && have.Zone == self.Zone && have.SmallSystem == self.SmallSystem {
+	if have != nil && have.Name == self.Name && have.Version == self.Version &&
+		have.Zone == self.Zone && have.SmallSystem == self.SmallSystem {
 		if rg.set(nil) {
 			rg.warnOfPredecessors(v)
 		}

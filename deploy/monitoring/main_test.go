@@ -71,7 +71,9 @@ func start(t *testing.T, blocks func(node int) string, names ...string) *dev.Clu
 
 func startNodes(t *testing.T, nodes int, blocks func(node int) string, names ...string) *dev.Cluster {
 	t.Helper()
-	cl, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: t.TempDir(), Nodes: nodes, BlocksOf: blocks, AnyPorts: true, Faults: true})
+	cl, err := dev.NewCluster(dev.ClusterConfig{
+		Binary: binary, Dir: t.TempDir(), Nodes: nodes, BlocksOf: blocks, AnyPorts: true, Faults: true,
+	})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -65,7 +65,8 @@ func newSite(t *testing.T, zones string, pictures ...string) *site {
 func (w *site) tell(group int, c catalogue.Command) {
 	c.ID = w.state.Groups[group].ID
 	results := make([]fsm.Result, 1)
-	if err := w.machine.Apply(w.t.Context(), fsm.Batch{Entries: []fsm.Entry{{Data: c.Encode()}}}, results); err != nil || results[0].Err != "" {
+	err := w.machine.Apply(w.t.Context(), fsm.Batch{Entries: []fsm.Entry{{Data: c.Encode()}}}, results)
+	if err != nil || results[0].Err != "" {
 		w.t.Fatal(err, results[0].Err)
 	}
 }

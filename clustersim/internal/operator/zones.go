@@ -30,7 +30,9 @@ const (
 func ZoneKinds(o *Operator) []world.Kind {
 	return []world.Kind{
 		task(ZoneKind, 4, 2, time.Second, 25*time.Second, o.failZone),
-		task("rebalance", 6, 2, 50*time.Millisecond, 30*time.Second, func(ctx context.Context, r *rand.Rand) { _ = o.run(ctx, r, o.rebalance()) }),
+		task("rebalance", 6, 2, 50*time.Millisecond, 30*time.Second, func(ctx context.Context, r *rand.Rand) {
+			_ = o.run(ctx, r, o.rebalance())
+		}),
 		task("tie a group", 10, 3, 10*time.Millisecond, 10*time.Second, o.changeTie),
 	}
 }
