@@ -360,6 +360,20 @@ func TestARestoreOfTheCatalogueAloneLeavesNoGroupWaiting(t *testing.T) {
 	})
 }
 
+func TestAGroupThatAwaitsItsRestoreIsNotBackedUpAsEmpty(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.must(r.node().DestroyGroup(r.ctx, "g", "g"))
+		_, err := r.node().CreateGroup(r.ctx, service.GroupSpec{Name: "g", Machine: "plugin:list@1", Replicas: 3, ForRestore: true})
+		r.must(err)
+		r.rest()
+		r.expectRefusal(latest, "had not loaded its data", "--cluster")
+		saved, err := backup.Save(r.ctx, r.node(), io.Discard, backup.SaveOptions{TempDir: t.TempDir()})
+		if r.must(err); !strings.Contains(fmt.Sprint(saved.Missing()), "had not loaded its data") {
+			t.Errorf("the backup lacks: %v", saved.Missing())
+		}
+	})
+}
+
 func TestAGroupThatARestoreCreatesRefusesCommandsUntilItIsLoaded(t *testing.T) {
 	for _, only := range [][]string{nil, {"g"}} { // the restore of the catalogue creates it, or its own
 		onEachEngine(t, testPace, func(t *testing.T, r *rig) {

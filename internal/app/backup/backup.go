@@ -206,6 +206,9 @@ func (s *saver) write(ctx context.Context, system GroupResult) (err error) {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
+		if r.Error == "" && isUnloaded(g, r.Number) {
+			r = GroupResult{Name: g.Name, Error: errUnloaded.Error()}
+		}
 		if r.Error != "" && s.isDestroyed(ctx, g) {
 			r = GroupResult{Name: g.Name, Destroyed: true}
 		}
@@ -221,6 +224,12 @@ func (s *saver) write(ctx context.Context, system GroupResult) (err error) {
 	}
 	return s.put(sumsFile, int64(s.sums.Len()), bytes.NewReader(bytes.Clone(s.sums.Bytes())))
 }
+
+// isUnloaded reports whether a group still waits for the restore that has created it. Its empty state is nobody's data.
+// Restored, it would end the wait, and the restore of the real data would then keep it.
+func isUnloaded(g service.GroupInfo, number uint64) bool { return g.RestoreFirst && number == 0 }
+
+var errUnloaded = errors.New("a restore had created it, and had not loaded its data yet: that is in the backup which was being restored")
 
 // silenceMax limits how long a group's leader may send nothing. The limit is high, because the
 // leader first writes the group's whole state to a file, and sends nothing meanwhile.

@@ -209,6 +209,8 @@ func (r *rewinder) play(ctx context.Context, g service.GroupInfo) (plan *archive
 		err = engine.ErrInternal.Because("the node has not said what it has played")
 	case info.Number < plan.Least.Number:
 		err = fmt.Errorf("the play stops after command %d, at an entry from a clock that was ahead. The log goes on, with earlier times, at least up to %s: --until %d", info.Number, plan.Least, plan.Least.Number)
+	case isUnloaded(g, info.Number):
+		err = fmt.Errorf("%w. After the loss of a cluster, name the lost one with --cluster", errUnloaded)
 	case info.Played.Differs != 0 && !r.AnyVersion:
 		err = fmt.Errorf("the results differ from the group's by command %d; %s. Give the nodes the build of that time, or accept the state with --any-version", info.Played.Differs, agreement(info.Played))
 	case service.IsDeployed(info.Played.Machine): // the nodes may have deleted it during a long play
