@@ -70,13 +70,11 @@ func (r *rig) choose() {
 	r.rest()
 }
 
-// expectIn restores a line of "g". Any line of the catalogue will do.
+// expectIn restores a line of "g".
 func (r *rig) expectIn(line string, until service.Until, want string) {
 	r.t.Helper()
 	a := r.archive()
-	lines, err := a.Lines(r.ctx)
-	r.must(err)
-	a.Wanted = []string{line, lines[len(lines)-1].Tag()}
+	a.Wanted = []string{line}
 	out, err := r.restore(a, until, false)
 	if err != nil || r.state(out.Name) != want {
 		r.t.Fatalf("line %s until %s: %+v, %v; expected %q", line, until, out, err, want)
@@ -148,7 +146,7 @@ func TestAClusterThatIsPutBackBeginsAnotherLine(t *testing.T) {
 			}
 			r.expectForked(false)
 			r.must(r.archive().Prune(r.ctx, time.Now(), r.node().Groups))
-			if s := r.spans(); len(s) != 1 || s[0].Line != second || len(r.store.Keys("/groups/g_")) != len(r.store.Keys(second+"/")) {
+			if s := r.spans(); len(s) != 1 || s[0].Line != second || len(r.store.Keys("/groups/g_")) != len(r.store.Keys(second+"/"))+1 {
 				t.Errorf("%+v, %q", s, r.store.Keys("/groups/g_"))
 			}
 			r.expect(latest, r.state("g"))

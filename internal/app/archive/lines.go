@@ -5,6 +5,7 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"strconv"
@@ -291,6 +292,37 @@ func choose(ctx context.Context, c Cluster, lines []Line, marks progress, choice
 // turn leaves a line that is kept, and keeps one that is left.
 func (l Line) turn(ctx context.Context) error {
 	return l.putMark(ctx, l.Archive.key(groupsDir+l.choice(l.choices+1)))
+}
+
+// ErrLeft means that an operator has chosen another cluster in place of this one.
+var ErrLeft = errors.New("another cluster was chosen as the real one in this place: give this one another, " +
+	"or see 'diarchy backup choose --help'")
+
+// Rank returns a small number that differs between the copies of a cluster while their archive has forked, and is
+// otherwise 0. The error is ErrLeft if the cluster writes a line that is left.
+func (a Archive) Rank(ctx context.Context, c Cluster) (rank int, _ error) {
+	all, err := a.Lines(ctx)
+	if err != nil {
+		return 0, err
+	}
+	groups, err := c.Groups(ctx)
+	ranked := false
+	for _, g := range groups {
+		lines := where(all, func(l Line) bool { return l.ID == g.ID && l.Incarnation == g.Incarnation })
+		if len(lines) < 2 && !slices.ContainsFunc(lines, Line.IsLeft) {
+			continue
+		}
+		s, _ := c.GroupStatus(ctx, g.Name) // a group that is down has no line
+		archived := leaderOf(&s).Archived
+		isOwn := func(l Line) bool { return archived != nil && l.Tag() == archived.Line }
+		if slices.ContainsFunc(where(lines, Line.IsLeft), isOwn) {
+			return 0, ErrLeft
+		}
+		if kept := where(lines, isKept); !ranked && len(kept) > 1 && slices.ContainsFunc(kept, isOwn) {
+			rank, ranked = slices.IndexFunc(kept, isOwn), true
+		}
+	}
+	return rank, err
 }
 
 // MayDelete returns an error while the cluster must delete no backup, because it may not be the real one. Then the

@@ -206,7 +206,8 @@ func (a Archive) Prune(ctx context.Context, horizon time.Time, groups func(conte
 	return failure
 }
 
-// prune deletes the whole line if it has ended, and has nothing from the horizon on.
+// prune deletes the whole line if it has ended, and has nothing from the horizon on. The choices about it stay: a copy
+// that still runs would write the line again, and it would count as kept.
 func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
 	states, notes, err := l.statesAndNotes(ctx)
 	if err != nil {
@@ -266,9 +267,6 @@ func (l Line) prune(ctx context.Context, horizon int64, ended bool) error {
 	}
 	for _, dir := range []string{statesDir, logDir, programsDir, ""} {
 		err = cmp.Or(err, l.Store.Remove(ctx, l.key(dir)))
-	}
-	for n := 1; err == nil && n <= l.choices; n++ {
-		err = l.Store.Remove(ctx, l.Archive.key(groupsDir+l.choice(n)))
 	}
 	return err
 }

@@ -48,6 +48,11 @@ func (m Moment) recall(ctx context.Context, only ...string) (*past, error) {
 			return nil, plain
 		}
 	}
+	if errors.Is(err, archive.ErrAmbiguous) || err == nil && len(only) > 0 {
+		if implied := m.impliedCatalogue(ctx, p, only); implied != nil {
+			return implied, nil
+		}
+	}
 	u, unreachable := errors.AsType[*archive.Unreachable](err)
 	if !unreachable {
 		return p, err
@@ -107,10 +112,12 @@ func (m Moment) playCatalogue(ctx context.Context, until service.Until) (*past, 
 		}
 	}
 	if len(p.groups) == 0 {
-		return nil, fmt.Errorf("the cluster did not exist at %s", until)
+		return nil, fmt.Errorf("%w at %s", errNoCluster, until)
 	}
 	return p, nil
 }
+
+var errNoCluster = errors.New("the cluster did not exist")
 
 // backup returns one of the catalogue, without some grants.
 func (p *past) backup(ctx context.Context, leftOut []string) ([]byte, error) {
@@ -129,11 +136,18 @@ func (p *past) unlisted(ctx context.Context) (outs []Outcome, _ error) {
 		return nil, nil
 	}
 	active, err := p.ActiveAfter(ctx, p.endsAt+int64(runsOn))
-	for _, a := range active {
-		if !IsScratch(a.Name) && !slices.ContainsFunc(p.groups, func(g service.GroupInfo) bool { return g.ID == a.ID }) {
-			outs = append(outs, failed(a.Name, fmt.Errorf("a group of this name was created after %s, where the archive of the list of groups ends, "+
-				"so it cannot be restored. A scheduled backup may have it", service.Until{Time: p.endsAt})))
+	active = slices.DeleteFunc(active, func(a engine.GroupIdentity) bool { return IsScratch(a.Name) || p.has(a) })
+	if len(active) > 0 {
+		for _, other := range (Moment{Archive: p.Archive}).catalogues(ctx) {
+			if other.plan.Incarnation == p.plan.Incarnation && other.plan.Tag() != p.plan.Tag() { // the other side of a fork
+				active = slices.DeleteFunc(active, other.has)
+			}
 		}
+	}
+	for _, a := range active {
+		outs = append(outs, failed(a.Name, fmt.Errorf("a group of this name was created after %s, "+
+			"where the archive of the list of groups ends, so it cannot be restored. A scheduled backup may have it",
+			service.Until{Time: p.endsAt})))
 	}
 	return outs, err
 }
@@ -172,7 +186,20 @@ func stream(ctx context.Context, plan *archive.Plan, use func(io.Reader) error) 
 }
 
 // find returns a group of the moment. Without a time, it may be one that was destroyed.
-func (p *past) find(ctx context.Context, name string) (g service.GroupInfo, err error) {
+func (p *past) find(ctx context.Context, name string) (service.GroupInfo, error) {
+	g, err := p.findByName(ctx, name)
+	if err != nil {
+		return g, err
+	}
+	wanted, err := p.wantedLines(ctx, name)
+	if len(wanted) > 0 && !slices.ContainsFunc(wanted, func(l archive.Line) bool { return l.ID == g.ID }) {
+		return g, fmt.Errorf("the line %s is of another group that had the name %q: name a time at which that one existed, "+
+			"from 'diarchy backup list'", wanted[0].Tag(), name)
+	}
+	return g, err
+}
+
+func (p *past) findByName(ctx context.Context, name string) (g service.GroupInfo, err error) {
 	named := func(g service.GroupInfo) bool { return g.Name == name }
 	if i := slices.IndexFunc(p.groups, named); i >= 0 {
 		return p.groups[i], nil
@@ -185,14 +212,17 @@ func (p *past) find(ctx context.Context, name string) (g service.GroupInfo, err 
 	}
 	for _, back := range []time.Duration{0, time.Second, runsOn} {
 		then, err := Moment{p.Archive, service.Until{Time: max(ran-int64(back), 1)}}.recall(ctx)
-		if err != nil {
+		if errors.Is(err, errNoCluster) {
+			break
+		} else if err != nil {
 			return g, err
 		}
 		if i := slices.IndexFunc(then.groups, func(g service.GroupInfo) bool { return g.ID == id }); i >= 0 {
 			return then.groups[i], nil
 		}
 	}
-	return g, fmt.Errorf("the list of groups lacks %q at the end of its log: name a time at which it existed, from 'diarchy backup list'", name)
+	return g, fmt.Errorf("the list of groups lacks %q at the end of its log: name a time at which it existed, from 'diarchy backup list'. "+
+		"If it is from the other side of a fork, name its --line", name)
 }
 
 // hasLostName reports whether the number of a command would be one of another group.

@@ -173,6 +173,9 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 			}
 		}
 	})
+	if err := s.awaitTurn(ctx); err != nil {
+		return time.Time{}, err
+	}
 	began := time.Now()
 	got, err := watched(ctx, s, "list the groups", func(ctx context.Context) (saved, error) {
 		if s.isEmpty(ctx) {
@@ -199,6 +202,26 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	s.Logger.Info("backup saved", "file", s.store.Location(f.Name), "groups", len(got.sum.Contents.Groups), "bytes", f.Size,
 		"took", took.Round(time.Millisecond), "deleted", deleted)
 	return s.Times.Next(f.Taken), nil
+}
+
+// turnLasts is the time between the backups of two copies of a cluster. It exceeds what their clocks usually differ by.
+const turnLasts = 10 * time.Second
+
+// awaitTurn protects the backups of the real cluster from a copy, which has the same id and the same schedule. In the
+// same second, one's file would replace the other's. And once the real one is chosen, it deletes all but the newest
+// files again, so a copy must add none.
+func (s *Schedule) awaitTurn(ctx context.Context) error {
+	if s.Continuous == nil {
+		return nil
+	}
+	rank, err := watched(ctx, s, "list the lines of the continuous backup", func(ctx context.Context) (int, error) {
+		return s.archive().Rank(ctx, s.Cluster)
+	})
+	if errors.Is(err, archive.ErrLeft) { // no other trouble of the archive is a reason to go without a backup
+		return err
+	}
+	notify.Sleep(ctx, time.Duration(rank)*turnLasts)
+	return context.Cause(ctx)
 }
 
 // prune returns how many backups it has deleted. Its failure does not fail the backup.
