@@ -360,6 +360,18 @@ func TestARestoreOfTheCatalogueAloneLeavesNoGroupWaiting(t *testing.T) {
 	})
 }
 
+// asClient lists the groups as the command line sees them.
+type asClient struct{ backup.Cluster }
+
+func (c asClient) Groups(ctx context.Context) ([]service.GroupInfo, error) {
+	groups, err := c.Cluster.Groups(ctx)
+	groups = slices.Clone(groups)
+	for i := range groups {
+		groups[i].RestoreFirst = false
+	}
+	return groups, err
+}
+
 func TestAGroupThatAwaitsItsRestoreIsNotBackedUpAsEmpty(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.must(r.node().DestroyGroup(r.ctx, "g", "g"))
@@ -367,7 +379,7 @@ func TestAGroupThatAwaitsItsRestoreIsNotBackedUpAsEmpty(t *testing.T) {
 		r.must(err)
 		r.rest()
 		r.expectRefusal(latest, "had not loaded its data", "--cluster")
-		saved, err := backup.Save(r.ctx, r.node(), io.Discard, backup.SaveOptions{TempDir: t.TempDir()})
+		saved, err := backup.Save(r.ctx, asClient{r.node()}, io.Discard, backup.SaveOptions{TempDir: t.TempDir()})
 		if r.must(err); !strings.Contains(fmt.Sprint(saved.Missing()), "had not loaded its data") {
 			t.Errorf("the backup lacks: %v", saved.Missing())
 		}

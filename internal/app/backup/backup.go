@@ -141,6 +141,7 @@ func Save(ctx context.Context, c Cluster, w io.Writer, o SaveOptions) (*Summary,
 		return nil, fmt.Errorf("list the groups: %w", err)
 	}
 	s.Contents.Groups = slices.DeleteFunc(s.Contents.Groups, func(g service.GroupInfo) bool { return IsScratch(g.Name) })
+	markRestoreFirst(s.Contents.Groups, io.NewSectionReader(spool, 0, system.Bytes))
 	first := slices.IndexFunc(s.Contents.Groups, func(g service.GroupInfo) bool { return g.System })
 	if first < 0 {
 		return nil, errors.New("save the list of groups: the cluster does not name the group system")
@@ -228,6 +229,19 @@ func (s *saver) write(ctx context.Context, system GroupResult) (err error) {
 // isUnloaded reports whether a group still waits for the restore that has created it. Its empty state is nobody's data.
 // Restored, it would end the wait, and the restore of the real data would then keep it.
 func isUnloaded(g service.GroupInfo, number uint64) bool { return g.RestoreFirst && number == 0 }
+
+// markRestoreFirst takes that field from an archive of the system group, because a client's list of groups lacks it.
+func markRestoreFirst(groups []service.GroupInfo, system io.Reader) {
+	c, err := readCatalogue(system)
+	if err != nil { // the backup of a newer cluster is still good
+		return
+	}
+	for _, listed := range c.Groups {
+		if i := slices.IndexFunc(groups, func(g service.GroupInfo) bool { return g.ID == listed.ID }); i >= 0 {
+			groups[i].RestoreFirst = listed.RestoreFirst
+		}
+	}
+}
 
 var errUnloaded = errors.New("a restore had created it, and had not loaded its data yet: that is in the backup which was being restored")
 

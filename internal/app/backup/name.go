@@ -99,14 +99,19 @@ func arrange(files []File) {
 	slices.SortFunc(files, func(a, b File) int { return cmp.Or(a.Taken.Compare(b.Taken), cmp.Compare(a.Name, b.Name)) })
 }
 
+// readCatalogue reads an archive of the system group.
+func readCatalogue(system io.Reader) (*catalogue.State, error) {
+	_, state, err := replica.ReadBackup(system, catalogue.OpenedName, catalogue.SnapshotBytesMax)
+	if err != nil {
+		return nil, err
+	}
+	return catalogue.Decode(state)
+}
+
 // identify returns the cluster's id and feature level from an archive of the system group. If this
 // release cannot read the archive, both are zero: the backup of a newer cluster is still good.
 func identify(system io.Reader) (id engine.UUID, level int) {
-	_, state, err := replica.ReadBackup(system, catalogue.OpenedName, catalogue.SnapshotBytesMax)
-	if err != nil {
-		return id, 0
-	}
-	c, err := catalogue.Decode(state)
+	c, err := readCatalogue(system)
 	if err != nil {
 		return id, 0
 	}

@@ -92,11 +92,7 @@ func (m Moment) playCatalogue(ctx context.Context, until service.Until) (*past, 
 	if err != nil {
 		return nil, fmt.Errorf("read the list of groups: %w", err)
 	}
-	_, state, err := replica.ReadBackup(bytes.NewReader(backup), catalogue.OpenedName, catalogue.SnapshotBytesMax)
-	if err != nil {
-		return nil, err
-	}
-	c, err := catalogue.Decode(state)
+	c, err := readCatalogue(bytes.NewReader(backup))
 	if err != nil {
 		return nil, err
 	}
