@@ -28,6 +28,7 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 	r.propose(nodes[0], "notes", "without")
 	early := make(chan error, 1) // result of a call that is made before the node is back
 	go func() { early <- nodes[1].Replace(r.ctx(30*time.Second), SystemGroup, "n3", "n3", false) }()
+	time.Sleep(3 * time.Second) // simulated: the call has found the old node under that name
 	fresh := r.start("n3")
 	if fresh.id == old {
 		t.Fatal("the wiped node has its old id")

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"slices"
@@ -291,12 +292,15 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 		if err != nil {
 			return err
 		}
+		var away error // the move must not wait for this node, because its name may pass to another
 		_, err = mv.move(ctx, t, force, func(g plan.Group) (*catalogue.Move, error) {
 			if old == fresh && g.Move == nil && !health.Of(g.Status, old).Reachable {
-				return nil, peer.Unreachable(old, "its replica cannot be replaced before the node answers")
+				away = peer.Unreachable(old, "its replica cannot be replaced before the node answers")
+				return nil, nil
 			}
 			return g.Replace(old, fresh)
 		})
+		err = cmp.Or(err, away)
 		// Try again for a while if a node does not answer or is unknown. It may be coming
 		// back with an empty disk, and then first has to join as a new node and take over
 		// its old name.
