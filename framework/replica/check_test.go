@@ -13,7 +13,7 @@ import (
 )
 
 // Every test of this package runs with the check after each batch.
-func init() { invariants.Enable() }
+func init() { invariants.EnableForTests() }
 
 // onApplier runs a function on the applier's goroutine, and waits for it.
 func (r *rig) onApplier(f func(*applier)) {
@@ -35,6 +35,9 @@ func swapLife(a *applier, l *life.State) (undo func()) {
 }
 
 func TestCheckFindsEachViolation(t *testing.T) {
+	if !invariants.Enabled() {
+		t.Skip("the check is off beside benchmarks")
+	}
 	synctest.Test(t, func(t *testing.T) {
 		r := newLeader(t, nil, nil)
 		r.mustAdd(1, service.Session{})

@@ -2,12 +2,25 @@
 // whole tables after each batch. Tests and the simulated cluster switch them on; nothing else does.
 package invariants
 
-import "sync/atomic"
+import (
+	"os"
+	"slices"
+	"strings"
+	"sync/atomic"
+)
 
 var enabled atomic.Bool
 
 // Enable switches the assertions on, for the rest of the process.
 func Enable() { enabled.Store(true) }
 
-// Enabled reports whether Enable was called.
+// EnableForTests is Enable for the init function of a test program. It does nothing if that runs benchmarks, which
+// must not measure the assertions.
+func EnableForTests() {
+	if !slices.ContainsFunc(os.Args, func(arg string) bool { return strings.HasPrefix(arg, "-test.bench") }) {
+		Enable()
+	}
+}
+
+// Enabled reports whether the assertions are on.
 func Enabled() bool { return enabled.Load() }

@@ -23,7 +23,7 @@ import (
 )
 
 // In a test program with this package, every replica checks its invariants after each batch.
-func init() { invariants.Enable() }
+func init() { invariants.EnableForTests() }
 
 const (
 	// delay is how long each message takes. Without it, a caller that sends one request after the
