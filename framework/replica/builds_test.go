@@ -114,6 +114,9 @@ func TestFormerBuildEndsTheHaltOfANewOne(t *testing.T) {
 		if err := r.g.office.checkHalted(); !errors.Is(err, engine.ErrHalted) || strings.Contains(err.Error(), "--skip") {
 			t.Errorf("clients are told: %v", err)
 		}
+		if _, err := r.g.Snapshot(r.ctx()); !errors.Is(err, engine.ErrMachineDown) || r.g.Status().Snapshot != 0 {
+			t.Errorf("a snapshot of what no audit has passed: %v", err)
+		}
 		r.close()
 		clear(r.shared.dieAt)
 		if m := r.reopen("a"); m.State != "running" || m.Replay != nil || r.sum() != 3 {

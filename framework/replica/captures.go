@@ -48,13 +48,22 @@ type purpose struct {
 	name      string // for service.CaptureStatus
 	borrows   bool   // on a leader, the state may be a follower's. It includes all that this replica has applied
 	handover  bool   // the state is for another version of the machine, and must not become a snapshot
+	replaces  bool   // the state becomes the replica's snapshot
 	staysHere bool   // the state does not leave the replica, so the gate has no say
+}
+
+// request returns what the gate is asked.
+func (p purpose) request() life.Request {
+	if p.replaces {
+		return life.Snapshot
+	}
+	return life.Capture
 }
 
 // All purposes.
 var (
-	forSnapshot     = purpose{name: "a snapshot", borrows: true}
-	forOwnSnapshot  = purpose{name: "a snapshot"}
+	forSnapshot     = purpose{name: "a snapshot", borrows: true, replaces: true}
+	forOwnSnapshot  = purpose{name: "a snapshot", replaces: true}
 	forBackup       = purpose{name: "a backup", borrows: true}
 	forOwnBackup    = purpose{name: "a backup"}
 	forOtherReplica = purpose{name: "another replica's rebuild", borrows: true}
@@ -106,7 +115,7 @@ func (c *captures) source(p purpose) stateSource {
 func (c *captures) borrow(ctx context.Context, p purpose, q LoanRequest, t terms, f captureFunc) error {
 	ctx, cancel := c.replica.whileOpen(ctx)
 	defer cancel()
-	pass := c.replica.passFor(life.Capture)
+	pass := c.replica.passFor(p.request())
 	state, err := c.borrower.obtain(ctx, pass, q, t)
 	if err != nil {
 		return err
@@ -125,7 +134,7 @@ func (c *captures) borrow(ctx context.Context, p purpose, q LoanRequest, t terms
 
 // withReplayed is withState with a state that a source makes from the log, without the replica's machine.
 func (c *captures) withReplayed(ctx context.Context, p purpose, replay stateSource, f captureFunc) error {
-	if err := c.replica.checkGate(life.Capture); err != nil {
+	if err := c.replica.checkGate(p.request()); err != nil {
 		return err
 	}
 	hold, err := c.reserve(ctx, p)
@@ -229,7 +238,7 @@ func (j *captureJob) run(a *applier) {
 		c.err = engine.ErrStopped
 	} else if !j.claimed.Load() {
 		if !j.purpose.staysHere {
-			c.err = a.checkGate(life.Capture)
+			c.err = a.checkGate(j.purpose.request())
 		}
 		if c.err == nil {
 			c.w, c.at, c.err = a.capture(j.ctx, j.purpose.handover)

@@ -14,7 +14,8 @@ type Request uint8
 // The requests.
 const (
 	Query    Request = iota
-	Capture          // a backup, a snapshot, a checksum, or the state for a trial or for another replica
+	Capture          // a backup, a checksum, or the state for a trial or for another replica
+	Snapshot         // a capture that takes the place of the replica's snapshot and log
 	Follower         // events, later answers, a tail, or a wait for a command
 	Export           // an export, or the backup of a machine that an upgrade has replaced
 )
@@ -29,6 +30,8 @@ var (
 
 	errUnproven = engine.ErrNotLeader.Because(
 		"this replica was quarantined or rebuilt or has a new program, and its machine has not caught up yet")
+	errNewBuildHalted = engine.ErrMachineDown.Because(
+		"a new program has crashed on this replica's log, and its snapshot would replace what the former build needs: put that build back")
 )
 
 // Refusal returns why the replica may not answer a request, or nil. It is always an error that means "did not
@@ -59,6 +62,11 @@ func (s *State) refusal(r Request, unproven bool) error {
 		return s.distrust(unproven)
 	case Export: // it needs no running machine, but has a state that one has written
 		return OnlyHere(s.distrust(unproven))
+	case Snapshot:
+		if s.phase == Halted && s.halt != nil && s.halt.ByNewBuild {
+			return errNewBuildHalted
+		}
+		return s.refusal(Capture, unproven)
 	case Capture:
 		if s.aside {
 			return OnlyHere(ErrAskAnother)

@@ -17,9 +17,10 @@ var (
 	rewritten = &service.Replay{Differs: 7, BuildChange: service.BuildChange{
 		Was: service.Build{Version: "1", SHA256: "a"}, Now: service.Build{Version: "2", SHA256: "b"},
 	}}
-	aHalt = &Halt{}
+	aHalt          = &Halt{}
+	haltOfNewBuild = &Halt{HaltedCommand: service.HaltedCommand{ByNewBuild: true}}
 
-	requests = []Request{Query, Capture, Follower, Export}
+	requests = []Request{Query, Capture, Snapshot, Follower, Export}
 	calls    = []Call{{}, {Slow: true}, {Hangs: true}, {Slow: true, Hangs: true}, {Loads: true}, {Slow: true, Loads: true}}
 )
 
@@ -37,7 +38,7 @@ func successors(s *State) []*State {
 	all := []*State{
 		s.WithQuarantine(""), s.WithQuarantine("it differs"),
 		s.WithReplay(nil), s.WithReplay(unchecked), s.WithReplay(rewritten),
-		s.WithHalt(nil), s.WithHalt(aHalt),
+		s.WithHalt(nil), s.WithHalt(aHalt), s.WithHalt(haltOfNewBuild),
 	}
 	for e := range events {
 		all = append(all, s.after(e))
@@ -109,6 +110,7 @@ func TestGateInEveryState(t *testing.T) {
 		for r, isOpen := range map[Request]bool{
 			Query:    !differs && works,
 			Capture:  !differs && works,
+			Snapshot: !differs && works && (s.phase != Halted || s.halt != haltOfNewBuild),
 			Follower: !differs && !s.unproven && !s.leaving && !s.aside,
 			Export:   !differs && !s.unproven,
 		} {
