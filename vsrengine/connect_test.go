@@ -285,3 +285,26 @@ func TestDeadConnectionEndsNoOther(t *testing.T) {
 		}
 	})
 }
+
+// TestBackupReportsNoCommitThatItLacks: behind a link that loses long packets, a backup misses one op, and gets the next.
+func TestBackupReportsNoCommitThatItLacks(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		lead := c.Leader()
+		lead.Write("before")
+		time.Sleep(time.Second)
+		b := c.Others(lead)
+		undo := c.Network.Memory().Inject(memnet.Fault{
+			From: []string{string(lead.ID), string(b[1].ID)}, To: []string{string(b[0].ID)}, OneWay: true, Quality: memnet.Quality{MTU: 1400},
+		})
+		at := lead.Write(strings.Repeat("x", 4000))
+		time.Sleep(20 * time.Second)
+		lead.Write("short")
+		time.Sleep(5 * time.Second)
+		if s := b[0].E.Status(); s.Commit >= at {
+			t.Errorf("the backup reports the commit %d, and lacks %d", s.Commit, at)
+		}
+		undo()
+		c.Until("the backup has caught up", func() bool { return b[0].E.Status().Commit >= at })
+	})
+}

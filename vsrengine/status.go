@@ -57,7 +57,9 @@ func haltCause(st vsr.Status) error {
 func (e *replica) setPositions(s *engine.Status) {
 	s.Last = engine.Position(e.where.Last)
 	s.Commit = max(e.status.Commit, engine.Position(e.appliedThrough)) // it must never decrease
-	if e.where.Commit >= e.where.Head {
+	// A backup can lack ops below its head, as behind a link that loses long packets. It must not report its head
+	// then, or it would count as current.
+	if w := &e.where; w.Commit >= w.Head && (w.Primary == e.id || w.Firm >= w.Head) {
 		s.Commit = max(s.Commit, s.Last)
 	}
 	s.Last = max(s.Last, s.Commit)

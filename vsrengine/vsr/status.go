@@ -58,6 +58,7 @@ type Where struct {
 	Primary ID // of View
 	Role    Role
 	Last    Position // of the last command in the log; of the last applied one if the head's header is unknown
+	Firm    Op       // every op up to this one is durable here; only a backup keeps it current
 }
 
 // Where returns the replica's progress.
@@ -65,6 +66,7 @@ func (r *Replica) Where() Where {
 	return Where{
 		Phase: r.phase, View: r.view, LogView: r.logView, Head: r.log.head, Commit: r.commit, Applied: r.applied,
 		Serving: r.serving(), Primary: r.primary(), Role: r.role, Last: cmp.Or(r.positionOf(r.log.head), r.nextPosition-1),
+		Firm: r.firm,
 	}
 }
 
