@@ -20,6 +20,9 @@ import (
 // after one has died, it commits nothing, and a majority answers its heartbeats but waits in vain for the bytes of
 // its next requests too.
 //
+// A dial that gets no answer counts like a dead connection. A handshake of TLS has long packets, so behind such a link
+// the audit may get no connection of its own, or raft's timeout may come before its verdict. None would die after that.
+//
 // The others may be unable to elect anybody. The silence then ends, and is not repeated for a while.
 
 const (

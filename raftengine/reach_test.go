@@ -151,6 +151,25 @@ func TestLeaderGivesWayWithoutNewConnections(t *testing.T) {
 	})
 }
 
+// The leader has no connection for entries that the audit could find dead, and none opens.
+func TestLeaderGivesWayIfItsDialsGetNoAnswer(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		c.harm(l, c.Others(l), memnet.Quality{MTU: 45})
+		layer := l.E.trans.layer
+		layer.mu.Lock()
+		for conn := range layer.conns {
+			_ = conn.Conn.Close()
+		}
+		layer.mu.Unlock()
+		l.Send(longCommand)
+		time.Sleep(20 * time.Second)
+		if leaderNow(c.Others(l)) == nil || l.E.reach.silences.Load() != 1 {
+			t.Errorf("the leader has not given way:\n%s", c.Describe())
+		}
+	})
+}
+
 func TestLossyLinksCostNoLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.settled()

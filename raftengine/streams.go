@@ -2,7 +2,9 @@ package raftengine
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"io"
 	"net"
 	"slices"
 	"sync"
@@ -25,8 +27,10 @@ type streamLayer struct {
 	// awaitStorage blocks incoming requests while this replica's storage hangs.
 	awaitStorage func() error
 	// onDead is called when raft closes a connection that it had dialed, and that the nodes have given up as dead.
+	// It is also called when a dial gets no answer.
 	onDead func(raft.ServerID)
-	// latest has the *layerConn on which raft has last sent a request, for each raft.ServerID.
+	// latest has the *layerConn on which raft has last sent a request, for each raft.ServerID. It has an
+	// unansweredDial instead if there has been one since.
 	latest sync.Map
 
 	mu     sync.Mutex
@@ -72,9 +76,21 @@ func (s *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 	defer cancel()
 	c, err := s.streams.Dial(ctx, engine.NodeID(to), engine.PlaneRaft, s.group)
 	if err != nil {
+		if isUnanswered(err) {
+			s.latest.Store(raft.ServerID(to), unansweredDial{})
+			s.onDead(raft.ServerID(to))
+		}
 		return nil, err
 	}
 	return s.track(c, raft.ServerID(to))
+}
+
+type unansweredDial struct{}
+
+// isUnanswered reports whether a dial has run out of time, here or at the other node, which then hangs up.
+func isUnanswered(err error) bool {
+	timeout, ok := errors.AsType[net.Error](err)
+	return ok && timeout.Timeout() || errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF)
 }
 
 // auditedConn is a connection whose node compares the bytes sent with those that have arrived (package streamnet).
@@ -83,14 +99,17 @@ type auditedConn interface {
 	IsDead() bool
 }
 
-// isStuck reports whether a replica waits in vain for the bytes of the last request to it.
+// isStuck reports whether a replica waits in vain for the bytes of the last request to it, or no connection to it opens.
 func (s *streamLayer) isStuck(id raft.ServerID) bool {
-	latest, ok := s.latest.Load(id)
-	if !ok {
-		return false
+	latest, _ := s.latest.Load(id)
+	switch latest := latest.(type) {
+	case unansweredDial:
+		return true
+	case *layerConn:
+		c, ok := latest.Conn.(auditedConn)
+		return ok && c.IsStuck()
 	}
-	c, ok := latest.(*layerConn).Conn.(auditedConn)
-	return ok && c.IsStuck()
+	return false
 }
 
 func (s *streamLayer) track(c net.Conn, to raft.ServerID) (net.Conn, error) {
