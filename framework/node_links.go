@@ -28,6 +28,11 @@ func watchNetwork(env nodeEnv, replicas *replicaSet) (*probation.Watch, *links.M
 	})
 }
 
+// auditedStreams are Streams that give up dead connections, as those of package streamnet do.
+type auditedStreams interface {
+	DyingLinks() []engine.NodeID
+}
+
 // leaders returns the replicas that lead their groups, with or without those that are quiet.
 func (rs *replicaSet) leaders(quietToo bool) map[engine.UUID]*replica.Group {
 	led := map[engine.UUID]*replica.Group{}

@@ -234,6 +234,50 @@ func TestBalanceSparesANodeOnProbation(t *testing.T) {
 	})
 }
 
+// Heartbeats and later entries are short, so the follower hears of a commit that it cannot execute.
+func TestFollowerThatLacksOneEntryIsBehind(t *testing.T) {
+	withLinks(t, nil, func(r *linkRig) {
+		undo := r.cluster.Inject(memnet.Fault{From: []string{"n1", "n2"}, To: []string{"n3"}, OneWay: true, Quality: memnet.Quality{MTU: 1400}})
+		for _, bytes := range []int{4000, 1} {
+			if _, err := r.nodes[0].Propose(r.ctx(5*time.Second), "notes", Command{Data: make([]byte, bytes)}); err != nil {
+				r.t.Fatal(err)
+			}
+			time.Sleep(20 * time.Second)
+		}
+		isBehind := func(p service.Problem) bool { return p.Node == "n3" && slices.Contains(p.Groups, "notes") }
+		for range 4 {
+			r.health(r.nodes[1]) // the leader measures from the first question on
+			time.Sleep(10 * time.Second)
+			if h := r.health(r.nodes[1]); !slices.ContainsFunc(h.Problems, isBehind) {
+				r.t.Fatalf("the problems: %+v", h.Problems)
+			}
+		}
+		undo()
+		r.within(2*time.Minute, "all is well again", func() bool { return r.health(r.nodes[1]).Well })
+	})
+}
+
+func TestStatusNamesConnectionsThatKeepDying(t *testing.T) {
+	withLinks(t, nil, func(r *linkRig) {
+		r.write(0)
+		forget := func() {
+			r.cluster.Forget("n1", "n3")
+			time.Sleep(20 * time.Second)
+		}
+		if forget(); r.problem("connections-die", 0) != "" {
+			r.t.Error("one loss of the connections is a problem")
+		}
+		forget()
+		forget()
+		for node, want := range map[int]string{0: "with n3,", 2: "with n1,"} {
+			if text := r.problem("connections-die", node); !strings.Contains(text, want) {
+				r.t.Errorf("the problem of %s is %q", r.nodes[node].name, text)
+			}
+		}
+		r.within(time.Minute, "all is well again", func() bool { return r.health(r.nodes[1]).Well })
+	})
+}
+
 func TestStatusNamesANodeThatGossipMisses(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &linkRig{rig: newRig(t, newSharedWorld().driver())}

@@ -37,6 +37,9 @@ func (sv *survey) self() service.NodeInfo {
 	info.Short, info.Engines = sv.room.Lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
 	info.ClockAhead, info.Copy = sv.rollCall.ClockAhead(), sv.lineage.Status()
 	info.Narrow, info.Outages = sv.links.Narrow(), sv.probation.Report()
+	if s, ok := sv.cfg.Streams.(auditedStreams); ok {
+		info.DyingLinks = s.DyingLinks()
+	}
 	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)

@@ -2,6 +2,7 @@ package health
 
 import (
 	"slices"
+	"strings"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -20,6 +21,10 @@ func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []
 	if narrow := sv[n.ID].Info.Narrow; narrow != nil {
 		add(service.Warning, "narrow-link", DescribeNarrow(s, narrow))
 	}
+	if names := namesOfMembers(s, sv[n.ID].Info.DyingLinks); len(names) > 0 {
+		add(service.Warning, "connections-die", "keeps losing its connections with "+strings.Join(names, " and ")+
+			", because their bytes do not arrive: check the firewalls and the MTU between these nodes")
+	}
 	if sv.gossipMisses(n.ID) {
 		add(service.Warning, "gossip-blocked", "works, but gossip counts it as failed, so it gets no new replicas, and replace_after "+
 			"would move its replicas away: open its gossip port for TCP and UDP")
@@ -28,6 +33,17 @@ func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []
 		add(service.Note, "probation", text)
 	}
 	return found
+}
+
+// namesOfMembers returns the sorted names of those nodes that belong to the cluster.
+func namesOfMembers(s *catalogue.State, nodes []engine.NodeID) (names []string) {
+	for _, n := range s.Nodes {
+		if n.Former == "" && slices.Contains(nodes, n.ID) {
+			names = append(names, n.Name)
+		}
+	}
+	slices.Sort(names)
+	return names
 }
 
 // gossipMisses reports whether most other nodes count a node as failed. A node that gossip does not reach says the

@@ -285,6 +285,8 @@ type NodeInfo struct {
 	Copy *CopyStatus `json:"copy,omitempty"`
 	// Narrow is nil unless the node has found that some of its links are narrow.
 	Narrow *NarrowLinks `json:"narrow,omitempty"`
+	// DyingLinks has the nodes whose connections with this one keep dying.
+	DyingLinks []engine.NodeID `json:"dying_links,omitempty"`
 	// Outages has the recent outages that the node knows of: those of other nodes, and its own.
 	Outages []Outages `json:"outages,omitempty"`
 	// StandsAside is true if its followers close their machines in a shortage of memory. Those of earlier

@@ -158,6 +158,7 @@ func (a *auditor) giveUp(dead []*streamConn) {
 	s, found := a.net, len(dead)
 	dead = append(dead, s.diedWith(dead)...)
 	s.metrics.dead.Add(float64(len(dead)))
+	s.losses.note(dead[0].from, a.verdictAt)
 	s.quiet.log(s.c.Logger, slog.LevelWarn,
 		"gave up connections whose bytes do not arrive, although the node answers; check firewalls and the MTU",
 		"peer", dead[0].name, "id", dead[0].from, "dead", found, "as old", len(dead)-found)

@@ -78,6 +78,7 @@ func (s *Net) answerAudit(from engine.PeerConn) error {
 		if kind == auditGiveUp {
 			if !c.dead.Swap(true) {
 				s.metrics.dead.Inc()
+				s.losses.note(c.from, time.Now())
 			}
 			c.sever()
 		}

@@ -76,6 +76,7 @@ type Net struct {
 	sent    atomic.Uint64 // bytes sent
 	sweeps  atomic.Uint64 // the audit's clock; it begins at 1
 	vetter  atomic.Pointer[Vetter]
+	losses  losses
 
 	mu        sync.Mutex
 	closed    bool
@@ -116,6 +117,7 @@ func New(c Config) (*Net, error) {
 	}
 	s.ctx, s.stop = context.WithCancel(context.Background())
 	s.sweeps.Store(1)
+	s.losses.times = map[engine.NodeID][]time.Time{}
 	audits, _ := s.Listen(engine.PlanePeer, auditGroup) // the first listener cannot fail
 	s.running.Go(func() { s.serveAudits(audits) })
 	s.running.Go(s.audit)

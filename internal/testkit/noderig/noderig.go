@@ -83,6 +83,9 @@ func (c *Cluster) Cut(some, others []string) (heal func()) {
 // Inject begins any fault of the network. The result ends it.
 func (c *Cluster) Inject(f memnet.Fault) (undo func()) { return c.net.Inject(f) }
 
+// Forget drops all further packets of the connections that two nodes have now.
+func (c *Cluster) Forget(a, b string) { c.net.Forget(a, b, "") }
+
 // Serve starts a node with a client port at Info.ClientAddr. It sets port.Service.
 func (c *Cluster) Serve(conf framework.NodeConfig, port server.Config) *inprocess.Member {
 	c.t.Helper()
