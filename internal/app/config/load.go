@@ -290,10 +290,11 @@ func (c *Config) environment(src Sources, ps *Problems) {
 	}
 	for _, s := range nodeSettings {
 		name := variableName(s.path)
-		if value, ok := values[name]; ok {
+		// Kubernetes gives a pod that lacks the label of its zone an empty variable.
+		if value, ok := values[name]; ok && (value != "" || s.path != "zone") {
 			c.override(s, value, Place{File: "environment", Name: name}, ps)
-			delete(values, name)
 		}
+		delete(values, name)
 	}
 	for name := range values {
 		ps.warn(Place{File: "environment", Name: name}, "no setting has this name; it is ignored")

@@ -180,3 +180,12 @@ func TestListsInVariablesMayHaveSpaces(t *testing.T) {
 		t.Errorf("%q", c.Gossip.Join)
 	}
 }
+
+func TestAnEmptyVariableKeepsTheZone(t *testing.T) {
+	file := write(t, filepath.Join(files(t), "node.hcl"), "zone = \"file\"\n", 0o600)
+	for value, want := range map[string]string{"": "file", "env": "env"} {
+		if c, ps := Load(Sources{Paths: []string{file}, Environ: []string{"DIARCHY_ZONE=" + value}}); c.Zone != want || len(ps) > 0 {
+			t.Errorf("with %q the zone is %q, want %q; problems: %v", value, c.Zone, want, ps)
+		}
+	}
+}
