@@ -97,7 +97,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 	}
 	slices.SortFunc(out.Nodes, func(a, b service.NodeHealth) int { return cmp.Compare(a.Name, b.Name) })
 	if out.AutoMoves = s.AutoMoves; HasZones(s) {
-		out.Zones = zonesOf(out.Nodes, out.Groups)
+		out.Zones, problems = zonesOf(out.Nodes, out.Groups), append(problems, nodesWithoutZone(s)...)
 	}
 	out.Problems = merge(problems)
 	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note

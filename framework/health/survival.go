@@ -69,14 +69,21 @@ func Survives(voters int, working Spread) (out Survival) {
 
 // MostZones returns how many zones a group can lose at best, if its voters may move to the spare nodes.
 // The best placement is the most even one, so each voter in turn goes to the emptiest zone that has a node left.
+//
+// A node without a zone may be in any, so a move that counts on it can do harm. It is no place for a voter here, and
+// a group with a voter on one stays as it is.
 func MostZones(voters, spare Spread) int {
 	nodes, total := maps.Clone(voters), 0
 	for _, n := range voters {
 		total += n
 	}
+	if voters[service.NoZone] > 0 {
+		return Survives(total, voters).Zones
+	}
 	for zone, n := range spare {
 		nodes[zone] += n
 	}
+	delete(nodes, service.NoZone)
 	best := Spread{}
 	for left, round := total, 1; left > 0; round++ {
 		for zone, n := range nodes { // the order decides only which of equal zones gets one more

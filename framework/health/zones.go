@@ -5,6 +5,7 @@ import (
 	"maps"
 	"slices"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -16,6 +17,7 @@ const (
 	needsZone      = "needs-zone"
 	systemTooSmall = "system-too-small"
 	zoneUncovered  = "zone-without-catalogue"
+	withoutZone    = "node-without-zone"
 
 	rebalanceCommand = "diarchy rebalance"
 )
@@ -68,6 +70,8 @@ func (e *examination) checkZones(voters, spare Spread) {
 		e.addMovable(needsZone, text+", and another placement would survive the loss of any zone", zones)
 	case e.Health.Voters < 3:
 		e.add(service.Note, needsZone, "", text+": it takes three voters in three zones to survive the loss of any", zones)
+	case voters[service.NoZone] > 0:
+		e.add(service.Note, needsZone, "", text+": its voters are spread only when all of their nodes have a zone", zones)
 	default:
 		e.add(service.Note, needsZone, "", text+": to survive the loss of any, it needs nodes in more zones, or more nodes in the others", zones)
 	}
@@ -91,6 +95,23 @@ func (e *examination) addMovable(name, format string, args ...any) {
 		advise(p, "; '%s' mends that", rebalanceCommand)
 		mention(p, ", and '%s' lets the cluster do so by itself", rebalanceCommand+" --auto on")
 	}
+}
+
+// nodesWithoutZone is for a cluster with zones. What it says about them rests on a guess while some nodes have none.
+func nodesWithoutZone(s *catalogue.State) []service.Problem {
+	var names []string
+	for _, n := range s.Nodes {
+		if n.Zone == "" && n.Former == "" {
+			names = append(names, n.Name)
+		}
+	}
+	if len(names) == 0 {
+		return nil
+	}
+	slices.Sort(names)
+	text := "no zone is set on " + series(names, "and") + ", so groups with a voter there may survive less than is shown, " +
+		"and are not spread over zones: set 'zone', and restart"
+	return []service.Problem{{Name: withoutZone, Severity: service.Note, Text: text, Command: "diarchy members"}}
 }
 
 // zonesOf sums the nodes up by zone. A zone is needed by the groups that need it as a whole, or one of its nodes.

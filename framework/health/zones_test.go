@@ -95,3 +95,17 @@ func TestWhichZoneCanStop(t *testing.T) {
 		t.Errorf("the problems are %+v", h.Problems)
 	}
 }
+
+func TestANodeWithoutAZoneIsNoted(t *testing.T) {
+	for zones, want := range map[string]string{".....": "", "xyzxy": "", "x.yz.": "no zone is set on "} {
+		var got string
+		for _, p := range Cluster(zoned(3, zones), Survey{}).Problems {
+			if p.Name == withoutZone {
+				got += p.Text
+			}
+		}
+		if (got == "") != (want == "") || !strings.HasPrefix(got, want) {
+			t.Errorf("%s: %q, want %q", zones, got, want)
+		}
+	}
+}

@@ -235,7 +235,7 @@ func (d *draft) spread(l *layout) bool {
 	if health.Survives(len(l.voters), voters).Zones >= health.MostZones(voters, health.SpreadOf(d.state, spare)) {
 		return false
 	}
-	to := d.bestFor(l, voters, spare)
+	to := d.bestFor(l, voters, slices.DeleteFunc(spare, func(id engine.NodeID) bool { return d.zone(id) == service.NoZone }))
 	from := slices.MinFunc(l.voters, func(a, b engine.NodeID) int {
 		return cmp.Or(
 			cmp.Compare(voters[d.zone(b)], voters[d.zone(a)]),
@@ -303,8 +303,8 @@ func (d *draft) relieve(l *layout, gap int) {
 // keepsZones reports whether a move leaves the voters as well spread, and makes the group need no other zone.
 func (d *draft) keepsZones(l *layout, voters health.Spread, from, to engine.NodeID) bool {
 	old, fresh := d.zone(from), d.zone(to)
-	if old == fresh {
-		return true
+	if old == fresh || old == service.NoZone || fresh == service.NoZone {
+		return old == fresh
 	}
 	needs := func(count int) bool { return count > health.Survives(len(l.voters), voters).Nodes }
 	return voters[fresh] < voters[old] && needs(voters[fresh]+1) == needs(voters[fresh])

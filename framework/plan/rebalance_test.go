@@ -265,8 +265,14 @@ func checkBest(t *testing.T, zones string, g Group) {
 	if g.IsTied() {
 		return
 	}
+	var unknown uint // the nodes without a zone
+	for n := range len(zones) {
+		if zones[n] == '.' {
+			unknown |= 1 << n
+		}
+	}
 	for other := range uint(1) << len(zones) {
-		if bits.OnesCount(other) == g.Status.Health.Voters && zonesSurvived(zones, other) > has {
+		if (other|votersOf(g))&unknown == 0 && bits.OnesCount(other) == g.Status.Health.Voters && zonesSurvived(zones, other) > has {
 			t.Fatalf("%s survives %d zones, and would survive more on the nodes %b", g.Name, has, other)
 		}
 	}
@@ -351,6 +357,8 @@ func TestWhatTheClusterMovesByItself(t *testing.T) {
 		{"a voter is down", "1123", "v.vv", "vvv.", "b", "v.vv", "vvv."},
 		{"the third zone is down", "1123", "vvv.", "vvv.", "d", "vvv.", "vvv."},
 		{"a learner needs no copy", "11233", "v.vv.", "vvv.l", "", "v.vv.", ".vv.v"},
+		{"voters have lost their zones", "..31", "vvv.", "vvv.", "", "vvvl", "vvv."},
+		{"a node without a zone is no third zone", "112.", "vvv.", "vvv.", "", "vvv.", "vvv."},
 		{"growth", "...", "v..", "v..", "", "vvv", "v.."},
 		{"two voters are worse than one", "...", "v..", "v..", "c", "v..", "v.."},
 		{"growth from two", "....", "vv..", "vv..", "", "vvv.", "vv.."},
