@@ -45,7 +45,7 @@
 //	how a replica is kept running       node_replica.go, node_reopen.go
 //	when a replica's data is deleted    node_reconcile.go, node_leftovers.go
 //	how members change                  node_mover.go, node_move.go, node_planner.go
-//	how replicas spread over zones      node_improve.go, node_rebalance.go
+//	how replicas spread over zones      node_improve.go, node_rebalance.go, node_prospect.go
 //	what a shortage does to replicas    node_aside.go
 //	how the feature level is raised     node_level.go
 //	how a quota is set                  node_quota.go

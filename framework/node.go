@@ -124,7 +124,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.depot = newDepot(env, n.replicas, n.survey, n.catalogue)
 	n.coordinator = &coordinator{env, n.survey, n.catalogue, n.depot}
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
-	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover}
+	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover, new(failedMoves)}
 	c.Machines = n.depot.machines(c.Machines)
 	n.readiness = &readiness{nodeEnv: env, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now()}
 	replicas.replicaHost = &replicaHost{env, replica.NewNeighbours(), &helm.Config{

@@ -88,7 +88,7 @@ func (im *improver) choose(ctx context.Context) []plan.Proposal {
 	var proposals []plan.Proposal
 	if len(groups) > 0 {
 		p := im.prospect(ctx, v, groups)
-		proposals = mayBegin(v.State, plan.Improve(v.State, p.groups, im.among(p.takers, now)))
+		proposals = p.mayBegin(plan.Improve(v.State, p.groups, im.among(p.takers, now)))
 	}
 	if len(proposals) == 0 {
 		im.rest = now.Add(2 * im.cfg.Tick)

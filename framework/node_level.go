@@ -37,23 +37,31 @@ type levels struct {
 	catalogue *catalogueClient
 }
 
+// foundingTicks is how long a new cluster waits for a slow founder.
+const foundingTicks = 30
+
 // first returns the feature level for the catalogue of a new cluster; 0 means level
 // 1. It retries for a while, because the other founders may not have joined the cluster
-// yet.
+// yet, and a cluster that begins at level 1 begins without automatic moves.
 func (lv *levels) first(ctx context.Context, founders []engine.NodeID) int {
 	l := lv.identity.level()
 	if l == 1 {
 		return 0
 	}
-	ctx, cancel := context.WithTimeout(ctx, lv.cfg.CallTimeout)
+	ctx, cancel := context.WithTimeout(ctx, max(lv.cfg.CallTimeout, foundingTicks*lv.cfg.Tick))
 	defer cancel()
-	for lv.prepareNodes(ctx, founders, l) != nil {
-		if ctx.Err() != nil {
-			return 0 // follow will raise the level later
+	for !lv.views.Get().Formed() { // otherwise another founder was quicker, and the result does not count
+		err := lv.prepareNodes(ctx, founders, l)
+		if err == nil {
+			return l
 		}
-		notify.Sleep(ctx, lv.cfg.Tick/16)
+		if !notify.Sleep(ctx, lv.cfg.Tick/16) {
+			lv.log.Warn("a founder does not answer, so the cluster begins at feature level 1: "+
+				"run 'diarchy rebalance --auto on' when the level has risen", "err", err)
+			break
+		}
 	}
-	return l
+	return 0 // follow will raise the level later
 }
 
 // levelPause is how many ticks pass between attempts to raise the cluster's feature level.

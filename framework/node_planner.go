@@ -30,6 +30,7 @@ type planner struct {
 	catalogue    *catalogueClient
 	registration *registration
 	mover        *mover
+	failed       *failedMoves
 }
 
 // examine judges groups, with one call to each node. The function that it returns lists the nodes

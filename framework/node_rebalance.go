@@ -3,7 +3,6 @@ package framework
 import (
 	"cmp"
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -13,8 +12,6 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/room"
-	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -63,79 +60,6 @@ func (n *Node) changeRebalancing(ctx context.Context, what string, c catalogue.C
 	return n.router.clientError(err)
 }
 
-// A prospect is what the nodes have answered about some groups, and about their own room.
-type prospect struct {
-	state  *catalogue.State
-	groups []plan.Group
-	nodes  []service.NodeInfo // those that are free, and have a sound disk and room to spare
-	bytes  map[engine.UUID]int64
-}
-
-func (pl *planner) prospect(ctx context.Context, v *view.View, groups []*catalogue.Group) *prospect {
-	answers := pl.survey.askAbout(ctx, v.State, groups)
-	p := &prospect{state: v.State, bytes: map[engine.UUID]int64{}}
-	for _, g := range groups {
-		reports := answers.On(g.ID)
-		judged := forPlan(v.State, g, reports)
-		p.groups = append(p.groups, judged)
-		switch use := health.UsageOf(judged.Status); {
-		case use.Counted:
-			p.bytes[g.ID] = use.Size
-		case g.System:
-			encoded, _ := json.Marshal(v.State) // no field can fail
-			p.bytes[g.ID] = int64(len(encoded))
-		default:
-			p.bytes[g.ID] = cmp.Or(reports.Best().FileBytes, -1)
-		}
-	}
-	for _, id := range pl.gossip.Roster(v).Candidates() {
-		if a := answers[id]; a.Reached && a.Info.Disk.Hangs == 0 && len(a.Info.Short) == 0 {
-			p.nodes = append(p.nodes, room.WithPlaced(a.Info, v.State))
-		}
-	}
-	return p
-}
-
-// takers is a plan.Takers.
-func (p *prospect) takers(g *catalogue.Group) (ids []engine.NodeID) {
-	for _, info := range p.nodes {
-		if slices.Contains(info.Engines, g.Engine) && room.ForReplica(info, g.GroupSpec) == nil {
-			ids = append(ids, info.ID)
-		}
-	}
-	return ids
-}
-
-func (p *prospect) describe(proposal plan.Proposal) service.PlannedMove {
-	m := service.PlannedMove{Group: proposal.Group.Name, From: p.state.NameOf(proposal.Move.From), Purpose: proposal.Purpose}
-	for _, id := range proposal.Move.Targets() {
-		m.To = append(m.To, p.state.NameOf(id))
-	}
-	if proposal.Copies {
-		m.Bytes = p.bytes[proposal.Group.ID]
-	}
-	return m
-}
-
-// mayBegin returns the proposals that can begin now: the first of each group, and only so many that the whole
-// cluster has no more than beginsMax planned moves, however long these take.
-func mayBegin(s *catalogue.State, proposals []plan.Proposal) []plan.Proposal {
-	room, first := beginsMax, map[engine.UUID]bool{}
-	for _, g := range s.AllGroups() {
-		if g.Move != nil && g.Move.Planned {
-			room--
-		}
-	}
-	var now []plan.Proposal
-	for _, p := range proposals {
-		if len(now) < room && !first[p.Group.ID] {
-			now = append(now, p)
-		}
-		first[p.Group.ID] = true
-	}
-	return now
-}
-
 // beginProposed records a proposed move in the catalogue.
 func (pl *planner) beginProposed(ctx context.Context, p plan.Proposal) (*job, error) {
 	t, err := pl.mover.router.target(p.Group.ID, p.Group.Name)
@@ -160,19 +84,16 @@ func (pl *planner) rebalance(ctx context.Context, dryRun bool) (rep service.Reba
 			return rep, engine.ErrDeadline.Because("no move could begin in time: 'diarchy status' shows those that are under way")
 		}
 		slices.SortStableFunc(p.groups, func(a, b plan.Group) int { return cmp.Compare(p.bytes[a.ID], p.bytes[b.ID]) })
-		proposals := plan.Rebalance(v.State, p.groups, p.takers)
+		proposals := plan.Rebalance(v.State, p.groups, pl.failed.among(v.State, p.takers))
 		skipped, passing, busy := skippedOf(p.groups)
-		rep = service.RebalanceReport{Skipped: skipped, AutoMoves: v.State.AutoMoves}
-		switch now := mayBegin(v.State, proposals); {
+		rep = service.RebalanceReport{Skipped: append(skipped, p.refused(proposals)...), AutoMoves: v.State.AutoMoves}
+		switch now := p.mayBegin(proposals); {
 		case dryRun:
 			for _, proposal := range proposals {
 				rep.Moves = append(rep.Moves, p.describe(proposal))
 			}
-			unmeasured := slices.ContainsFunc(rep.Moves, func(m service.PlannedMove) bool { return m.Bytes < 0 })
-			if rep.Done = !unmeasured || patience < restTicks; rep.Done {
-				return rep, nil
-			}
-			patience-- // the question has made the leaders measure their files
+			rep.Done = true
+			return rep, nil
 		case !known && patience == 0:
 			return rep, engine.ErrNoQuorum.Because("no replica can move while the group system has no leader: see 'diarchy status'")
 		case known && len(now) > 0:
@@ -219,7 +140,9 @@ func (pl *planner) carryOut(ctx context.Context, p *prospect, proposals []plan.P
 		running.Go(func() {
 			var j *job
 			if j, errs[i] = pl.beginProposed(ctx, proposal); errs[i] == nil {
-				errs[i] = j.run(ctx)
+				if errs[i] = j.run(ctx); j.givenUp != nil || j.Back {
+					pl.failed.note(try{proposal.Group.ID, j.To})
+				}
 			}
 		})
 	}

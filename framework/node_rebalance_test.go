@@ -1,6 +1,7 @@
 package framework_test
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"slices"
@@ -13,8 +14,10 @@ import (
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
@@ -275,6 +278,89 @@ func TestRebalanceGivesANewNodeWork(t *testing.T) {
 			if n.Replicas != 6 {
 				t.Errorf("%s has %d replicas", n.Name, n.Replicas)
 			}
+		}
+	})
+}
+
+func TestNoMoveMakesANodeShortOfRoom(t *testing.T) {
+	const state = 2 << 20
+	for _, resource := range []service.Resource{service.Memory, service.Disk} {
+		t.Run(string(resource), func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				r, disk := newRig(t, raftengine.Driver()), memfs.New()
+				var spare atomic.Int64
+				spare.Store(1 << 30)
+				r.inZones("aabc", func(c *NodeConfig) {
+					c.Machines = func(string, string) (fsm.Factory, error) {
+						return func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, nil
+					}
+					if c.Name == "n4" {
+						c.FS = disk
+						c.Memory = func() service.Room {
+							return service.Room{Resource: service.Memory, Size: 2 << 30, Free: 1<<29 + spare.Load(), Reserve: 1 << 29}
+						}
+					}
+				})
+				first := r.form(3)[0]
+				r.create(first, "notes", 3)
+				for i := range 4 {
+					r.propose(first, "notes", string(kv.Put(fmt.Sprint(i), make([]byte, state/4), 0)))
+				}
+				if resource == service.Memory {
+					spare.Store(state / 2)
+				} else {
+					disk.Space(3 * state)
+				}
+				r.must(first.SetTied(r.ctx(time.Minute), "system", true))
+				r.joinAll(first, "n4")
+				r.staysIn(first, "notes", "AAB")
+				rep, err := first.Rebalance(r.ctx(time.Minute), false)
+				why := "of " + string(resource) + " to spare"
+				if err != nil || len(rep.Moves) > 0 || len(rep.Skipped) != 2 || !strings.Contains(rep.Skipped[1].Why, why) {
+					t.Fatalf("%+v, %v", rep, err)
+				}
+				spare.Store(1 << 30)
+				disk.Space(1 << 30)
+				time.Sleep(longEnough)
+				r.awaitPlace(first, "notes", "ABC")
+			})
+		})
+	}
+}
+
+func TestARepeatedRebalanceTriesAnotherNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		r.inZones("aabcc", func(c *NodeConfig) {
+			if c.Name == "n4" {
+				c.Machines = func(string, string) (fsm.Factory, error) { return nil, errors.New("not installed") }
+			}
+		})
+		first := r.form(3)[0]
+		r.must(first.SetAutoMoves(r.ctx(time.Minute), false))
+		r.must(first.SetTied(r.ctx(time.Minute), "system", true))
+		r.create(first, "notes", 3)
+		r.joinAll(first, "n4", "n5")
+		_, err := first.CreateGroup(r.ctx(time.Minute), GroupSpec{Name: "work", Machine: "builtin:notes", Nodes: []NodeID{"n5"}})
+		r.must(err)
+		if _, err := first.Rebalance(r.ctx(time.Minute), false); err == nil || !strings.Contains(err.Error(), "to n4") {
+			t.Fatalf("the first call: %v", err)
+		}
+		if rep, err := first.Rebalance(r.ctx(time.Minute), false); err != nil || r.placeOf(first, "notes") != "ABC" {
+			t.Fatalf("the second call: %+v, %v", rep, err)
+		}
+	})
+}
+
+func TestASlowFounderLeavesAutomaticMovesOn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, raftengine.Driver())
+		r.tune = func(c *NodeConfig) { c.Tick = time.Second }
+		first, _, _ := r.start("n1"), r.start("n2"), r.start("n3")
+		time.AfterFunc(longEnough, r.cluster.Cut([]string{"n3"}, []string{"n1", "n2"}))
+		r.cluster.Form()
+		if h := r.healthOf(first); !h.AutoMoves || h.Level != level.Max {
+			t.Fatalf("the cluster was founded at level %d; automatic moves: %v", h.Level, h.AutoMoves)
 		}
 	})
 }

@@ -35,6 +35,7 @@ func (sv *survey) self() service.NodeInfo {
 		Level: level.Max, DataLevel: sv.identity.level(), ManualUpgrade: sv.cfg.ManualUpgrade, Disk: sv.room.DiskStatus(),
 	}
 	info.Short, info.Engines = sv.room.Lacking(), slices.Sorted(maps.Keys(sv.cfg.Engines))
+	info.Memory, info.Space = sv.room.Memory(), sv.room.Disk()
 	info.ClockAhead, info.Copy = sv.rollCall.ClockAhead(), sv.lineage.Status()
 	info.Narrow, info.Outages = sv.links.Narrow(), sv.probation.Report()
 	if s, ok := sv.cfg.Streams.(auditedStreams); ok {

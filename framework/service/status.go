@@ -278,6 +278,9 @@ type NodeInfo struct {
 	Disk DiskStatus `json:"disk,omitzero"`
 	// Short has the resources that the node is short of.
 	Short []Room `json:"short,omitempty"`
+	// Memory and Space, the room on its disk, are zero if the node has not reported them.
+	Memory Room `json:"memory,omitzero"`
+	Space  Room `json:"space,omitzero"`
 	// ClockAhead is how far the node's clock is ahead of the cluster's time. It is 0 unless the clock is so
 	// far off that the node does not use it.
 	ClockAhead time.Duration `json:"clock_ahead,omitempty"`
