@@ -49,6 +49,7 @@ var measures = []measure{
 type look struct {
 	goroutines func() map[string][]world.Goroutines
 	ledger     *ledger.Ledger
+	archives   bool
 }
 
 // Check is called when the cluster has come back and the clients have gone. Each measure of each node
@@ -67,7 +68,7 @@ func Check(w *world.World) {
 	var check, wrong string
 	time.Sleep(2 * w.Plan.Setup.Delay) // until the nodes have heard that the clients have gone
 	within(patience, func() bool {
-		l := &look{goroutines: sync.OnceValue(world.AllGoroutines), ledger: w.Ledger}
+		l := &look{goroutines: sync.OnceValue(world.AllGoroutines), ledger: w.Ledger, archives: w.Archives()}
 		todo = slices.DeleteFunc(todo, func(o open) bool {
 			if !o.Alive() {
 				return true

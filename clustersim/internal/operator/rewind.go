@@ -88,6 +88,9 @@ func (w *rewind) moment() backup.Moment {
 // CreateGroup implements backup.Cluster. See world.Margin for the replicas.
 func (w *rewind) CreateGroup(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error) {
 	spec.Replicas = min(3, w.o.w.Plan.Setup.Nodes)
+	if spec.Name != inMemory { // crashes may lose such a group, and the operator renews only that one
+		spec.Durability = ""
+	}
 	return w.clusterBackup.CreateGroup(ctx, spec)
 }
 
