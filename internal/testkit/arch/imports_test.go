@@ -61,27 +61,29 @@ func forbids(pattern, path string) bool {
 	return ours && dir == pattern || path == pattern
 }
 
-// reach returns all direct and indirect imports of a package. Each has the chain of imports
+// reach returns all direct and indirect imports of a package. Each has the shortest chain of imports
 // that leads to it. The chains go only through packages of this module.
 func reach(all map[string]*pkg, from string) map[string][]string {
 	way := map[string][]string{}
-	var visit func(dir string, by []string)
-	visit = func(dir string, by []string) {
-		p := all[dir]
-		if p == nil {
-			return
+	type step struct {
+		dir string
+		by  []string
+	}
+	for queue := []step{{dir: from}}; len(queue) > 0; queue = queue[1:] {
+		at := queue[0]
+		if all[at.dir] == nil {
+			continue
 		}
-		for path := range p.imports {
+		for path := range all[at.dir].imports {
 			if _, seen := way[path]; seen {
 				continue
 			}
-			way[path] = append(slices.Clone(by), path)
+			way[path] = append(slices.Clone(at.by), path)
 			if d, ours := own(path); ours {
-				visit(d, way[path])
+				queue = append(queue, step{d, way[path]})
 			}
 		}
 	}
-	visit(from, nil)
 	return way
 }
 
