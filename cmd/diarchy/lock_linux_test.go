@@ -9,6 +9,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"syscall"
@@ -193,14 +194,15 @@ func fifo(t *testing.T) string {
 	return path
 }
 
+// heededSignals leaves out those that the tests were started to ignore, as under nohup: a waiter would inherit that. It is
+// set at the start, because signal.Ignored forgets them once a test has asked to be notified.
+var heededSignals = slices.DeleteFunc([]os.Signal{syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT}, signal.Ignored)
+
 func (n lockNode) signalledWaiter(t *testing.T) {
 	holder := n.lock(t, "w --session-timeout 1h -- sh -c", "echo held; exec sleep 1000")
 	holder.await(t, "held")
 	const valueBytes = 100_000 // more than the rest of the state
-	for _, s := range []syscall.Signal{syscall.SIGTERM, syscall.SIGHUP, syscall.SIGINT} {
-		if signal.Ignored(s) { // the waiter would inherit that
-			continue
-		}
+	for _, s := range heededSignals {
 		waiter := n.lock(t, "w --session-timeout 1h --value "+strings.Repeat("x", valueBytes)+" -- true")
 		eventually.True(t, "the waiter is in the group's state", func() bool { return n.stateBytes(t) > valueBytes })
 		_ = waiter.cmd.Process.Signal(s)
