@@ -123,6 +123,11 @@ func (d *depot) put(ctx context.Context, group, by string, r io.Reader) (rep ser
 	if err := d.begin(ctx, group); err != nil {
 		return rep, err
 	}
+	if b.IsUntouched() {
+		if err := d.views.Get().NeedsLevel("the signature of a security key without a touch", level.Untouched); err != nil {
+			return rep, err
+		}
+	}
 	if err := d.views.Get().State.CheckRoomFor(p); err != nil {
 		return rep, err
 	}

@@ -26,6 +26,7 @@ import (
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine"
+	"golang.org/x/crypto/ssh"
 )
 
 const (
@@ -426,4 +427,28 @@ func TestDeployingNeedsItsLevel(t *testing.T) {
 			}
 		}
 	})
+}
+
+// An earlier release could not read such a program from its own disk.
+func TestUntouchedKeyNeedsItsLevel(t *testing.T) {
+	token := signed.Token{Inner: ann.Signer()}
+	bundle, _ := signed.BundleBy(token, "notes", "1", "first")
+	for at, want := range map[int]error{level.Untouched - 1: ErrUnsupported, level.Max: nil} {
+		synctest.Test(t, func(t *testing.T) {
+			r := &deployRig{rig: newRig(t, newSharedWorld().driver())}
+			r.cluster.ReportLevel(at)
+			r.tune = func(c *NodeConfig) {
+				c.Deploy, c.ManualUpgrade = r.config(c.Name), at < level.Max
+				c.Deploy.Signers = func() (programs.Signers, error) {
+					return programs.ParseSigners("notes " + string(ssh.MarshalAuthorizedKey(token.PublicKey())))
+				}
+			}
+			r.nodes = r.form(3)
+			r.atLevel(at, r.nodes...)
+			_, err := r.nodes[0].PutProgram(r.ctx(time.Minute), "notes", "somebody", bytes.NewReader(bundle))
+			if files := programFiles(r.nodes[0]); !errors.Is(err, want) || (len(files) > 0) != (want == nil) {
+				t.Errorf("at level %d: %v, and the files %v", at, err, files)
+			}
+		})
+	}
 }

@@ -27,6 +27,7 @@ type Head struct {
 	// Signature is armored, as ssh-keygen writes it.
 	Signature string `json:"signature"`
 	key       ssh.PublicKey
+	untouched bool
 }
 
 // Sign signs a build.
@@ -44,6 +45,9 @@ func Sign(b Build, key ssh.Signer) (Head, error) {
 // Key returns the fingerprint of the key that has signed, as 'ssh-keygen -l' prints it.
 func (h Head) Key() string { return ssh.FingerprintSHA256(h.key) }
 
+// IsUntouched reports whether [Read] has found the signature of a security key that nobody has touched.
+func (h Head) IsUntouched() bool { return h.untouched }
+
 func (h *Head) verify() error {
 	if err := h.Check(); err != nil {
 		return err
@@ -53,7 +57,11 @@ func (h *Head) verify() error {
 	}
 	sig, err := sshsig.Unarmor([]byte(h.Signature))
 	if err == nil {
-		err = sshsig.Verify(bytes.NewReader(h.Statement()), sig, sig.PublicKey, sig.HashAlgorithm, Namespace)
+		key := sig.PublicKey
+		if h.untouched = isUntouched(key, sig.Signature); h.untouched {
+			key = untouchedKey{key}
+		}
+		err = sshsig.Verify(bytes.NewReader(h.Statement()), sig, key, sig.HashAlgorithm, Namespace)
 	}
 	if err != nil {
 		return engine.ErrInvalid.Because("the signature is not one of %s: %.200s", h.Machine(), err)

@@ -3,6 +3,9 @@ package programs_test
 import (
 	"bytes"
 	"context"
+	"crypto/ecdsa"
+	"crypto/elliptic"
+	"crypto/rand"
 	"errors"
 	"io"
 	"io/fs"
@@ -100,6 +103,36 @@ func TestSignaturesAreThoseOfSSHKeygen(t *testing.T) {
 			if (err == nil && signers.Check(b.Head) == nil) != counts {
 				t.Errorf("%s, for %s: %v", kind, namespace, err)
 			}
+		}
+	}
+}
+
+func TestSecurityKeysSignWithAndWithoutATouch(t *testing.T) {
+	private, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
+	check(t, err)
+	curve, err := ssh.NewSignerFromKey(private)
+	check(t, err)
+	for _, token := range []signed.Token{{Inner: ann.Signer()}, {Inner: curve}, {Inner: ann.Signer(), Touched: true}, {Inner: curve, Touched: true}} {
+		head, err := Sign(twoSystems, token)
+		check(t, err)
+		b, err := Read(Bundle{Head: head, Content: strings.NewReader("")}.Reader())
+		check(t, err)
+		if b.IsUntouched() == token.Touched || b.Key() != head.Key() {
+			t.Errorf("%s, touched: %t: read as untouched: %t, by %s", token.PublicKey().Type(), token.Touched, b.IsUntouched(), b.Key())
+		}
+		head.Version = "2"
+		if _, err := Read(Bundle{Head: head, Content: strings.NewReader("")}.Reader()); err == nil {
+			t.Errorf("%s, touched: %t: the signature counts for another build", token.PublicKey().Type(), token.Touched)
+		}
+		if _, err := exec.LookPath("ssh-keygen"); err != nil {
+			continue
+		}
+		file := filepath.Join(t.TempDir(), "sig")
+		check(t, os.WriteFile(file, []byte(head.Signature), 0o600))
+		keygen := exec.Command("ssh-keygen", "-Y", "check-novalidate", "-n", Namespace, "-s", file)
+		keygen.Stdin = bytes.NewReader(twoSystems.Statement())
+		if said, err := keygen.CombinedOutput(); err != nil {
+			t.Errorf("ssh-keygen refuses it: %s", said)
 		}
 	}
 }

@@ -32,8 +32,13 @@ func (k Key) Allowed(names string) programs.Signers {
 
 // Bundle returns a native program for this system, and its machine's name.
 func (k Key) Bundle(name, version, content string) (bundle []byte, machine string) {
+	return BundleBy(k.Signer(), name, version, content)
+}
+
+// BundleBy is [Key.Bundle] for any signer.
+func BundleBy(key ssh.Signer, name, version, content string) (bundle []byte, machine string) {
 	b := programs.Build{Name: name, Version: version, Language: programs.Native, Files: []programs.File{programs.FileOf(programs.ThisSystem, []byte(content))}}
-	head := must(programs.Sign(b, k.Signer()))
+	head := must(programs.Sign(b, key))
 	return must(io.ReadAll(programs.Bundle{Head: head, Content: bytes.NewBufferString(content)}.Reader())), b.Machine()
 }
 
