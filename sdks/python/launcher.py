@@ -6,6 +6,7 @@ import os
 import runpy
 import sys
 import traceback
+import zipimport
 
 # Python reads these only at its start. The first decides the order of a set of strings.
 SAME = {"PYTHONHASHSEED": "0", "PYTHONUTF8": "1", "TZ": "UTC0"}
@@ -18,6 +19,37 @@ try:
 except (ImportError, SyntaxError) as error:
     sys.exit(f"{sys.executable} cannot run this plugin, which needs Python 3.11 or later with grpcio and protobuf: {error}")
 
+PACKED = os.path.dirname(__file__)
+
+
+def unpack() -> str:
+    """Writes the modules and packages that need real files into a directory, and returns that. See unpack.go."""
+    try:
+        names = zipimport.zipimporter(PACKED).get_data("__unpack__").decode().split("\n")
+    except OSError:
+        return PACKED
+    import atexit  # most programs start without these
+    import shutil
+    import tempfile
+    import zipfile
+
+    # A node removes the directory of the sockets when the process has ended, also if it was killed.
+    if not (own := os.environ.get("PLUGIN_UNIX_SOCKET_DIR")):
+        own = tempfile.mkdtemp()
+        atexit.register(shutil.rmtree, own)
+    unpacked = os.path.join(own, "unpacked")
+    if not os.path.isdir(unpacked):  # it is there for the plugin's further processes
+        with zipfile.ZipFile(PACKED) as program:
+            program.extractall(unpacked, [file for file in program.namelist() if file.partition("/")[0] in names])
+    sys.path.insert(0, unpacked)
+    return unpacked
+
+
+try:
+    UNPACKED = unpack()
+except OSError as error:
+    sys.exit(f"this plugin cannot unpack its packages that have data files: {error}")
+
 sys.stdout = sys.stderr  # what a module prints would be taken for the handshake
 try:
     # machine.py runs as __main__, so tracebacks and pdb would show this file's lines in place of its own.
@@ -26,13 +58,11 @@ try:
     runpy.run_module("machine", run_name="__main__", alter_sys=True)
 except Exception as error:  # the node quotes only the last line, so that must name the place
     traceback.print_exc()
-    packed = os.path.dirname(__file__) + "/"
-    places = [f"{f.filename.removeprefix(packed)}:{f.lineno}: " for f in traceback.extract_tb(error.__traceback__)[1:]]
+    frames = traceback.extract_tb(error.__traceback__)[1:]
+    places = [f"{f.filename.removeprefix(PACKED + '/').removeprefix(UNPACKED + '/')}:{f.lineno}: " for f in frames]
     own = [place for place in places if not place.startswith(("/", "<", "diarchy/"))]
     what = f"{type(error).__name__}: {error}"
-    if isinstance(error, NotADirectoryError) and str(error.filename).startswith(packed):
-        what = (
-            f"a plugin is one file: put {os.path.basename(error.filename)} into a package, and read it with importlib.resources"
-        )
+    if isinstance(error, NotADirectoryError) and str(error.filename).startswith(PACKED + "/"):
+        what = f"no file beside machine.py is packed: put {os.path.basename(error.filename)} into a package, and read it there"
     sys.exit(f"{own[-1] if own else ''}{what}")
 sys.exit("machine.py has ended without calling diarchy.plugin.serve")

@@ -54,12 +54,15 @@ func pack(dir, interpreter string, addMore func(files map[string][]byte) error) 
 	if !exists(dir, "diarchy", "__init__.py") {
 		files = Package()
 	}
-	files["__main__.py"] = launcher
 	if err := addImported(files, os.DirFS(dir)); err != nil {
 		return nil, fmt.Errorf("read the project in %s: %w", dir, err)
 	}
 	if err := addMore(files); err != nil {
 		return nil, err
+	}
+	files["__main__.py"] = launcher
+	if names := toUnpack(files); len(names) > 0 {
+		files[unpackList] = []byte(strings.Join(names, "\n"))
 	}
 	for _, name := range slices.Collect(maps.Keys(files)) {
 		for at := path.Dir(name); at != "."; at = path.Dir(at) {
@@ -76,22 +79,22 @@ func Contents(program []byte) (paths []string) {
 		return nil
 	}
 	for _, f := range z.File {
-		if f.Name != "__main__.py" && !strings.HasSuffix(f.Name, "/") {
+		if f.Name != "__main__.py" && f.Name != unpackList && !strings.HasSuffix(f.Name, "/") {
 			paths = append(paths, f.Name)
 		}
 	}
 	return paths
 }
 
-// addImported adds the project's modules and packages that the files import, and what those import in turn.
+// addImported adds machine.py, the project's modules and packages that it or the files import, and what those import in turn.
 func addImported(files map[string][]byte, project fs.FS) error {
 	rest, err := fs.ReadDir(project, ".")
 	if err != nil {
 		return err
 	}
 	rest = slices.DeleteFunc(rest, func(e fs.DirEntry) bool { return e.Name() == "__main__.py" })
-	wanted := imports{names: map[string]bool{}}
-	for added := maps.Clone(files); len(added) > 0; maps.Copy(files, added) {
+	wanted := imports{names: map[string]bool{"machine": true, "diarchy": true}} // what the launcher imports
+	for added := maps.Clone(files); ; maps.Copy(files, added) {
 		for name, source := range added {
 			if path.Ext(name) == ".py" {
 				wanted.read(name, source)
@@ -106,9 +109,10 @@ func addImported(files map[string][]byte, project fs.FS) error {
 				return err
 			}
 		}
-		rest = later
+		if rest = later; len(added) == 0 {
+			return nil
+		}
 	}
-	return nil
 }
 
 var notShipped = regexp.MustCompile(`^(\..*|tests|__pycache__|node_modules|conftest\.py|test_.*\.py|.*_test\.py|.*\.py[ci]|.*~)$`)

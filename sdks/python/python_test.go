@@ -138,7 +138,7 @@ func TestLastLineNamesTheMistake_python(t *testing.T) {
 	for source, want := range map[string]string{
 		"\ndef f(a b): pass":            "(machine.py, line 2)",
 		"import json\njson.loads('')":   "machine.py:2: JSONDecodeError",
-		"open(__file__ + '/../a.json')": "importlib.resources",
+		"open(__file__ + '/../a.json')": "put a.json into a package",
 		"":                              "without calling diarchy.plugin.serve",
 	} {
 		check(t, os.WriteFile(filepath.Join(dir, "machine.py"), []byte(source), 0o600))
@@ -149,6 +149,37 @@ func TestLastLineNamesTheMistake_python(t *testing.T) {
 		if lines := strings.Split(strings.TrimSpace(string(out)), "\n"); err == nil || !strings.Contains(lines[len(lines)-1], want) {
 			t.Errorf("%q: %v, want %q in the last line of\n%s", source, err, want, out)
 		}
+	}
+}
+
+// Libraries such as babel open files beside their code.
+func TestPackedCodeFindsItsFiles_python(t *testing.T) {
+	t.Parallel()
+	py, dir, own := interpreter(t), t.TempDir(), t.TempDir()
+	for name, text := range map[string]string{
+		"machine.py":          "import coins, lister, plain\nraise SystemExit(f'{coins.DIGITS} {lister.NAMES} {plain.__file__.split(\"/\")[-3]}')",
+		"coins/__init__.py":   "import importlib.resources\nDIGITS = open(str(importlib.resources.files(__name__) / 'eur/digits')).read()",
+		"coins/eur/digits":    "2",
+		"lister/__init__.py":  "import os\nNAMES = [n for n in sorted(os.listdir(__path__[0])) if n.endswith('.py')]",
+		"lister/countries.py": "",
+		"plain/__init__.py":   "",
+		"plain/py.typed":      "",
+	} {
+		check(t, os.MkdirAll(filepath.Dir(filepath.Join(dir, name)), 0o700))
+		check(t, os.WriteFile(filepath.Join(dir, name), []byte(text), 0o600))
+	}
+	packed, err := python.Pack(dir, py)
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(dir, "packed"), packed, 0o600))
+	temp := t.TempDir()
+	for _, env := range []string{"PLUGIN_UNIX_SOCKET_DIR=" + own, "PLUGIN_UNIX_SOCKET_DIR=" + own, "PLUGIN_UNIX_SOCKET_DIR="} {
+		out, _ := exec.Command("env", env, "TMPDIR="+temp, py, filepath.Join(dir, "packed")).CombinedOutput()
+		if got := strings.TrimSpace(string(out)); got != "2 ['__init__.py', 'countries.py'] packed" {
+			t.Errorf("with %s: %s", env, got)
+		}
+	}
+	if left, _ := os.ReadDir(temp); len(left) > 0 {
+		t.Errorf("it has left %v", left)
 	}
 }
 
