@@ -5,11 +5,11 @@ import { lstatSync, unlinkSync, writeSync } from "node:fs";
 import { createServer, type Http2Server } from "node:http2";
 
 import type { ServiceImpl } from "@connectrpc/connect";
-import { connectNodeAdapter } from "@connectrpc/connect-node";
 
 import * as pb from "../gen/fsm_pb.js";
 import { failure } from "./failure.js";
-import { laneServer, REQUEST_BYTES_MAX } from "./lane.js";
+import { grpcHandler } from "./grpc.js";
+import { laneServer } from "./lane.js";
 import { Machine } from "./machine.js";
 import { Service } from "./service.js";
 
@@ -77,16 +77,12 @@ const GO_PLUGIN = new Map([
 ]);
 
 function grpcServer(service: Service): Http2Server {
-  const handle = connectNodeAdapter({
-    routes: (router) => router.service(pb.Machine, methods(service)),
-    readMaxBytes: REQUEST_BYTES_MAX,
-    acceptCompression: [],
-  });
+  const handle = grpcHandler((router) => router.service(pb.Machine, methods(service)));
   // The only peer is the node. With Node's limit of 10 MB, a few long answers would make it refuse other calls.
   const options = { maxSessionMemory: 1024, settings: { initialWindowSize: 4 << 20 } };
   const server = createServer(options, (request, response) => {
     const answer = GO_PLUGIN.get(request.url);
-    if (!answer) return handle(request, response);
+    if (!answer) return void handle(request, response);
     response.writeHead(200, { "content-type": "application/grpc" }).addTrailers({ "grpc-status": "0" });
     response.end(answer, () => request.url.endsWith("/Shutdown") && process.exit());
   });
