@@ -148,7 +148,7 @@ func (e authorsEdit) try(t *testing.T) {
 	s.shows("#output", `adding <i>apples`)
 	s.send("propose", `{"take": {"item": "pears", "count": 1}}`)
 	s.shows("#recent .refused", "not enough")
-	if got := must(t, "group", "state", "shop-raft", items+"/<i>apples/count", "--addr", at[2]); !strings.Contains(got, "3\n") {
+	if got := must(t, "group", "state", "shop-vsr", items+"/<i>apples/count", "--addr", at[2]); !strings.Contains(got, "3\n") {
 		t.Errorf("group state: %s", got)
 	}
 
@@ -156,7 +156,7 @@ func (e authorsEdit) try(t *testing.T) {
 	for _, text := range []string{"<b>no bombs</b>", `"item": "bomb"`, e.file, "The traceback", "Mend the machine and save"} {
 		s.shows(".halt", text)
 	}
-	d.await(t, `shop-raft is halted at command 3: .*"bomb"`)
+	d.await(t, `shop-vsr is halted at command 3: .*"bomb"`)
 	save(e.added + "(\n")
 	d.await(t, "The groups go on with the version that they have")
 	save(e.added)
@@ -169,7 +169,7 @@ func (e authorsEdit) try(t *testing.T) {
 	}
 
 	node := openPage(t, s.ctx, "http://"+at[2]+"/")
-	node.do(chromedp.Navigate("http://" + at[2] + "/?group=shop-raft"))
+	node.do(chromedp.Navigate("http://" + at[2] + "/?group=shop-vsr"))
 	node.until("a node's form has an example, and sends no commands", `/item/.test(document.querySelector("textarea").value) && !document.getElementById("propose")`)
 	node.send("query", query)
 	node.shows("#send output", `"count":7`)
@@ -177,7 +177,7 @@ func (e authorsEdit) try(t *testing.T) {
 
 	s.press("afresh")
 	d.await(t, "started afresh")
-	if got := must(t, "group", "state", "shop-raft", "--addr", at[2]); strings.Contains(got, "bomb") {
+	if got := must(t, "group", "state", "shop-vsr", "--addr", at[2]); strings.Contains(got, "bomb") {
 		t.Errorf("after a fresh start: %s", got)
 	}
 }

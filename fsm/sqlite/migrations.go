@@ -51,10 +51,21 @@ func missing(earlier []string, steps []Migration) ([]Migration, error) {
 		case i == len(steps):
 			return nil, fmt.Errorf("migration %d is missing, and the state has run it: keep all steps, and undo one with a new one", i+1)
 		case sql != steps[i].recorded():
-			return nil, fmt.Errorf("migration %d has changed since the state ran it: put it back, and add a new step. It was: %.500s", i+1, sql)
+			return nil, fmt.Errorf("migration %d has changed since the state ran it: put it back, and add a new step. %s",
+				i+1, difference(sql, steps[i].recorded()))
 		}
 	}
 	return steps[len(earlier):], nil
+}
+
+// difference quotes two texts of a step around the place where they part. 'diarchy dev' reads it.
+func difference(was, is string) string {
+	a, b, same := []rune(was), []rune(is), 0
+	for same < min(len(a), len(b)) && a[same] == b[same] {
+		same++
+	}
+	from := max(0, same-60)
+	return fmt.Sprintf("It was: %.120s It is now: %.120s", string(a[from:]), string(b[from:]))
 }
 
 // migrate returns what is done to a new file. The snapshot in it was written by the given version.

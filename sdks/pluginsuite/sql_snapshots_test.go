@@ -187,10 +187,10 @@ func migrates(t *testing.T, path probeProgram) {
 	same(t, "the old version's file", old.rows(), rows)
 
 	for want, steps := range map[string]all{
-		"migration 2 has changed":            {first + "; create table more (v)"},
-		"migration 3 has failed…UNIQUE":      {first, "insert into t values (2, 'a')"},
-		"foreign key of child":               {first, "delete from t"},
-		"migration 3 has failed…not allowed": {first, "update t set v = datetime('now')"},
+		"migration 2 has changed…It is now: …; create table more (v)": {first + "; create table more (v)"},
+		"migration 3 has failed…UNIQUE":                               {first, "insert into t values (2, 'a')"},
+		"foreign key of child":                                        {first, "delete from t"},
+		"migration 3 has failed…not allowed":                          {first, "update t set v = datetime('now')"},
 	} {
 		failsWith(t, path.start(t, steps).restore(pages), want)
 	}

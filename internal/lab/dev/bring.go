@@ -155,20 +155,3 @@ func (r *Run) bring(ctx context.Context, group string) (changed string, refusal 
 	defer cancel()
 	return r.cluster.Bring(ctx, group, r.Present)
 }
-
-func (r *Run) refusalText(group string, refusal error) string {
-	if refusal == nil {
-		return ""
-	}
-	what, ways := "goes on with its version, and not the present files", "mend the machine and save, or start afresh"
-	upgrade := fmt.Sprintf("%s group upgrade %s --plugin %s", r.Command, group, r.Present)
-	if h, ok := errors.AsType[*stillHalted](refusal); ok {
-		resolve := fmt.Sprintf("%s group resolve %s --at %d", r.Command, group, h.at)
-		what, ways = "stays halted", "mend the machine and save, start afresh, or go on without the command: "+resolve+" --skip"
-		upgrade = resolve + " --upgrade " + r.Present
-	}
-	if strings.Contains(refusal.Error(), "--drop-field") {
-		ways += "\n  if the field is meant to go: " + upgrade + " --drop-field NAME"
-	}
-	return fmt.Sprintf("%s %s: %v\n  %s\n", group, what, refusal, ways)
-}

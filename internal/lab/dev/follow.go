@@ -3,12 +3,6 @@ package dev
 import (
 	"context"
 	"fmt"
-	"hash/fnv"
-	"io/fs"
-	"os"
-	"path/filepath"
-	"slices"
-	"strings"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -156,33 +150,4 @@ func (cl *Cluster) makeAgain(ctx context.Context, group, label string) error {
 		_, err = cl.AwaitGroup(ctx, group, settled)
 	}
 	return err
-}
-
-// stamp returns a hash of the names, sizes and times of the project's files. It leaves out hidden ones, what
-// tools write, and the run's own directory.
-func (r *Run) stamp() uint64 {
-	h := fnv.New64a()
-	home, _ := filepath.EvalSymlinks(r.Dir) // like the roots
-	for _, root := range r.Project.Paths {
-		root, _ = filepath.EvalSymlinks(root) // "" while an editor replaces the file
-		_ = filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
-			switch {
-			case err != nil:
-			case path != root && e.IsDir() && isNoSource(path, home):
-				return fs.SkipDir
-			case path == root && !e.IsDir(), !e.IsDir() && e.Name()[0] != '.':
-				if info, err := os.Stat(path); err == nil {
-					fmt.Fprintln(h, path, info.Size(), info.ModTime().UnixNano())
-				}
-			}
-			return nil
-		})
-	}
-	return h.Sum64()
-}
-
-func isNoSource(dir, home string) bool {
-	name := filepath.Base(dir)
-	_, noEnvironment := os.Stat(filepath.Join(dir, "pyvenv.cfg"))
-	return dir == home || strings.HasPrefix(name, ".") || slices.Contains([]string{"node_modules", "__pycache__", "bin"}, name) || noEnvironment == nil
 }

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"os"
 	"path/filepath"
+	"strings"
 	"testing"
 )
 
@@ -21,5 +22,51 @@ func TestTheRunsOwnDataIsNoSave(t *testing.T) {
 		if (r.stamp() != before) != isSave {
 			t.Errorf("%s counts as a save: %t", file, !isSave)
 		}
+	}
+}
+
+func TestSaveBehindALinkCounts(t *testing.T) {
+	dir := t.TempDir()
+	for _, name := range []string{"shop/node_modules/@own", "shop/node_modules/.pnpm/zod", "shop/node_modules/plain", "prices", "fees"} {
+		if err := os.MkdirAll(filepath.Join(dir, name), 0o700); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for link, target := range map[string]string{
+		"shop/prices": "../prices", "prices/circle": "../shop", "shop/node_modules/@own/fees": "../../../fees", "shop/node_modules/zod": ".pnpm/zod",
+	} {
+		if err := os.Symlink(target, filepath.Join(dir, link)); err != nil {
+			t.Skip(err)
+		}
+	}
+	r := &Run{Dir: t.TempDir(), Project: &Project{Paths: []string{filepath.Join(dir, "shop")}}}
+	for file, isSave := range map[string]bool{
+		"prices/tea.py": true, "fees/index.ts": true, "shop/node_modules/zod/a.js": false, "shop/node_modules/plain/a.js": false, "prices/.swp": false,
+	} {
+		before := r.stamp()
+		if err := os.WriteFile(filepath.Join(dir, file), nil, 0o600); err != nil {
+			t.Fatal(err)
+		}
+		if (r.stamp() != before) != isSave {
+			t.Errorf("%s counts as a save: %t", file, !isSave)
+		}
+	}
+}
+
+func TestEditedStepShowsItsDifference(t *testing.T) {
+	r := &Run{Project: &Project{HasKey: true}}
+	refusal := errors.New("n1: migration 1 has changed since the state ran it: put it back, and add a new step. " +
+		"It was: create table t (ä int) It is now: create table t (ä text)")
+	const want = `shop goes on with its version, and not the present files: n1: migration 1 has changed since the state ran it
+  - create table t (ä int)
+  + create table t (ä text)
+                      ^
+  to keep the state, put the step back and add a new one; or press r to start afresh with the edited step
+`
+	if got := r.refusalText("shop", refusal); got != want {
+		t.Errorf("got\n%s", got)
+	}
+	if got := r.refusalText("shop", errors.New("it is broken")); !strings.Contains(got, "or press r to start afresh") {
+		t.Errorf("got\n%s", got)
 	}
 }

@@ -76,19 +76,20 @@ func (l *Lab) Home() string {
 	if l.run.Builds == nil {
 		return ""
 	}
-	return l.run.Groups[0].Name
+	return l.run.groupToTry()
 }
 
 // Follows reports whether the run follows the files of a plugin, so that ActAfresh works.
 func (l *Lab) Follows() bool { return l.run.Project != nil }
 
-// byLastUse returns the run's groups, with the one that was used last in front.
+// byLastUse returns the run's groups, with the one that was used last in front. At first, that is the one to try.
 func (l *Lab) byLastUse() []Group {
-	groups := slices.Clone(l.run.Groups)
+	groups, front := slices.Clone(l.run.Groups), l.run.groupToTry()
 	if last := l.lastUsed.Load(); last != nil {
-		i := slices.IndexFunc(groups, func(g Group) bool { return g.Name == *last })
-		groups[0], groups[i] = groups[i], groups[0]
+		front = *last
 	}
+	i := slices.IndexFunc(groups, func(g Group) bool { return g.Name == front })
+	groups[0], groups[i] = groups[i], groups[0]
 	return groups
 }
 

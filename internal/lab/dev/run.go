@@ -390,9 +390,12 @@ func pluginOf(s *pb.GroupStatusResponse, n *Node) string {
 	return "-"
 }
 
-// commands returns three command lines that a user can try on the last group.
+// groupToTry is the group of the printed commands, on which the page opens too.
+func (r *Run) groupToTry() string { return r.Groups[len(r.Groups)-1].Name }
+
+// commands returns three command lines that a user can try.
 func (r *Run) commands(lab *Lab) []string {
-	g := r.Groups[len(r.Groups)-1].Name
+	g := r.groupToTry()
 	if r.Examples != nil {
 		return []string{"propose " + g + " " + typeable(lab.commands, "COMMAND"), "query " + g + " " + typeable(lab.queries, "QUERY"), "group status " + g}
 	}

@@ -18,6 +18,14 @@ function recorded(step: Migration): string {
   return typeof step === "string" ? step.replace(/[ \t\r\n]+/g, " ").replace(/^ | $/g, "") : "";
 }
 
+/** Quotes two texts of a step around the place where they part. 'diarchy dev' reads it. */
+function difference(was: string, now: string): string {
+  let same = 0;
+  while (same < was.length && was[same] === now[same]) same++;
+  const from = Math.max(0, same - 60);
+  return `It was: ${was.slice(from, from + 120)} It is now: ${now.slice(from, from + 120)}`;
+}
+
 function done(run: Run): string[] {
   return run<[string]>("select sql from diarchy_migrations order by step").flat();
 }
@@ -35,7 +43,7 @@ export function runMissing(connection: Connection, steps: readonly Migration[]):
       throw new Refused(`${name} is missing, and the state has run it: keep all steps, and undo one with a new one`);
     if (sql !== recorded(step))
       throw new Refused(
-        `${name} has changed since the state ran it: put it back, and add a new step. It was: ${sql.slice(0, 500)}`,
+        `${name} has changed since the state ran it: put it back, and add a new step. ${difference(sql, recorded(step))}`,
       );
   }
   const db = new Database(() => connection);

@@ -1,5 +1,6 @@
 """Runs an author's steps. They run only in a new file, so one that fails changes nothing."""
 
+import os.path
 import re
 import sqlite3
 from collections.abc import Callable, Sequence
@@ -16,6 +17,12 @@ Migration = str | Callable[[sqlite3.Connection], object]
 
 def _recorded(step: Migration) -> str:
     return re.sub(r"[ \t\r\n]+", " ", step).strip(" ") if isinstance(step, str) else ""
+
+
+def _difference(was: str, now: str) -> str:
+    """Quotes two texts of a step around the place where they part. 'diarchy dev' reads it."""
+    start = max(0, len(os.path.commonprefix([was, now])) - 60)
+    return f"It was: {was[start:]:.120} It is now: {now[start:]:.120}"
 
 
 def done(run: schema.Run) -> list[str]:
@@ -36,7 +43,8 @@ def run_missing(guard: Guard, steps: Sequence[Migration]) -> bool:
             )
         if sql != _recorded(steps[number - 1]):
             raise ValueError(
-                f"migration {number} has changed since the state ran it: put it back, and add a new step. It was: {sql:.500}"
+                f"migration {number} has changed since the state ran it: put it back, and add a new step. "
+                + _difference(sql, _recorded(steps[number - 1]))
             )
     for number, step in enumerate(steps[len(earlier) :], len(earlier) + 1):
         guard.forget()
