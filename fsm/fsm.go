@@ -104,6 +104,10 @@ type Opened struct {
 	// each batch, and never during Apply or Restore. It must be cheap.
 	Size func() int64 `json:"-"`
 
+	// FailingTimers is for machines that try a timer again after it has failed. The host calls it after each batch, and
+	// never during Apply or Restore. It must be cheap.
+	FailingTimers func() FailingTimers `json:"-"`
+
 	// Commands and Queries, if set, generate examples of what clients send. The tests of
 	// fsmtest and 'diarchy plugin verify' run these examples. Without examples the tests can
 	// only try random bytes. A node calls them for the form on its page, on an empty machine of their own.
@@ -152,6 +156,8 @@ type Capabilities struct {
 	Durable bool
 	// Ticks: the state can change at a set time, without a command; see Result.Due and [Timers].
 	Ticks bool
+	// LateTimers: the machine has Ticks, and heeds Batch.Late.
+	LateTimers bool
 	// QueriesIgnoreTime: queries need no recent Query.Time, because they do not look at it, or because
 	// whatever expires has a tick. Without it, a linearizable read of an idle group first commits a newer time.
 	QueriesIgnoreTime bool
@@ -179,6 +185,8 @@ type Batch struct {
 	Host []byte
 	// Notices are set only in a tick. Its Time is then later than that of every earlier batch.
 	Notices []Notice
+	// Late is set only for machines with Capabilities.LateTimers.
+	Late Late
 }
 
 // HostBytesMax is the largest size of Batch.Host.

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"container/heap"
+	"context"
 	"encoding/gob"
 	"encoding/json"
 	"iter"
@@ -22,11 +23,13 @@ type Timer[T any] struct {
 // [SnapshotJSON] and [SnapshotGob] include them, so they survive restarts and changes of leader. The
 // zero value has no timers. Timers are not safe for concurrent use, and a copy must not be changed.
 //
-// A machine that embeds [Typed] sets Typed.Timers. Any other calls Fire before each command and in each
-// tick, and returns Due as Result.Due.
+// A machine that embeds [Typed] sets Typed.Timers. Any other calls FireContext before each command and in
+// each tick, and returns Due as Result.Due.
 type Timers[T any] struct {
 	queue timerQueue[T]
 	byKey map[string]*queuedTimer[T]
+	// firing is the time that was given to FireContext, while that runs.
+	firing int64
 }
 
 // Set sets a timer. It replaces one with the same key.
@@ -35,7 +38,7 @@ func (t *Timers[T]) Set(key string, at int64, value T) {
 	if t.byKey == nil {
 		t.byKey = map[string]*queuedTimer[T]{}
 	}
-	t.byKey[key] = &queuedTimer[T]{Timer: Timer[T]{key, at, value}}
+	t.byKey[key] = &queuedTimer[T]{Timer: Timer[T]{key, at, value}, isNew: t.firing != 0 && at <= t.firing}
 	heap.Push(&t.queue, t.byKey[key])
 }
 
@@ -71,11 +74,24 @@ func (t *Timers[T]) Due() int64 {
 // Fire removes and yields the timers that are due, by their times and then by their keys. The loop's
 // body may set and cancel timers. One that it sets for the given time or earlier is yielded too.
 func (t *Timers[T]) Fire(now int64) iter.Seq[Timer[T]] {
+	return t.FireContext(context.Background(), now)
+}
+
+// FireContext is Fire with the context of Apply. It calls [TimersFired], so any number of timers may be due at once.
+func (t *Timers[T]) FireContext(ctx context.Context, now int64) iter.Seq[Timer[T]] {
 	return func(yield func(Timer[T]) bool) {
+		defer func() { t.firing = 0 }()
+		earlier := len(t.queue) // a limit, even if the loop's body replaces all timers
 		for len(t.queue) > 0 && t.queue[0].At <= now {
-			first := t.queue[0].Timer
-			if t.Cancel(first.Key); !yield(first) {
+			first := t.queue[0]
+			t.firing = now
+			t.Cancel(first.Key)
+			if !yield(first.Timer) {
 				return
+			}
+			if !first.isNew && earlier > 0 {
+				earlier--
+				TimersFired(ctx, 1)
 			}
 		}
 	}
@@ -84,8 +100,8 @@ func (t *Timers[T]) Fire(now int64) iter.Seq[Timer[T]] {
 // OnFire returns the value for Typed.Timers. The timers must stay at their address, so let Restore
 // assign to the state instead of replacing a pointer to it.
 func (t *Timers[T]) OnFire(handle func(Timer[T])) Firing {
-	return Firing{due: t.Due, fire: func(now int64) {
-		for timer := range t.Fire(now) {
+	return Firing{due: t.Due, fire: func(ctx context.Context, now int64) {
+		for timer := range t.FireContext(ctx, now) {
 			handle(timer)
 		}
 	}}
@@ -93,7 +109,7 @@ func (t *Timers[T]) OnFire(handle func(Timer[T])) Firing {
 
 // Firing connects [Timers] with [Typed]. The zero value fires nothing.
 type Firing struct {
-	fire func(now int64)
+	fire func(ctx context.Context, now int64)
 	due  func() int64
 }
 
@@ -144,7 +160,8 @@ func firstDue[T any](a, b Timer[T]) int {
 
 type queuedTimer[T any] struct {
 	Timer[T]
-	place int // in the queue
+	place int  // in the queue
+	isNew bool // it was set by the step in which it is due, so it is no progress
 }
 
 // timerQueue implements heap.Interface.

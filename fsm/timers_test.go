@@ -122,3 +122,21 @@ func TestTimersKeepTheirOrderThroughGob(t *testing.T) {
 		t.Errorf("fired %s, due at %d, %v", got, state.T.Due(), err)
 	}
 }
+
+func TestOnlyEarlierTimersAreProgress(t *testing.T) {
+	var timers fsm.Timers[int]
+	for _, key := range []string{"a", "b", "c"} {
+		timers.Set(key, 5, 10)
+	}
+	timers.Set("far", 1000, 0)
+	fired, progress := 0, 0
+	ctx := fsm.WithProgress(t.Context(), func(n int) { progress += n })
+	for timer := range timers.FireContext(ctx, 5) {
+		if fired++; timer.Value > 0 {
+			timers.Set(timer.Key, 5, timer.Value-1)
+		}
+	}
+	if fired != 33 || progress != 3 {
+		t.Errorf("%d timers have fired, and %d were progress", fired, progress)
+	}
+}

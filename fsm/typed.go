@@ -65,13 +65,13 @@ type Typed[C, R any] struct {
 }
 
 // Apply implements [Machine].
-func (t *Typed[C, R]) Apply(_ context.Context, b Batch, results []Result) error {
+func (t *Typed[C, R]) Apply(ctx context.Context, b Batch, results []Result) error {
 	if len(b.Entries) == 0 {
-		t.tick(b.Time, b.Notices)
+		t.tick(ctx, b.Time, b.Notices)
 		results[0], t.out = Result{Out: t.out}, nil
 	}
 	for i := range b.Entries {
-		r, err := t.apply(&b.Entries[i])
+		r, err := t.apply(ctx, &b.Entries[i])
 		if err != nil {
 			return err
 		}
@@ -120,7 +120,7 @@ func (t *Typed[C, R]) Send(o Output) { t.out = append(t.out, o) }
 
 // step runs a command or tick after the timers that are due. It locks once, so that no query comes
 // between them.
-func (t *Typed[C, R]) step(time int64, run func()) {
+func (t *Typed[C, R]) step(ctx context.Context, time int64, run func()) {
 	if t.Locker != nil {
 		t.Locker.Lock()
 		defer t.Locker.Unlock()
@@ -129,15 +129,15 @@ func (t *Typed[C, R]) step(time int64, run func()) {
 	if t.Timers.fire != nil {
 		next := t.source
 		t.source = InTimer
-		t.Timers.fire(time)
+		t.Timers.fire(ctx, time)
 		t.source = next
 	}
 	run()
 }
 
-func (t *Typed[C, R]) tick(time int64, notices []Notice) {
+func (t *Typed[C, R]) tick(ctx context.Context, time int64, notices []Notice) {
 	t.source = InTimer
-	t.step(time, func() {
+	t.step(ctx, time, func() {
 		if t.Tick != nil {
 			t.Tick(time)
 		}
@@ -166,15 +166,15 @@ func (t *Typed[C, R]) earliestDue() (earliest int64) {
 
 // apply executes one command. It returns an error only if the machine is lost; all other
 // errors become Result.Err.
-func (t *Typed[C, R]) apply(e *Entry) (Result, error) {
+func (t *Typed[C, R]) apply(ctx context.Context, e *Entry) (Result, error) {
 	t.source, t.command = InCommand, e.Index
 	command, err := t.decode(e.Data)
 	if err != nil {
-		t.step(e.Time, func() {})
+		t.step(ctx, e.Time, func() {})
 		return refused(err), nil
 	}
 	var answer R
-	t.step(e.Time, func() { answer, err = t.Handle(*e, command) })
+	t.step(ctx, e.Time, func() { answer, err = t.Handle(*e, command) })
 	if errors.Is(err, ErrLost) {
 		return Result{}, err
 	}

@@ -60,6 +60,9 @@ func (x *exchange) await(c *call) {
 
 func (x *exchange) answered() { x.turn.Add(1) }
 
+// progressed lets the deadline of the present call begin anew.
+func (x *exchange) progressed() { x.turn.Add(2) }
+
 // watchState is what the method "watch" knows about one exchange.
 type watchState struct {
 	turn   uint64
@@ -143,6 +146,7 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 			return fsm.Opened{}, &Error{Plugin: p.spec.ID(), Err: fmt.Errorf("its data directory: %w", err)}
 		}
 	}
+	m.OnProgress(p.calls.progressed)
 	o, err := m.Client.Open(ctx)
 	if err == nil {
 		pid, _ := strconv.Atoi(p.child.ID())

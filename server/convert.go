@@ -165,7 +165,15 @@ func machinePB(m service.MachineStatus) *pb.MachineStatus {
 		Restarts: int64(m.Restarts), Backlog: m.Backlog, Error: m.Err,
 		Pid: int64(m.PID), Sha256: m.SHA256, Started: unixNano(m.Started), Lost: m.Lost, LostAt: unixNano(m.LostAt),
 		Halted: haltedPB(m.Halted), Runs: m.Machine, Upgrade: upgrade, SnapshotFailure: snapshotFailurePB(m.SnapshotFailure),
+		Timers: timersPB(m.Timers),
 	}
+}
+
+func timersPB(t service.TimerStatus) *pb.TimerStatus {
+	if t == (service.TimerStatus{}) {
+		return nil
+	}
+	return &pb.TimerStatus{Failing: t.Failing, Failure: t.Failure, Lag: int64(t.Lag)}
 }
 
 func snapshotFailurePB(f *service.SnapshotFailure) *pb.SnapshotFailure {

@@ -99,6 +99,7 @@ func withoutTexts(r service.ReplicaStatus) service.ReplicaStatus {
 	m := &r.Machine
 	leaveOut(&m.Err)
 	leaveOut(&m.Lost)
+	leaveOut(&m.Timers.Failure)
 	if m.Upgrade != nil {
 		m.Upgrade = new(*m.Upgrade)
 		leaveOut(&m.Upgrade.Err)

@@ -23,6 +23,7 @@ func (n telling) LocalStatus(group string) (service.ReplicaStatus, error) {
 	r, err := n.fakeRules.LocalStatus(group)
 	r.Err, r.Machine.State, r.Machine.Err, r.Machine.Lost = card, "down", card, card
 	r.Machine.Upgrade, r.Machine.Halted = &service.UpgradeStatus{Err: card}, &service.HaltedCommand{Cause: card}
+	r.Machine.Timers.Failure = card
 	r.Machine.SnapshotFailure = &service.SnapshotFailure{Cause: card}
 	r.LastSkip = &service.SkippedCommand{Exception: card}
 	r.Leaderships = []service.Leadership{{Why: card}}

@@ -3156,8 +3156,10 @@ type MachineStatus struct {
 	Upgrade string `protobuf:"bytes,15,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
 	// Set while the machine cannot write its state.
 	SnapshotFailure *SnapshotFailure `protobuf:"bytes,16,opt,name=snapshot_failure,json=snapshotFailure,proto3" json:"snapshot_failure,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Set while timers fail or are overdue.
+	Timers        *TimerStatus `protobuf:"bytes,18,opt,name=timers,proto3" json:"timers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *MachineStatus) Reset() {
@@ -3302,6 +3304,76 @@ func (x *MachineStatus) GetSnapshotFailure() *SnapshotFailure {
 	return nil
 }
 
+func (x *MachineStatus) GetTimers() *TimerStatus {
+	if x != nil {
+		return x.Timers
+	}
+	return nil
+}
+
+// TimerStatus says what is wrong with a machine's timers.
+type TimerStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The timers whose last attempt has failed, and the newest failure if this replica has seen one.
+	Failing int64  `protobuf:"varint,1,opt,name=failing,proto3" json:"failing,omitempty"`
+	Failure string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	// For how long the earliest timer has been overdue, in nanoseconds.
+	Lag           int64 `protobuf:"varint,3,opt,name=lag,proto3" json:"lag,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TimerStatus) Reset() {
+	*x = TimerStatus{}
+	mi := &file_diarchy_proto_msgTypes[43]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TimerStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TimerStatus) ProtoMessage() {}
+
+func (x *TimerStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[43]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TimerStatus.ProtoReflect.Descriptor instead.
+func (*TimerStatus) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{43}
+}
+
+func (x *TimerStatus) GetFailing() int64 {
+	if x != nil {
+		return x.Failing
+	}
+	return 0
+}
+
+func (x *TimerStatus) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
+func (x *TimerStatus) GetLag() int64 {
+	if x != nil {
+		return x.Lag
+	}
+	return 0
+}
+
 // SnapshotFailure says why a replica takes no snapshots, so that its log grows.
 type SnapshotFailure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -3318,7 +3390,7 @@ type SnapshotFailure struct {
 
 func (x *SnapshotFailure) Reset() {
 	*x = SnapshotFailure{}
-	mi := &file_diarchy_proto_msgTypes[43]
+	mi := &file_diarchy_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3330,7 +3402,7 @@ func (x *SnapshotFailure) String() string {
 func (*SnapshotFailure) ProtoMessage() {}
 
 func (x *SnapshotFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[43]
+	mi := &file_diarchy_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3343,7 +3415,7 @@ func (x *SnapshotFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotFailure.ProtoReflect.Descriptor instead.
 func (*SnapshotFailure) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{43}
+	return file_diarchy_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *SnapshotFailure) GetCause() string {
@@ -3396,7 +3468,7 @@ type HaltedCommand struct {
 
 func (x *HaltedCommand) Reset() {
 	*x = HaltedCommand{}
-	mi := &file_diarchy_proto_msgTypes[44]
+	mi := &file_diarchy_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3480,7 @@ func (x *HaltedCommand) String() string {
 func (*HaltedCommand) ProtoMessage() {}
 
 func (x *HaltedCommand) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[44]
+	mi := &file_diarchy_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3493,7 @@ func (x *HaltedCommand) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use HaltedCommand.ProtoReflect.Descriptor instead.
 func (*HaltedCommand) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{44}
+	return file_diarchy_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *HaltedCommand) GetNumber() uint64 {
@@ -3510,7 +3582,7 @@ type ReplicaStatus struct {
 
 func (x *ReplicaStatus) Reset() {
 	*x = ReplicaStatus{}
-	mi := &file_diarchy_proto_msgTypes[45]
+	mi := &file_diarchy_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3522,7 +3594,7 @@ func (x *ReplicaStatus) String() string {
 func (*ReplicaStatus) ProtoMessage() {}
 
 func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[45]
+	mi := &file_diarchy_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3535,7 +3607,7 @@ func (x *ReplicaStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplicaStatus.ProtoReflect.Descriptor instead.
 func (*ReplicaStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{45}
+	return file_diarchy_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ReplicaStatus) GetNode() string {
@@ -3742,7 +3814,7 @@ type ListGroupsRequest struct {
 
 func (x *ListGroupsRequest) Reset() {
 	*x = ListGroupsRequest{}
-	mi := &file_diarchy_proto_msgTypes[46]
+	mi := &file_diarchy_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3754,7 +3826,7 @@ func (x *ListGroupsRequest) String() string {
 func (*ListGroupsRequest) ProtoMessage() {}
 
 func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[46]
+	mi := &file_diarchy_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3767,7 +3839,7 @@ func (x *ListGroupsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsRequest.ProtoReflect.Descriptor instead.
 func (*ListGroupsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{46}
+	return file_diarchy_proto_rawDescGZIP(), []int{47}
 }
 
 type ListGroupsResponse struct {
@@ -3779,7 +3851,7 @@ type ListGroupsResponse struct {
 
 func (x *ListGroupsResponse) Reset() {
 	*x = ListGroupsResponse{}
-	mi := &file_diarchy_proto_msgTypes[47]
+	mi := &file_diarchy_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3791,7 +3863,7 @@ func (x *ListGroupsResponse) String() string {
 func (*ListGroupsResponse) ProtoMessage() {}
 
 func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[47]
+	mi := &file_diarchy_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3804,7 +3876,7 @@ func (x *ListGroupsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListGroupsResponse.ProtoReflect.Descriptor instead.
 func (*ListGroupsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{47}
+	return file_diarchy_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ListGroupsResponse) GetGroups() []*GroupInfo {
@@ -3825,7 +3897,7 @@ type GroupStatusRequest struct {
 
 func (x *GroupStatusRequest) Reset() {
 	*x = GroupStatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[48]
+	mi := &file_diarchy_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3837,7 +3909,7 @@ func (x *GroupStatusRequest) String() string {
 func (*GroupStatusRequest) ProtoMessage() {}
 
 func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[48]
+	mi := &file_diarchy_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3850,7 +3922,7 @@ func (x *GroupStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusRequest.ProtoReflect.Descriptor instead.
 func (*GroupStatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{48}
+	return file_diarchy_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *GroupStatusRequest) GetGroup() string {
@@ -3888,7 +3960,7 @@ type GroupStatusResponse struct {
 
 func (x *GroupStatusResponse) Reset() {
 	*x = GroupStatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[49]
+	mi := &file_diarchy_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3900,7 +3972,7 @@ func (x *GroupStatusResponse) String() string {
 func (*GroupStatusResponse) ProtoMessage() {}
 
 func (x *GroupStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[49]
+	mi := &file_diarchy_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3913,7 +3985,7 @@ func (x *GroupStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupStatusResponse.ProtoReflect.Descriptor instead.
 func (*GroupStatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{49}
+	return file_diarchy_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *GroupStatusResponse) GetInfo() *GroupInfo {
@@ -3993,7 +4065,7 @@ type Usage struct {
 
 func (x *Usage) Reset() {
 	*x = Usage{}
-	mi := &file_diarchy_proto_msgTypes[50]
+	mi := &file_diarchy_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4005,7 +4077,7 @@ func (x *Usage) String() string {
 func (*Usage) ProtoMessage() {}
 
 func (x *Usage) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[50]
+	mi := &file_diarchy_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4018,7 +4090,7 @@ func (x *Usage) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Usage.ProtoReflect.Descriptor instead.
 func (*Usage) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{50}
+	return file_diarchy_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Usage) GetCounted() bool {
@@ -4066,7 +4138,7 @@ type GroupHealth struct {
 
 func (x *GroupHealth) Reset() {
 	*x = GroupHealth{}
-	mi := &file_diarchy_proto_msgTypes[51]
+	mi := &file_diarchy_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4078,7 +4150,7 @@ func (x *GroupHealth) String() string {
 func (*GroupHealth) ProtoMessage() {}
 
 func (x *GroupHealth) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[51]
+	mi := &file_diarchy_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4091,7 +4163,7 @@ func (x *GroupHealth) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupHealth.ProtoReflect.Descriptor instead.
 func (*GroupHealth) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{51}
+	return file_diarchy_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *GroupHealth) GetServes() bool {
@@ -4174,7 +4246,7 @@ type Problem struct {
 
 func (x *Problem) Reset() {
 	*x = Problem{}
-	mi := &file_diarchy_proto_msgTypes[52]
+	mi := &file_diarchy_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4186,7 +4258,7 @@ func (x *Problem) String() string {
 func (*Problem) ProtoMessage() {}
 
 func (x *Problem) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[52]
+	mi := &file_diarchy_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4199,7 +4271,7 @@ func (x *Problem) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Problem.ProtoReflect.Descriptor instead.
 func (*Problem) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{52}
+	return file_diarchy_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Problem) GetName() string {
@@ -4246,7 +4318,7 @@ type CreateGroupRequest struct {
 
 func (x *CreateGroupRequest) Reset() {
 	*x = CreateGroupRequest{}
-	mi := &file_diarchy_proto_msgTypes[53]
+	mi := &file_diarchy_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4258,7 +4330,7 @@ func (x *CreateGroupRequest) String() string {
 func (*CreateGroupRequest) ProtoMessage() {}
 
 func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[53]
+	mi := &file_diarchy_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4271,7 +4343,7 @@ func (x *CreateGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupRequest.ProtoReflect.Descriptor instead.
 func (*CreateGroupRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{53}
+	return file_diarchy_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *CreateGroupRequest) GetSpec() *GroupSpec {
@@ -4290,7 +4362,7 @@ type CreateGroupResponse struct {
 
 func (x *CreateGroupResponse) Reset() {
 	*x = CreateGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[54]
+	mi := &file_diarchy_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4302,7 +4374,7 @@ func (x *CreateGroupResponse) String() string {
 func (*CreateGroupResponse) ProtoMessage() {}
 
 func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[54]
+	mi := &file_diarchy_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4315,7 +4387,7 @@ func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupResponse.ProtoReflect.Descriptor instead.
 func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{54}
+	return file_diarchy_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *CreateGroupResponse) GetGroup() *GroupInfo {
@@ -4336,7 +4408,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4348,7 +4420,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4361,7 +4433,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{55}
+	return file_diarchy_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *DestroyGroupRequest) GetGroup() string {
@@ -4386,7 +4458,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4398,7 +4470,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4411,7 +4483,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{56}
+	return file_diarchy_proto_rawDescGZIP(), []int{57}
 }
 
 type ChangeMembershipRequest struct {
@@ -4429,7 +4501,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4441,7 +4513,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4454,7 +4526,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{57}
+	return file_diarchy_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() string {
@@ -4500,7 +4572,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4512,7 +4584,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4525,7 +4597,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{58}
+	return file_diarchy_proto_rawDescGZIP(), []int{59}
 }
 
 type ReleaseStatusRequest struct {
@@ -4536,7 +4608,7 @@ type ReleaseStatusRequest struct {
 
 func (x *ReleaseStatusRequest) Reset() {
 	*x = ReleaseStatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4548,7 +4620,7 @@ func (x *ReleaseStatusRequest) String() string {
 func (*ReleaseStatusRequest) ProtoMessage() {}
 
 func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4561,7 +4633,7 @@ func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{59}
+	return file_diarchy_proto_rawDescGZIP(), []int{60}
 }
 
 type ReleaseStatusResponse struct {
@@ -4581,7 +4653,7 @@ type ReleaseStatusResponse struct {
 
 func (x *ReleaseStatusResponse) Reset() {
 	*x = ReleaseStatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4593,7 +4665,7 @@ func (x *ReleaseStatusResponse) String() string {
 func (*ReleaseStatusResponse) ProtoMessage() {}
 
 func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4606,7 +4678,7 @@ func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{60}
+	return file_diarchy_proto_rawDescGZIP(), []int{61}
 }
 
 func (x *ReleaseStatusResponse) GetLevel() uint32 {
@@ -4660,7 +4732,7 @@ type NodeRelease struct {
 
 func (x *NodeRelease) Reset() {
 	*x = NodeRelease{}
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4672,7 +4744,7 @@ func (x *NodeRelease) String() string {
 func (*NodeRelease) ProtoMessage() {}
 
 func (x *NodeRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4685,7 +4757,7 @@ func (x *NodeRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRelease.ProtoReflect.Descriptor instead.
 func (*NodeRelease) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{61}
+	return file_diarchy_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *NodeRelease) GetId() string {
@@ -4738,7 +4810,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4750,7 +4822,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4763,7 +4835,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{62}
+	return file_diarchy_proto_rawDescGZIP(), []int{63}
 }
 
 type FinishUpgradeResponse struct {
@@ -4774,7 +4846,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4786,7 +4858,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4799,7 +4871,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{63}
+	return file_diarchy_proto_rawDescGZIP(), []int{64}
 }
 
 type RebalanceRequest struct {
@@ -4812,7 +4884,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4824,7 +4896,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4837,7 +4909,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{64}
+	return file_diarchy_proto_rawDescGZIP(), []int{65}
 }
 
 func (x *RebalanceRequest) GetDryRun() bool {
@@ -4862,7 +4934,7 @@ type RebalanceResponse struct {
 
 func (x *RebalanceResponse) Reset() {
 	*x = RebalanceResponse{}
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4874,7 +4946,7 @@ func (x *RebalanceResponse) String() string {
 func (*RebalanceResponse) ProtoMessage() {}
 
 func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4887,7 +4959,7 @@ func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{65}
+	return file_diarchy_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RebalanceResponse) GetMoves() []*PlannedMove {
@@ -4942,7 +5014,7 @@ type PlannedMove struct {
 
 func (x *PlannedMove) Reset() {
 	*x = PlannedMove{}
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4954,7 +5026,7 @@ func (x *PlannedMove) String() string {
 func (*PlannedMove) ProtoMessage() {}
 
 func (x *PlannedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4967,7 +5039,7 @@ func (x *PlannedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMove.ProtoReflect.Descriptor instead.
 func (*PlannedMove) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{66}
+	return file_diarchy_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *PlannedMove) GetGroup() string {
@@ -5015,7 +5087,7 @@ type SkippedGroup struct {
 
 func (x *SkippedGroup) Reset() {
 	*x = SkippedGroup{}
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5027,7 +5099,7 @@ func (x *SkippedGroup) String() string {
 func (*SkippedGroup) ProtoMessage() {}
 
 func (x *SkippedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5040,7 +5112,7 @@ func (x *SkippedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkippedGroup.ProtoReflect.Descriptor instead.
 func (*SkippedGroup) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{67}
+	return file_diarchy_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *SkippedGroup) GetGroup() string {
@@ -5066,7 +5138,7 @@ type SetAutoMovesRequest struct {
 
 func (x *SetAutoMovesRequest) Reset() {
 	*x = SetAutoMovesRequest{}
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5078,7 +5150,7 @@ func (x *SetAutoMovesRequest) String() string {
 func (*SetAutoMovesRequest) ProtoMessage() {}
 
 func (x *SetAutoMovesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5091,7 +5163,7 @@ func (x *SetAutoMovesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoMovesRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoMovesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{68}
+	return file_diarchy_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SetAutoMovesRequest) GetOn() bool {
@@ -5109,7 +5181,7 @@ type SetAutoMovesResponse struct {
 
 func (x *SetAutoMovesResponse) Reset() {
 	*x = SetAutoMovesResponse{}
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5121,7 +5193,7 @@ func (x *SetAutoMovesResponse) String() string {
 func (*SetAutoMovesResponse) ProtoMessage() {}
 
 func (x *SetAutoMovesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5134,7 +5206,7 @@ func (x *SetAutoMovesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoMovesResponse.ProtoReflect.Descriptor instead.
 func (*SetAutoMovesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{69}
+	return file_diarchy_proto_rawDescGZIP(), []int{70}
 }
 
 type SetTiedRequest struct {
@@ -5147,7 +5219,7 @@ type SetTiedRequest struct {
 
 func (x *SetTiedRequest) Reset() {
 	*x = SetTiedRequest{}
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5159,7 +5231,7 @@ func (x *SetTiedRequest) String() string {
 func (*SetTiedRequest) ProtoMessage() {}
 
 func (x *SetTiedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5172,7 +5244,7 @@ func (x *SetTiedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTiedRequest.ProtoReflect.Descriptor instead.
 func (*SetTiedRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{70}
+	return file_diarchy_proto_rawDescGZIP(), []int{71}
 }
 
 func (x *SetTiedRequest) GetGroup() string {
@@ -5197,7 +5269,7 @@ type SetTiedResponse struct {
 
 func (x *SetTiedResponse) Reset() {
 	*x = SetTiedResponse{}
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5209,7 +5281,7 @@ func (x *SetTiedResponse) String() string {
 func (*SetTiedResponse) ProtoMessage() {}
 
 func (x *SetTiedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5222,7 +5294,7 @@ func (x *SetTiedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTiedResponse.ProtoReflect.Descriptor instead.
 func (*SetTiedResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{71}
+	return file_diarchy_proto_rawDescGZIP(), []int{72}
 }
 
 type PlaceLeaderRequest struct {
@@ -5238,7 +5310,7 @@ type PlaceLeaderRequest struct {
 
 func (x *PlaceLeaderRequest) Reset() {
 	*x = PlaceLeaderRequest{}
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5250,7 +5322,7 @@ func (x *PlaceLeaderRequest) String() string {
 func (*PlaceLeaderRequest) ProtoMessage() {}
 
 func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5263,7 +5335,7 @@ func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderRequest.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{72}
+	return file_diarchy_proto_rawDescGZIP(), []int{73}
 }
 
 func (x *PlaceLeaderRequest) GetGroup() string {
@@ -5295,7 +5367,7 @@ type PlaceLeaderResponse struct {
 
 func (x *PlaceLeaderResponse) Reset() {
 	*x = PlaceLeaderResponse{}
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5307,7 +5379,7 @@ func (x *PlaceLeaderResponse) String() string {
 func (*PlaceLeaderResponse) ProtoMessage() {}
 
 func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5320,7 +5392,7 @@ func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderResponse.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{73}
+	return file_diarchy_proto_rawDescGZIP(), []int{74}
 }
 
 type SetQuotaRequest struct {
@@ -5334,7 +5406,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5346,7 +5418,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5359,7 +5431,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{74}
+	return file_diarchy_proto_rawDescGZIP(), []int{75}
 }
 
 func (x *SetQuotaRequest) GetGroup() string {
@@ -5384,7 +5456,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5396,7 +5468,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5409,7 +5481,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{75}
+	return file_diarchy_proto_rawDescGZIP(), []int{76}
 }
 
 type SetOnCrashRequest struct {
@@ -5423,7 +5495,7 @@ type SetOnCrashRequest struct {
 
 func (x *SetOnCrashRequest) Reset() {
 	*x = SetOnCrashRequest{}
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5435,7 +5507,7 @@ func (x *SetOnCrashRequest) String() string {
 func (*SetOnCrashRequest) ProtoMessage() {}
 
 func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5448,7 +5520,7 @@ func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashRequest.ProtoReflect.Descriptor instead.
 func (*SetOnCrashRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{76}
+	return file_diarchy_proto_rawDescGZIP(), []int{77}
 }
 
 func (x *SetOnCrashRequest) GetGroup() string {
@@ -5473,7 +5545,7 @@ type SetOnCrashResponse struct {
 
 func (x *SetOnCrashResponse) Reset() {
 	*x = SetOnCrashResponse{}
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5485,7 +5557,7 @@ func (x *SetOnCrashResponse) String() string {
 func (*SetOnCrashResponse) ProtoMessage() {}
 
 func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5498,7 +5570,7 @@ func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashResponse.ProtoReflect.Descriptor instead.
 func (*SetOnCrashResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{77}
+	return file_diarchy_proto_rawDescGZIP(), []int{78}
 }
 
 type SwitchEngineRequest struct {
@@ -5519,7 +5591,7 @@ type SwitchEngineRequest struct {
 
 func (x *SwitchEngineRequest) Reset() {
 	*x = SwitchEngineRequest{}
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5531,7 +5603,7 @@ func (x *SwitchEngineRequest) String() string {
 func (*SwitchEngineRequest) ProtoMessage() {}
 
 func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5544,7 +5616,7 @@ func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineRequest.ProtoReflect.Descriptor instead.
 func (*SwitchEngineRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{78}
+	return file_diarchy_proto_rawDescGZIP(), []int{79}
 }
 
 func (x *SwitchEngineRequest) GetGroup() string {
@@ -5596,7 +5668,7 @@ type SwitchEngineResponse struct {
 
 func (x *SwitchEngineResponse) Reset() {
 	*x = SwitchEngineResponse{}
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5608,7 +5680,7 @@ func (x *SwitchEngineResponse) String() string {
 func (*SwitchEngineResponse) ProtoMessage() {}
 
 func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5621,7 +5693,7 @@ func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineResponse.ProtoReflect.Descriptor instead.
 func (*SwitchEngineResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{79}
+	return file_diarchy_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *SwitchEngineResponse) GetFrom() *EngineSettings {
@@ -5666,7 +5738,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5678,7 +5750,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5691,7 +5763,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{80}
+	return file_diarchy_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -5731,7 +5803,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5743,7 +5815,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5756,7 +5828,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{81}
+	return file_diarchy_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -5799,7 +5871,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5811,7 +5883,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5824,7 +5896,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{82}
+	return file_diarchy_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -5863,7 +5935,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5875,7 +5947,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5888,7 +5960,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{83}
+	return file_diarchy_proto_rawDescGZIP(), []int{84}
 }
 
 type TransferRequest struct {
@@ -5902,7 +5974,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5914,7 +5986,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5927,7 +5999,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{84}
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -5952,7 +6024,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5964,7 +6036,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5977,7 +6049,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
 }
 
 type UpgradeRequest struct {
@@ -5999,7 +6071,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6011,7 +6083,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6024,7 +6096,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -6083,7 +6155,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6095,7 +6167,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6108,7 +6180,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -6178,7 +6250,7 @@ type TrialReport struct {
 
 func (x *TrialReport) Reset() {
 	*x = TrialReport{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6190,7 +6262,7 @@ func (x *TrialReport) String() string {
 func (*TrialReport) ProtoMessage() {}
 
 func (x *TrialReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6203,7 +6275,7 @@ func (x *TrialReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialReport.ProtoReflect.Descriptor instead.
 func (*TrialReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *TrialReport) GetFieldsCompared() bool {
@@ -6272,7 +6344,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6284,7 +6356,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6297,7 +6369,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -6322,7 +6394,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6334,7 +6406,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6347,7 +6419,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 type AcceptRequest struct {
@@ -6359,7 +6431,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6371,7 +6443,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6384,7 +6456,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *AcceptRequest) GetGroup() string {
@@ -6402,7 +6474,7 @@ type AcceptResponse struct {
 
 func (x *AcceptResponse) Reset() {
 	*x = AcceptResponse{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6414,7 +6486,7 @@ func (x *AcceptResponse) String() string {
 func (*AcceptResponse) ProtoMessage() {}
 
 func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6427,7 +6499,7 @@ func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptResponse.ProtoReflect.Descriptor instead.
 func (*AcceptResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 type ResolveRequest struct {
@@ -6451,7 +6523,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6463,7 +6535,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6476,7 +6548,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -6529,7 +6601,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6541,7 +6613,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6554,7 +6626,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 type TakeSnapshotRequest struct {
@@ -6566,7 +6638,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6578,7 +6650,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6591,7 +6663,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -6621,7 +6693,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6633,7 +6705,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6646,7 +6718,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -6728,7 +6800,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6740,7 +6812,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6753,7 +6825,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -6800,7 +6872,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6812,7 +6884,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6825,7 +6897,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -6858,7 +6930,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6870,7 +6942,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6883,7 +6955,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -6905,7 +6977,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6917,7 +6989,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6930,7 +7002,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -6969,7 +7041,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6981,7 +7053,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6994,7 +7066,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -7043,7 +7115,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7055,7 +7127,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7068,7 +7140,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -7135,7 +7207,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7147,7 +7219,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7160,7 +7232,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *StateCut) GetPath() string {
@@ -7210,7 +7282,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7222,7 +7294,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7235,7 +7307,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -7274,7 +7346,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7286,7 +7358,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7299,7 +7371,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -7345,7 +7417,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7357,7 +7429,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7370,7 +7442,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -7420,7 +7492,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7432,7 +7504,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7445,7 +7517,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -7471,7 +7543,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7483,7 +7555,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7496,7 +7568,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -7517,7 +7589,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7529,7 +7601,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7542,7 +7614,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -7578,7 +7650,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7590,7 +7662,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7603,7 +7675,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -7661,7 +7733,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7673,7 +7745,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7686,7 +7758,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -7774,7 +7846,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7786,7 +7858,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7799,7 +7871,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 type ListNodesResponse struct {
@@ -7811,7 +7883,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7823,7 +7895,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7836,7 +7908,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -7868,7 +7940,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7880,7 +7952,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7893,7 +7965,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *PoolMember) GetName() string {
@@ -7969,7 +8041,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7981,7 +8053,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7994,7 +8066,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -8033,7 +8105,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8045,7 +8117,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8058,7 +8130,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 type MembersResponse struct {
@@ -8070,7 +8142,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8082,7 +8154,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8095,7 +8167,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -8114,7 +8186,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8126,7 +8198,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8139,7 +8211,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -8159,7 +8231,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8171,7 +8243,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8184,7 +8256,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -8202,7 +8274,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8214,7 +8286,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8227,7 +8299,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 type LeaveResponse struct {
@@ -8238,7 +8310,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8250,7 +8322,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8263,7 +8335,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 type ForceLeaveRequest struct {
@@ -8275,7 +8347,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8287,7 +8359,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8300,7 +8372,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -8318,7 +8390,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8330,7 +8402,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8343,7 +8415,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 type Plugin struct {
@@ -8363,7 +8435,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8375,7 +8447,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8388,7 +8460,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *Plugin) GetName() string {
@@ -8457,7 +8529,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8469,7 +8541,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8482,7 +8554,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -8535,7 +8607,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8547,7 +8619,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8560,7 +8632,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 type ListPluginsResponse struct {
@@ -8572,7 +8644,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8584,7 +8656,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8597,7 +8669,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -8616,7 +8688,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8628,7 +8700,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8641,7 +8713,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -8660,7 +8732,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8672,7 +8744,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8685,7 +8757,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -8703,7 +8775,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8715,7 +8787,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8728,7 +8800,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 type StatusResponse struct {
@@ -8746,7 +8818,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8758,7 +8830,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8771,7 +8843,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -8817,7 +8889,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8829,7 +8901,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8842,7 +8914,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 type VersionResponse struct {
@@ -8858,7 +8930,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8870,7 +8942,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8883,7 +8955,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -8928,7 +9000,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8940,7 +9012,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8953,7 +9025,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -8995,7 +9067,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9007,7 +9079,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9020,7 +9092,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Access) GetName() string {
@@ -9066,7 +9138,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9078,7 +9150,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9091,7 +9163,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 type ListAccessResponse struct {
@@ -9103,7 +9175,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9115,7 +9187,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9128,7 +9200,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -9150,7 +9222,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9162,7 +9234,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9175,7 +9247,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -9200,7 +9272,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9212,7 +9284,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9225,7 +9297,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 type RemoveAccessRequest struct {
@@ -9237,7 +9309,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9249,7 +9321,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9262,7 +9334,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -9280,7 +9352,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9292,7 +9364,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9305,7 +9377,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -9547,7 +9619,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"Membership\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.diarchy.v1.MemberR\amembers\x12\x1c\n" +
-	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\xcf\x03\n" +
+	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\x80\x04\n" +
 	"\rMachineStatus\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -9565,7 +9637,12 @@ const file_diarchy_proto_rawDesc = "" +
 	"\alost_at\x18\r \x01(\x03R\x06lostAt\x12\x12\n" +
 	"\x04runs\x18\x0e \x01(\tR\x04runs\x12\x18\n" +
 	"\aupgrade\x18\x0f \x01(\tR\aupgrade\x12F\n" +
-	"\x10snapshot_failure\x18\x10 \x01(\v2\x1b.diarchy.v1.SnapshotFailureR\x0fsnapshotFailure\"i\n" +
+	"\x10snapshot_failure\x18\x10 \x01(\v2\x1b.diarchy.v1.SnapshotFailureR\x0fsnapshotFailure\x12/\n" +
+	"\x06timers\x18\x12 \x01(\v2\x17.diarchy.v1.TimerStatusR\x06timers\"S\n" +
+	"\vTimerStatus\x12\x18\n" +
+	"\afailing\x18\x01 \x01(\x03R\afailing\x12\x18\n" +
+	"\afailure\x18\x02 \x01(\tR\afailure\x12\x10\n" +
+	"\x03lag\x18\x03 \x01(\x03R\x03lag\"i\n" +
 	"\x0fSnapshotFailure\x12\x14\n" +
 	"\x05cause\x18\x01 \x01(\tR\x05cause\x12\x14\n" +
 	"\x05tries\x18\x02 \x01(\x03R\x05tries\x12\x14\n" +
@@ -10069,7 +10146,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 144)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -10118,107 +10195,108 @@ var file_diarchy_proto_goTypes = []any{
 	(*Member)(nil),                   // 44: diarchy.v1.Member
 	(*Membership)(nil),               // 45: diarchy.v1.Membership
 	(*MachineStatus)(nil),            // 46: diarchy.v1.MachineStatus
-	(*SnapshotFailure)(nil),          // 47: diarchy.v1.SnapshotFailure
-	(*HaltedCommand)(nil),            // 48: diarchy.v1.HaltedCommand
-	(*ReplicaStatus)(nil),            // 49: diarchy.v1.ReplicaStatus
-	(*ListGroupsRequest)(nil),        // 50: diarchy.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 51: diarchy.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),       // 52: diarchy.v1.GroupStatusRequest
-	(*GroupStatusResponse)(nil),      // 53: diarchy.v1.GroupStatusResponse
-	(*Usage)(nil),                    // 54: diarchy.v1.Usage
-	(*GroupHealth)(nil),              // 55: diarchy.v1.GroupHealth
-	(*Problem)(nil),                  // 56: diarchy.v1.Problem
-	(*CreateGroupRequest)(nil),       // 57: diarchy.v1.CreateGroupRequest
-	(*CreateGroupResponse)(nil),      // 58: diarchy.v1.CreateGroupResponse
-	(*DestroyGroupRequest)(nil),      // 59: diarchy.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),     // 60: diarchy.v1.DestroyGroupResponse
-	(*ChangeMembershipRequest)(nil),  // 61: diarchy.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil), // 62: diarchy.v1.ChangeMembershipResponse
-	(*ReleaseStatusRequest)(nil),     // 63: diarchy.v1.ReleaseStatusRequest
-	(*ReleaseStatusResponse)(nil),    // 64: diarchy.v1.ReleaseStatusResponse
-	(*NodeRelease)(nil),              // 65: diarchy.v1.NodeRelease
-	(*FinishUpgradeRequest)(nil),     // 66: diarchy.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 67: diarchy.v1.FinishUpgradeResponse
-	(*RebalanceRequest)(nil),         // 68: diarchy.v1.RebalanceRequest
-	(*RebalanceResponse)(nil),        // 69: diarchy.v1.RebalanceResponse
-	(*PlannedMove)(nil),              // 70: diarchy.v1.PlannedMove
-	(*SkippedGroup)(nil),             // 71: diarchy.v1.SkippedGroup
-	(*SetAutoMovesRequest)(nil),      // 72: diarchy.v1.SetAutoMovesRequest
-	(*SetAutoMovesResponse)(nil),     // 73: diarchy.v1.SetAutoMovesResponse
-	(*SetTiedRequest)(nil),           // 74: diarchy.v1.SetTiedRequest
-	(*SetTiedResponse)(nil),          // 75: diarchy.v1.SetTiedResponse
-	(*PlaceLeaderRequest)(nil),       // 76: diarchy.v1.PlaceLeaderRequest
-	(*PlaceLeaderResponse)(nil),      // 77: diarchy.v1.PlaceLeaderResponse
-	(*SetQuotaRequest)(nil),          // 78: diarchy.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),         // 79: diarchy.v1.SetQuotaResponse
-	(*SetOnCrashRequest)(nil),        // 80: diarchy.v1.SetOnCrashRequest
-	(*SetOnCrashResponse)(nil),       // 81: diarchy.v1.SetOnCrashResponse
-	(*SwitchEngineRequest)(nil),      // 82: diarchy.v1.SwitchEngineRequest
-	(*SwitchEngineResponse)(nil),     // 83: diarchy.v1.SwitchEngineResponse
-	(*DrainNodeRequest)(nil),         // 84: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 85: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 86: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 87: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 88: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 89: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 90: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 91: diarchy.v1.UpgradeResponse
-	(*TrialReport)(nil),              // 92: diarchy.v1.TrialReport
-	(*RebuildRequest)(nil),           // 93: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 94: diarchy.v1.RebuildResponse
-	(*AcceptRequest)(nil),            // 95: diarchy.v1.AcceptRequest
-	(*AcceptResponse)(nil),           // 96: diarchy.v1.AcceptResponse
-	(*ResolveRequest)(nil),           // 97: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 98: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 99: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 100: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 101: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 102: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 103: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 104: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),         // 105: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),        // 106: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                 // 107: diarchy.v1.StateCut
-	(*SelectRequest)(nil),            // 108: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),           // 109: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),              // 110: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),      // 111: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 112: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 113: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 114: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 115: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 116: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 117: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 118: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 119: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 120: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 121: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 122: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 123: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 124: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 125: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 126: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 127: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 128: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 129: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 130: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 131: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 132: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 133: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 134: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 135: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 136: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 137: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 138: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 139: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 140: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 141: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 142: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 143: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 144: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 145: diarchy.v1.RemoveAccessResponse
-	nil,                              // 146: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 147: diarchy.v1.EngineSettings.OptionsEntry
+	(*TimerStatus)(nil),              // 47: diarchy.v1.TimerStatus
+	(*SnapshotFailure)(nil),          // 48: diarchy.v1.SnapshotFailure
+	(*HaltedCommand)(nil),            // 49: diarchy.v1.HaltedCommand
+	(*ReplicaStatus)(nil),            // 50: diarchy.v1.ReplicaStatus
+	(*ListGroupsRequest)(nil),        // 51: diarchy.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),       // 52: diarchy.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),       // 53: diarchy.v1.GroupStatusRequest
+	(*GroupStatusResponse)(nil),      // 54: diarchy.v1.GroupStatusResponse
+	(*Usage)(nil),                    // 55: diarchy.v1.Usage
+	(*GroupHealth)(nil),              // 56: diarchy.v1.GroupHealth
+	(*Problem)(nil),                  // 57: diarchy.v1.Problem
+	(*CreateGroupRequest)(nil),       // 58: diarchy.v1.CreateGroupRequest
+	(*CreateGroupResponse)(nil),      // 59: diarchy.v1.CreateGroupResponse
+	(*DestroyGroupRequest)(nil),      // 60: diarchy.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),     // 61: diarchy.v1.DestroyGroupResponse
+	(*ChangeMembershipRequest)(nil),  // 62: diarchy.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil), // 63: diarchy.v1.ChangeMembershipResponse
+	(*ReleaseStatusRequest)(nil),     // 64: diarchy.v1.ReleaseStatusRequest
+	(*ReleaseStatusResponse)(nil),    // 65: diarchy.v1.ReleaseStatusResponse
+	(*NodeRelease)(nil),              // 66: diarchy.v1.NodeRelease
+	(*FinishUpgradeRequest)(nil),     // 67: diarchy.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 68: diarchy.v1.FinishUpgradeResponse
+	(*RebalanceRequest)(nil),         // 69: diarchy.v1.RebalanceRequest
+	(*RebalanceResponse)(nil),        // 70: diarchy.v1.RebalanceResponse
+	(*PlannedMove)(nil),              // 71: diarchy.v1.PlannedMove
+	(*SkippedGroup)(nil),             // 72: diarchy.v1.SkippedGroup
+	(*SetAutoMovesRequest)(nil),      // 73: diarchy.v1.SetAutoMovesRequest
+	(*SetAutoMovesResponse)(nil),     // 74: diarchy.v1.SetAutoMovesResponse
+	(*SetTiedRequest)(nil),           // 75: diarchy.v1.SetTiedRequest
+	(*SetTiedResponse)(nil),          // 76: diarchy.v1.SetTiedResponse
+	(*PlaceLeaderRequest)(nil),       // 77: diarchy.v1.PlaceLeaderRequest
+	(*PlaceLeaderResponse)(nil),      // 78: diarchy.v1.PlaceLeaderResponse
+	(*SetQuotaRequest)(nil),          // 79: diarchy.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),         // 80: diarchy.v1.SetQuotaResponse
+	(*SetOnCrashRequest)(nil),        // 81: diarchy.v1.SetOnCrashRequest
+	(*SetOnCrashResponse)(nil),       // 82: diarchy.v1.SetOnCrashResponse
+	(*SwitchEngineRequest)(nil),      // 83: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),     // 84: diarchy.v1.SwitchEngineResponse
+	(*DrainNodeRequest)(nil),         // 85: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),        // 86: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),           // 87: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),          // 88: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),          // 89: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),         // 90: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),           // 91: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 92: diarchy.v1.UpgradeResponse
+	(*TrialReport)(nil),              // 93: diarchy.v1.TrialReport
+	(*RebuildRequest)(nil),           // 94: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 95: diarchy.v1.RebuildResponse
+	(*AcceptRequest)(nil),            // 96: diarchy.v1.AcceptRequest
+	(*AcceptResponse)(nil),           // 97: diarchy.v1.AcceptResponse
+	(*ResolveRequest)(nil),           // 98: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 99: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 100: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 101: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 102: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 103: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 104: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 105: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),         // 106: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),        // 107: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                 // 108: diarchy.v1.StateCut
+	(*SelectRequest)(nil),            // 109: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),           // 110: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),              // 111: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),      // 112: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 113: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 114: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 115: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 116: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 117: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 118: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 119: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 120: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 121: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 122: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 123: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 124: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 125: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 126: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 127: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 128: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 129: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 130: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 131: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 132: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 133: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 134: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 135: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 136: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 137: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 138: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 139: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 140: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 141: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 142: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 143: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 144: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 145: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 146: diarchy.v1.RemoveAccessResponse
+	nil,                              // 147: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 148: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -10242,161 +10320,162 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	146, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	147, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	147, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	148, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
-	48,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	47,  // 29: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
-	46,  // 30: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
-	43,  // 31: diarchy.v1.ReplicaStatus.era:type_name -> diarchy.v1.ReplicaEra
-	40,  // 32: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
-	40,  // 33: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
-	45,  // 34: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
-	49,  // 35: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	55,  // 36: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
-	54,  // 37: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
-	56,  // 38: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
-	39,  // 39: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
-	40,  // 40: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
-	3,   // 41: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
-	65,  // 42: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
-	70,  // 43: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
-	71,  // 44: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
-	41,  // 45: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
-	41,  // 46: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
-	41,  // 47: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	92,  // 48: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	102, // 49: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	101, // 50: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	107, // 51: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	110, // 52: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	100, // 53: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	115, // 54: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	119, // 55: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	118, // 56: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	129, // 57: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	128, // 58: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	128, // 59: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	115, // 60: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	49,  // 61: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	138, // 62: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	139, // 63: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	139, // 64: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 65: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 66: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 67: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 68: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 69: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 70: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 71: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 72: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 73: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 74: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 75: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 76: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	50,  // 77: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	52,  // 78: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	57,  // 79: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	59,  // 80: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	61,  // 81: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	86,  // 82: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	88,  // 83: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	90,  // 84: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	90,  // 85: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	93,  // 86: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	95,  // 87: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	97,  // 88: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	99,  // 89: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	103, // 90: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	105, // 91: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	108, // 92: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	111, // 93: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	112, // 94: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	114, // 95: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	116, // 96: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	120, // 97: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	122, // 98: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	124, // 99: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	126, // 100: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	130, // 101: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	132, // 102: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	134, // 103: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	136, // 104: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	63,  // 105: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	66,  // 106: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	84,  // 107: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	68,  // 108: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	72,  // 109: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	74,  // 110: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	76,  // 111: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	78,  // 112: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	80,  // 113: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	82,  // 114: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	140, // 115: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	142, // 116: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	144, // 117: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 118: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 119: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 120: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 121: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 122: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 123: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 124: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 125: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 126: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 127: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 128: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 129: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	51,  // 130: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	53,  // 131: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	58,  // 132: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 133: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	62,  // 134: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	87,  // 135: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	89,  // 136: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	91,  // 137: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	91,  // 138: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	94,  // 139: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	96,  // 140: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	98,  // 141: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	100, // 142: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	104, // 143: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	106, // 144: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	109, // 145: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	113, // 146: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	113, // 147: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	100, // 148: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	117, // 149: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	121, // 150: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	123, // 151: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	125, // 152: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	127, // 153: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	131, // 154: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	133, // 155: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	135, // 156: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	137, // 157: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	64,  // 158: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	67,  // 159: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	85,  // 160: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	69,  // 161: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	73,  // 162: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	75,  // 163: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	77,  // 164: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	79,  // 165: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	81,  // 166: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	83,  // 167: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	141, // 168: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	143, // 169: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	145, // 170: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	118, // [118:171] is the sub-list for method output_type
-	65,  // [65:118] is the sub-list for method input_type
-	65,  // [65:65] is the sub-list for extension type_name
-	65,  // [65:65] is the sub-list for extension extendee
-	0,   // [0:65] is the sub-list for field type_name
+	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
+	48,  // 29: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
+	47,  // 30: diarchy.v1.MachineStatus.timers:type_name -> diarchy.v1.TimerStatus
+	46,  // 31: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
+	43,  // 32: diarchy.v1.ReplicaStatus.era:type_name -> diarchy.v1.ReplicaEra
+	40,  // 33: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
+	40,  // 34: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
+	45,  // 35: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
+	50,  // 36: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	56,  // 37: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
+	55,  // 38: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
+	57,  // 39: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
+	39,  // 40: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
+	40,  // 41: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
+	3,   // 42: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
+	66,  // 43: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
+	71,  // 44: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
+	72,  // 45: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
+	41,  // 46: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 47: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 48: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	93,  // 49: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	103, // 50: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	102, // 51: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	108, // 52: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	111, // 53: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	101, // 54: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	116, // 55: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	120, // 56: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	119, // 57: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	130, // 58: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	129, // 59: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	129, // 60: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	116, // 61: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 62: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	139, // 63: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	140, // 64: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	140, // 65: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 66: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 67: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 68: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 69: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 70: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 71: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 72: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 73: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 74: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 75: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 76: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 77: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 78: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 79: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 80: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	60,  // 81: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	62,  // 82: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	87,  // 83: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	89,  // 84: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	91,  // 85: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	91,  // 86: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	94,  // 87: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	96,  // 88: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	98,  // 89: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	100, // 90: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	104, // 91: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	106, // 92: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	109, // 93: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	112, // 94: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	113, // 95: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	115, // 96: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	117, // 97: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	121, // 98: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	123, // 99: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	125, // 100: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	127, // 101: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	131, // 102: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	133, // 103: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	135, // 104: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	137, // 105: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	64,  // 106: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	67,  // 107: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	85,  // 108: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	69,  // 109: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	73,  // 110: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	75,  // 111: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	77,  // 112: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	79,  // 113: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	81,  // 114: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	83,  // 115: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	141, // 116: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	143, // 117: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	145, // 118: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 119: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 120: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 121: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 122: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 123: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 124: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 125: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 126: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 127: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 128: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 129: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 130: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 131: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 132: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	59,  // 133: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	61,  // 134: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	63,  // 135: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	88,  // 136: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	90,  // 137: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	92,  // 138: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	92,  // 139: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	95,  // 140: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	97,  // 141: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	99,  // 142: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	101, // 143: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	105, // 144: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	107, // 145: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	110, // 146: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	114, // 147: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	114, // 148: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	101, // 149: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	118, // 150: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	122, // 151: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	124, // 152: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	126, // 153: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	128, // 154: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	132, // 155: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	134, // 156: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	136, // 157: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	138, // 158: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	65,  // 159: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	68,  // 160: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	86,  // 161: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	70,  // 162: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	74,  // 163: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	76,  // 164: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	78,  // 165: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	80,  // 166: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	82,  // 167: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	84,  // 168: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	142, // 169: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	144, // 170: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	146, // 171: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	119, // [119:172] is the sub-list for method output_type
+	66,  // [66:119] is the sub-list for method input_type
+	66,  // [66:66] is the sub-list for extension type_name
+	66,  // [66:66] is the sub-list for extension extendee
+	0,   // [0:66] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -10404,14 +10483,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[135].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[136].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   144,
+			NumMessages:   145,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

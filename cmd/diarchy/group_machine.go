@@ -26,6 +26,8 @@ type machineRow struct {
 	Halted *haltedRow `json:"halted,omitempty"`
 	// SnapshotFailure is set while the machine cannot write its state.
 	SnapshotFailure *service.SnapshotFailure `json:"snapshot_failure,omitempty"`
+	// Timers is set while some fail or are overdue.
+	Timers service.TimerStatus `json:"timers,omitzero"`
 }
 
 type haltedRow struct {
@@ -45,6 +47,9 @@ func machineRowOf(m *pb.MachineStatus) machineRow {
 	}
 	if h := m.GetHalted(); h != nil {
 		row.Halted = &haltedRow{h.GetNumber(), h.GetTick(), h.GetBytes(), h.GetFile(), h.GetCause(), h.GetRestore()}
+	}
+	if t := m.GetTimers(); t != nil {
+		row.Timers = service.TimerStatus{Failing: t.GetFailing(), Failure: t.GetFailure(), Lag: time.Duration(t.GetLag())}
 	}
 	if f := m.GetSnapshotFailure(); f != nil {
 		row.SnapshotFailure = &service.SnapshotFailure{Cause: f.GetCause(), Tries: int(f.GetTries()), Since: timeOf(f.GetSince()), Fatal: f.GetFatal()}

@@ -47,6 +47,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkHalted()
 	e.checkSkips()
 	e.checkSnapshots()
+	e.checkTimers(leader)
 	e.checkArchive(leader)
 	e.checkLoaded(leader)
 	e.checkQuorum()

@@ -34,6 +34,14 @@ func standing(st service.Standing) edit {
 	}
 }
 
+func leaderTimers(timers service.TimerStatus) edit {
+	return func(_ *catalogue.State, rs Reports) {
+		r := rs["a"]
+		r.Status.Machine.Timers = timers
+		rs["a"] = r
+	}
+}
+
 func founded(_ *catalogue.State, rs Reports) {
 	r := rs["a"]
 	r.New = true
@@ -92,6 +100,10 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		}, "machine-down(quorum-at-risk)", "rebuild g n3"},
 		{"Lfm", 3, machineErr("it ended while idle"), "machine-down(quorum-at-risk)", status},
 		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.SnapshotFailure = &service.SnapshotFailure{} }), "snapshots-fail", status},
+		{"Lff", 3, leaderTimers(service.TimerStatus{Failing: 2}), "timers-fail", status},
+		{"Lff", 3, leaderTimers(service.TimerStatus{Lag: timerLagMax}), "timers-lag", status},
+		{"Lff", 3, leaderTimers(service.TimerStatus{Lag: timerLagMax - 1}), "", ""},
+		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.Timers = service.TimerStatus{Failing: 2, Lag: timerLagMax} }), "", ""},
 		{"Lff", 3, halted, "halted(machine-down)", status},
 		{"Lf-", 3, takenOver("disk"), "gone(quorum-at-risk)", "replace g n3 n3"},
 		{"Lfl", 3, nil, "too-few-voters even-voters", "promote g n3"},

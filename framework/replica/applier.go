@@ -69,6 +69,7 @@ type applier struct {
 	opened       fsm.Opened
 	storedCalls  storedCalls
 	toldOf       map[string]bool // the capabilities that the log has named as missing
+	stepCtx      context.Context // ctx, for Apply: it counts the timers that fire
 	runningSince time.Time       // zero while the machine does not run
 	reloadAt     time.Time       // when the next machine may start
 	backoff      time.Duration   // the last pause after a loss

@@ -197,7 +197,7 @@ func (a *applier) flush(to engine.Position) error {
 func (a *applier) callApply(to engine.Position) error {
 	b := &a.batch
 	last := len(b.entries) - 1
-	fb := fsm.Batch{Entries: b.entries, Time: b.entries[last].Time, Host: a.hostFor(to)}
+	fb := fsm.Batch{Entries: b.entries, Time: b.entries[last].Time, Host: a.hostFor(to), Late: lateFor(a.opened.Capabilities, a.st.level, 0)}
 	start := time.Now()
 	a.executedAt = start
 	a.state.begin(start, to)
@@ -222,7 +222,7 @@ func (a *applier) callApply(to engine.Position) error {
 		a.noteDeath(to, err)
 		return lostIn(fmt.Sprintf("apply of commands %d to %d", b.entries[0].Index, b.entries[last].Index), err)
 	}
-	a.noteDue(b.results[last].Due)
+	a.noteDue(b.results[last].Due, fb.Time)
 	return nil
 }
 

@@ -146,7 +146,7 @@ func (a *applier) tell(n fsm.Notice, at engine.Position) error {
 		return nil
 	}
 	a.st.time++
-	return a.callTick(at, n)
+	return a.callTick(at, 0, n)
 }
 
 // controlOwner reads the owner at the end of a control entry for a session. Earlier

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"math"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -57,10 +58,14 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	case codec.ControlOpenSession, codec.ControlCloseSession, codec.ControlGiveUp:
 		return a.sessionControl(kind, &d, at)
 	case codec.ControlTick:
+		late := d.Tick()
+		if d.Bad {
+			return nil, unknownEntry(at, errUnknownControl)
+		}
 		if !a.opened.Capabilities.Ticks {
 			return nil, nil
 		}
-		return nil, a.callTick(at)
+		return nil, a.callTick(at, late)
 	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlRestoreTried:
 		r := d.Restore(kind)
 		if d.Bad {
@@ -167,7 +172,7 @@ func (a *applier) setLevel(l int) {
 
 // callTick tells the machine that time has passed, and gives it the notices. A durable machine that
 // has stored the tick is not told again.
-func (a *applier) callTick(at engine.Position, notices ...fsm.Notice) error {
+func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) error {
 	switch {
 	case a.skipTick:
 		a.log.Warn("tick skipped", "before", a.st.number+1)
@@ -176,13 +181,15 @@ func (a *applier) callTick(at engine.Position, notices ...fsm.Notice) error {
 		a.missOutputs(at)
 		return nil
 	}
-	fb := fsm.Batch{Time: a.st.time, Notices: notices, Host: a.hostFor(at)}
+	fb := fsm.Batch{Time: a.st.time, Notices: notices, Host: a.hostFor(at), Late: lateFor(a.opened.Capabilities, a.st.level, late)}
+	began := time.Now()
 	due, err := a.applyTick(fb, service.EventPosition{Number: a.st.number, Tick: at})
 	if err != nil {
 		a.noteDeath(at, err, notices...)
 		return lostIn("tick", err)
 	}
-	a.noteDue(due)
+	a.timekeeper.pace.observe(fb.Late.Fire, time.Since(began), isOverdue(due, fb.Time))
+	a.noteDue(due, fb.Time)
 	return nil
 }
 

@@ -113,6 +113,12 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("machine_busy_seconds", "Duration of the current call into the machine.", func(*service.ReplicaStatus) float64 { return g.a.state.busyFor().Seconds() })
 	gauge("machine_restarts", "Deprecated: use diarchy_machine_lost_total. Machines lost since this replica started.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Restarts) })
 	gauge("snapshots_failing", "1 while the machine cannot write its state.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Machine.SnapshotFailure != nil) })
+	gauge("timers_failing", "Timers whose last attempt has failed.", func(s *service.ReplicaStatus) float64 {
+		return float64(s.Machine.Timers.Failing)
+	})
+	gauge("timers_lag_seconds", "For how long the earliest timer has been overdue.", func(s *service.ReplicaStatus) float64 {
+		return s.Machine.Timers.Lag.Seconds()
+	})
 	gauge("entries_since_snapshot", "Entries of the log that no snapshot covers.", func(s *service.ReplicaStatus) float64 { return float64(s.Between(s.Snapshot, s.Last)) })
 	gauge("state_bytes", "Size of the state, as the machine counts it; 0 if it does not.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Size) })
 	gauge("quota_bytes", "The group's limit on diarchy_state_bytes; 0 for none.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Quota) })

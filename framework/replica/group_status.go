@@ -42,6 +42,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		Archived: g.a.feed.Load().published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),
 	}
 	s.Capture = g.a.captures.status()
+	s.Machine.Timers = g.a.timekeeper.status()
 	if s.Machine.Err == "" && g.LacksState() {
 		s.Machine.Err = errNoState.Error()
 	}

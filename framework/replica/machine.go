@@ -85,6 +85,7 @@ func (s *machineState) setHalt(h *life.Halt) {
 type machineCall struct {
 	health.Call
 	loads bool // see life.Call
+	fired int  // likewise
 }
 
 func (c machineCall) isOpen() bool { return !c.Began.IsZero() }
@@ -95,7 +96,7 @@ func (c machineCall) measure(stallAfter time.Duration) life.Call {
 		return life.Call{}
 	}
 	lasted := time.Since(c.Began)
-	return life.Call{Lasted: lasted, Slow: lasted >= stallAfter, Hangs: lasted >= poison.Patience, Loads: c.loads}
+	return life.Call{Lasted: lasted, Slow: lasted >= stallAfter, Hangs: lasted >= poison.Patience, Loads: c.loads, Fired: c.fired}
 }
 
 // heldMachine is a machine that has not been closed yet. The goroutine that detaches it
@@ -208,6 +209,13 @@ func (s *machineState) begin(now time.Time, through engine.Position) {
 func (s *machineState) beginLoad(at engine.Position) {
 	s.mu.Lock()
 	s.busy = machineCall{Call: health.Call{Began: time.Now(), Through: at}, loads: true}
+	s.mu.Unlock()
+}
+
+// addFired gets what the machine tells fsm.TimersFired.
+func (s *machineState) addFired(n int) {
+	s.mu.Lock()
+	s.busy.fired += n
 	s.mu.Unlock()
 }
 

@@ -111,15 +111,21 @@ func limitOutput(o fsm.Output, resultBytes int) fsm.Output {
 // noteCapabilities is called for each new machine.
 func (a *applier) noteCapabilities() {
 	a.listenToMachine()
+	a.stepCtx = fsm.WithProgress(a.ctx, a.state.addFired)
 	a.toldOf, a.storedCalls = map[string]bool{}, storedCallsOf(&a.opened)
 	a.emits.Store(a.opened.Capabilities.Events)
 	a.timekeeper.serve(a.opened.Capabilities)
 }
 
-// noteDue records the deadline in the last result of a batch.
-func (a *applier) noteDue(at int64) {
+// noteDue records the deadline in the last result of a batch, which had the given time.
+func (a *applier) noteDue(at, now int64) {
 	switch {
 	case a.opened.Capabilities.Ticks:
+		var failing fsm.FailingTimers
+		if a.opened.FailingTimers != nil {
+			failing = a.opened.FailingTimers()
+		}
+		a.timekeeper.trouble.note(at, now, failing)
 		a.timekeeper.due.set(at)
 	case at != 0:
 		a.lacks("Ticks", "sets a deadline")

@@ -21,9 +21,9 @@ func (a *applier) applyInPortions(b fsm.Batch) error {
 	}
 	// Each call would cost a transaction, or an exchange with a plugin that a wrapper hides.
 	if a.opened.Capabilities.Durable || a.opened.Process != nil {
-		return portion.Call(a.ctx, a.machine, b, a.batch.results)
+		return portion.Call(a.stepCtx, a.machine, b, a.batch.results)
 	}
-	return portion.Apply(a.ctx, a.machine, b, a.batch.results, a.limits.ResultBytes, a.deliver)
+	return portion.Apply(a.stepCtx, a.machine, b, a.batch.results, a.limits.ResultBytes, a.deliver)
 }
 
 // applyTick executes the tick at a position, and passes its outputs on. It returns the machine's next deadline.
@@ -36,7 +36,7 @@ func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, e
 	if m, ok := a.machine.(portion.Streamer); ok {
 		err = a.stream(m, b, result[:], func(_ int, out []fsm.Output) { a.holdOutputs(out, at, b.Time) })
 	} else {
-		err = portion.Call(a.ctx, a.machine, b, result[:])
+		err = portion.Call(a.stepCtx, a.machine, b, result[:])
 	}
 	if a.state.end(); err == nil {
 		a.passOn(result[0].Out, at, b.Time)
@@ -46,7 +46,7 @@ func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, e
 
 // stream executes a batch on a plugin. The outputs of a step in which that dies are dropped.
 func (a *applier) stream(m portion.Streamer, b fsm.Batch, results []fsm.Result, early portion.Early) error {
-	err := m.ApplyInPortions(a.ctx, b, results, a.deliver, early)
+	err := m.ApplyInPortions(a.stepCtx, b, results, a.deliver, early)
 	if err != nil {
 		a.early = earlyOutputs{}
 	}

@@ -68,9 +68,7 @@ func (p *proposer) controlBriefly(ctx context.Context, body []byte) error {
 }
 
 // tick returns when an entry that has nothing but the time has been applied.
-func (p *proposer) tick(ctx context.Context) error {
-	return p.controlBriefly(ctx, []byte{byte(codec.ControlTick)})
-}
+func (p *proposer) tick(ctx context.Context) error { return p.controlBriefly(ctx, codec.Tick(0)) }
 
 // followLevel raises the group to the cluster's feature level now. A quiet leader would do it seconds later.
 func (p *proposer) followLevel(ctx context.Context) (err error) {

@@ -240,7 +240,7 @@ func (a *applier) switchMachine(d poison.Decision) error {
 // tryHalted tests whether the new machine m can execute the command at which the group's
 // machine is halted. The trial has started m and loaded it with w, a copy of the group's
 // state. There is nothing to test if the machine is not halted at the command t.At.
-func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, w *statefile.PayloadWriter) error {
+func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, can fsm.Capabilities, w *statefile.PayloadWriter) error {
 	stop := s.life().Halt()
 	if stop == nil || stop.Restore || stop.Number != t.At || w.Info.Number+1 != t.At {
 		return nil
@@ -259,7 +259,11 @@ func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, w *state
 		return err
 	}
 	b := fsm.Batch{Time: max(w.Info.Time, h.Time), Host: w.Host, Notices: stop.Notices}
-	if len(b.Notices) > 0 {
+	late := 0
+	if kind, d := codec.ControlOf(&entries[i]); kind == codec.ControlTick {
+		late = d.Tick()
+	}
+	if b.Late = lateFor(can, int(s.level.Load()), late); len(b.Notices) > 0 {
 		b.Time++ // see the method "tell"
 	}
 	if !stop.Tick {

@@ -7,8 +7,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 const (
@@ -31,6 +33,9 @@ type timekeeper struct {
 	due        deadline
 	timeless   atomic.Bool // the machine has Capabilities.QueriesIgnoreTime
 	freshening freshening
+	hasLate    atomic.Bool // the machine has Capabilities.LateTimers
+	pace       latePace
+	trouble    timerTrouble
 }
 
 func newTimekeeper(of *shared) *timekeeper {
@@ -57,6 +62,8 @@ func (d *deadline) wake() { notify.Poke(d.earlier) }
 // serve is called for each new machine.
 func (k *timekeeper) serve(can fsm.Capabilities) {
 	k.timeless.Store(can.QueriesIgnoreTime)
+	k.hasLate.Store(can.LateTimers)
+	k.trouble.note(0, 0, fsm.FailingTimers{})
 	k.due.set(0)
 	if can.Ticks {
 		k.due.set(1) // make a tick due now: in its answer the machine reports its next deadline
@@ -107,12 +114,18 @@ func (k *timekeeper) untilDue(due int64) time.Duration {
 // tickFor proposes a tick, and returns when the next may follow. It gets and returns the gap between them.
 func (k *timekeeper) tickFor(ctx context.Context, due int64, gap time.Duration) time.Duration {
 	began := time.Now()
-	if err := k.proposer.tick(ctx); err != nil {
+	late := 0
+	if k.hasLate.Load() && k.replica.level.Load() >= level.LateTimers {
+		late = k.pace.count()
+	}
+	err := k.proposer.controlBriefly(ctx, codec.Tick(late))
+	if err != nil {
 		k.replica.log.Debug("a tick has failed", "err", err)
 	}
 	gap = min(2*gap, tickGapMax)
 	_, _, groupTime, _ := k.replica.progress.get()
-	if next := k.due.at.Load(); next == 0 || next > max(due, groupTime) {
+	// A tick for late timers is meant to leave the machine overdue.
+	if next := k.due.at.Load(); next == 0 || next > max(due, groupTime) || late > 0 && err == nil {
 		gap = tickGap
 	}
 	select {

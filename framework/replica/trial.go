@@ -192,7 +192,7 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 	if r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{})) && r.rehearses {
 		r.rehearse(ctx)
 	}
-	return r.tryHalted(ctx, r.g.a, r.next.Machine, &r.state)
+	return r.tryHalted(ctx, r.g.a, r.next.Machine, r.next.Opened.Capabilities, &r.state)
 }
 
 // start starts a machine with the state, and releases the snapshot: an Apply of its machine may wait for that.

@@ -229,6 +229,18 @@ type MachineStatus struct {
 	Halted *HaltedCommand `json:"halted,omitempty"`
 	// SnapshotFailure is set while the machine cannot write its state.
 	SnapshotFailure *SnapshotFailure `json:"snapshot_failure,omitempty"`
+	// Timers is zero unless some fail or are overdue.
+	Timers TimerStatus `json:"timers,omitzero"`
+}
+
+// TimerStatus says what is wrong with a machine's timers.
+type TimerStatus struct {
+	// Failing counts the timers whose last attempt has failed. Failure describes the newest failure, unless the machine
+	// was started after that.
+	Failing int64  `json:"failing,omitempty"`
+	Failure string `json:"failure,omitempty"`
+	// Lag is for how long the earliest timer has been overdue.
+	Lag time.Duration `json:"lag,omitempty"`
 }
 
 // A SnapshotFailure says why a replica takes no snapshots, so that its log grows.

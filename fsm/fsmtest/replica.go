@@ -93,6 +93,9 @@ func (r *Replica) tick(notices ...fsm.Notice) {
 func (r *Replica) apply(b fsm.Batch) (fsm.Result, error) {
 	r.t.Helper()
 	results := make([]fsm.Result, 1)
+	if b.Late.Wait = r.has.LateTimers; b.Late.Wait && len(b.Entries)+len(b.Notices) == 0 {
+		b.Late.Fire = 100
+	}
 	if err := r.m.Apply(r.t.Context(), b, results); err != nil {
 		return fsm.Result{}, err
 	}
@@ -125,7 +128,8 @@ func (r *Replica) Events() []Event {
 	return events
 }
 
-// Advance lets time pass. The machine gets a tick at each of its deadlines on the way.
+// Advance lets time pass. The machine gets a tick at each of its deadlines on the way. To let a command come
+// before timers that can be late, set Time instead.
 func (r *Replica) Advance(d time.Duration) {
 	r.t.Helper()
 	const repeatsMax = 10000

@@ -96,9 +96,12 @@ func (s *subject) applyAll(batches [][]fsm.Entry) ([]answer, error) {
 	return all, nil
 }
 
+// lateCount is how many late timers a tick fires. It is small, so that commands and snapshots come between them.
+const lateCount = 3
+
 // tick advances the group's time.
 func (s *subject) tick(time int64) (answer, error) {
-	results, err := s.applyBatch(fsm.Batch{Time: time})
+	results, err := s.applyBatch(fsm.Batch{Time: time, Late: fsm.Late{Fire: lateCount}})
 	if err != nil {
 		return answer{}, err
 	}
@@ -108,6 +111,9 @@ func (s *subject) tick(time int64) (answer, error) {
 // applyBatch gives a copy of b to the machine, and returns the machine's own results.
 func (s *subject) applyBatch(b fsm.Batch) ([]fsm.Result, error) {
 	own := fsm.Batch{Entries: slices.Clone(b.Entries), Time: b.Time, Notices: slices.Clone(b.Notices)}
+	if s.opened.Capabilities.LateTimers {
+		own.Late = fsm.Late{Wait: true, Fire: b.Late.Fire}
+	}
 	for i, e := range b.Entries {
 		own.Entries[i].Data = bytes.Clone(e.Data)
 	}

@@ -25,9 +25,11 @@ func (m *Machine[C, R]) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 	if len(entries) == 0 {
 		entries = []fsm.Entry{{Time: b.Time}}
 	}
+	overdue := map[string]bool{}
 	for i, e := range entries {
-		t := turn[C, R]{m, ctx, w, &guard.Moment{Index: e.Index, Time: e.Time}}
-		if err := t.fireTimers(); err != nil {
+		clear(overdue)
+		t := turn[C, R]{m, ctx, w, &guard.Moment{Index: e.Index, Time: e.Time}, overdue}
+		if err := t.fireTimers(b.Late); err != nil {
 			return lost(err, fsm.InTimer, 0)
 		}
 		var r fsm.Result
@@ -42,8 +44,11 @@ func (m *Machine[C, R]) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 		r.Out, w.Outputs = w.Outputs, nil
 		results[i] = r
 	}
-	results[len(entries)-1].Due = m.due
+	results[len(entries)-1].Due = m.timers.due
 	size, err := format.Size(w.Conn)
+	if err == nil {
+		err = m.indexTimers()
+	}
 	if err == nil {
 		err = m.store.Commit(b.Host)
 	}
@@ -60,6 +65,8 @@ type turn[C, R any] struct {
 	ctx    context.Context
 	w      *guard.Guard
 	moment *guard.Moment
+	// overdue has the keys of the timers that the turn has set for its own time, or earlier. They are no progress.
+	overdue map[string]bool
 }
 
 // attempt runs the author's code in a savepoint. If that fails as it would on every replica, attempt undoes it and
@@ -69,7 +76,7 @@ func (t turn[C, R]) attempt(e fsm.Entry, work func(*Tx) error) (failure, _ error
 		return nil, err
 	}
 	outputs := len(t.w.Outputs)
-	tx := &Tx{Entry: e, ctx: t.ctx, g: t.w, canSend: true, canTime: t.config.Timer != nil}
+	tx := &Tx{Entry: e, ctx: t.ctx, g: t.w, canSend: true, canTime: t.config.Timer != nil, overdue: t.overdue}
 	if failure = tx.run(t.moment, work); failure != nil {
 		if causeOf(failure) != fsm.ByException {
 			return nil, failure
@@ -78,6 +85,9 @@ func (t turn[C, R]) attempt(e fsm.Entry, work func(*Tx) error) (failure, _ error
 		if err := t.w.Exec("rollback to step"); err != nil {
 			return nil, err
 		}
+	}
+	if failure == nil && tx.setLate {
+		t.timers.wantsIndex = true
 	}
 	err := t.w.Exec("release step")
 	if err == nil && tx.setTimer {

@@ -93,8 +93,8 @@ type Machine[C, R any] struct {
 	version string // SQLite's
 
 	// These follow the database between batches.
-	size int64
-	due  int64
+	size   int64
+	timers timerState
 }
 
 // New returns an empty machine.
@@ -117,8 +117,10 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 	o = fsm.Opened{
 		Name: c.Name, Version: c.Version, Commands: c.Commands, Queries: c.Queries,
 		Size: func() int64 { return m.size }, Select: m.store.Select,
+		FailingTimers: func() fsm.FailingTimers { return m.timers.failing },
 		Capabilities: fsm.Capabilities{
-			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, Ticks: c.Timer != nil, QueriesIgnoreTime: c.QueriesIgnoreTime,
+			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
+			Ticks: c.Timer != nil, LateTimers: c.Timer != nil,
 		},
 	}
 	if c.Invariant != nil {
@@ -168,7 +170,7 @@ func (m *Machine[C, R]) catchUp() (err error) {
 	if m.size, err = format.Size(m.store.Writer().Conn); err != nil {
 		return err
 	}
-	return m.findDue()
+	return m.watchTimers()
 }
 
 // Query implements [fsm.Machine]. A fault fails the query, but does not lose the machine.

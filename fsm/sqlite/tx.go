@@ -33,9 +33,11 @@ type Tx struct {
 	g        *guard.Guard
 	db       *sql.Conn
 	ended    bool
-	canSend  bool // it has a result, for events and answers
-	canTime  bool // the machine has a handler for timers
-	setTimer bool // it has set or cancelled one
+	canSend  bool            // it has a result, for events and answers
+	canTime  bool            // the machine has a handler for timers
+	setTimer bool            // it has set or cancelled one
+	setLate  bool            // it has set one that can be late
+	overdue  map[string]bool // see turn
 }
 
 // endedContext makes the driver refuse a statement. There is no other way to give an [sql.Row] an error.

@@ -349,7 +349,9 @@ type Capabilities struct {
 	// SnapshotRequest asks for them, and restores pages as well as rows.
 	Sql bool `protobuf:"varint,12,opt,name=sql,proto3" json:"sql,omitempty"`
 	// waiting: the machine is durable, has callers, and reports OpenReply.waiting.
-	Waiting       bool `protobuf:"varint,13,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting bool `protobuf:"varint,13,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// late_timers: the machine has ticks, and heeds late_wait and late_fire of ApplyRequest.
+	LateTimers    bool `protobuf:"varint,18,opt,name=late_timers,json=lateTimers,proto3" json:"late_timers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -471,6 +473,13 @@ func (x *Capabilities) GetSql() bool {
 func (x *Capabilities) GetWaiting() bool {
 	if x != nil {
 		return x.Waiting
+	}
+	return false
+}
+
+func (x *Capabilities) GetLateTimers() bool {
+	if x != nil {
+		return x.LateTimers
 	}
 	return false
 }
@@ -821,13 +830,19 @@ type ApplyRequest struct {
 	// batch numbers the batches of the stream: 1, 2, 3, ...
 	Batch   uint64   `protobuf:"varint,1,opt,name=batch,proto3" json:"batch,omitempty"`
 	Entries []*Entry `protobuf:"bytes,2,rep,name=entries,proto3" json:"entries,omitempty"`
-	// last: the batch is complete and must be executed. Only this part contains time,
-	// host and notices.
+	// last: the batch is complete and must be executed. Only this part contains the
+	// fields below.
 	Last bool   `protobuf:"varint,3,opt,name=last,proto3" json:"last,omitempty"`
 	Time int64  `protobuf:"fixed64,4,opt,name=time,proto3" json:"time,omitempty"`
 	Host []byte `protobuf:"bytes,5,opt,name=host,proto3" json:"host,omitempty"`
 	// notices come only in a batch without entries.
-	Notices       []*Notice `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
+	Notices []*Notice `protobuf:"bytes,6,rep,name=notices,proto3" json:"notices,omitempty"`
+	// late_wait: timers that can be late do not fire before commands, and in a tick only as
+	// late_fire says. Without it they are ordinary timers. It needs capabilities.late_timers.
+	LateWait bool `protobuf:"varint,7,opt,name=late_wait,json=lateWait,proto3" json:"late_wait,omitempty"`
+	// late_fire comes only in a batch without entries. So many late timers fire, if they are
+	// due: the earliest first, and after all ordinary ones that are due.
+	LateFire      uint32 `protobuf:"varint,8,opt,name=late_fire,json=lateFire,proto3" json:"late_fire,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -902,6 +917,20 @@ func (x *ApplyRequest) GetNotices() []*Notice {
 		return x.Notices
 	}
 	return nil
+}
+
+func (x *ApplyRequest) GetLateWait() bool {
+	if x != nil {
+		return x.LateWait
+	}
+	return false
+}
+
+func (x *ApplyRequest) GetLateFire() uint32 {
+	if x != nil {
+		return x.LateFire
+	}
+	return 0
 }
 
 type Result struct {
@@ -1069,7 +1098,15 @@ type ApplyReply struct {
 	StateBytes int64 `protobuf:"varint,5,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
 	// outputs are in their order. Each is in the same message as its result, or in an
 	// earlier one.
-	Outputs       []*Output `protobuf:"bytes,6,rep,name=outputs,proto3" json:"outputs,omitempty"`
+	Outputs []*Output `protobuf:"bytes,6,rep,name=outputs,proto3" json:"outputs,omitempty"`
+	// timers_fired says that a long batch is not hung: so many more timers have fired, each
+	// set before the command or tick in which it fired. The batch's deadline begins anew. The
+	// message need not have results or outputs.
+	TimersFired uint32 `protobuf:"varint,7,opt,name=timers_fired,json=timersFired,proto3" json:"timers_fired,omitempty"`
+	// timers_failing is the number of timers whose last attempt has failed, and timer_failure
+	// describes the newest failure for an operator. Only the last message has them.
+	TimersFailing uint64 `protobuf:"varint,8,opt,name=timers_failing,json=timersFailing,proto3" json:"timers_failing,omitempty"`
+	TimerFailure  []byte `protobuf:"bytes,9,opt,name=timer_failure,json=timerFailure,proto3" json:"timer_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1142,6 +1179,27 @@ func (x *ApplyReply) GetStateBytes() int64 {
 func (x *ApplyReply) GetOutputs() []*Output {
 	if x != nil {
 		return x.Outputs
+	}
+	return nil
+}
+
+func (x *ApplyReply) GetTimersFired() uint32 {
+	if x != nil {
+		return x.TimersFired
+	}
+	return 0
+}
+
+func (x *ApplyReply) GetTimersFailing() uint64 {
+	if x != nil {
+		return x.TimersFailing
+	}
+	return 0
+}
+
+func (x *ApplyReply) GetTimerFailure() []byte {
+	if x != nil {
+		return x.TimerFailure
 	}
 	return nil
 }
@@ -2388,7 +2446,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\xe2\x02\n" +
+	"\x06IMPORT\x10\x04\"\x83\x03\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2403,7 +2461,9 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	" \x01(\bR\tinvariant\x12\x12\n" +
 	"\x04next\x18\v \x01(\bR\x04next\x12\x10\n" +
 	"\x03sql\x18\f \x01(\bR\x03sql\x12\x18\n" +
-	"\awaiting\x18\r \x01(\bR\awaiting\"g\n" +
+	"\awaiting\x18\r \x01(\bR\awaiting\x12\x1f\n" +
+	"\vlate_timers\x18\x12 \x01(\bR\n" +
+	"lateTimers\"g\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
@@ -2437,14 +2497,16 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\vUNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fCALLER_ENDED\x10\x01\x12\x11\n" +
 	"\rCALL_GIVEN_UP\x10\x02\x12\x15\n" +
-	"\x11ALL_CALLERS_ENDED\x10\x03\"\xc9\x01\n" +
+	"\x11ALL_CALLERS_ENDED\x10\x03\"\x83\x02\n" +
 	"\fApplyRequest\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x122\n" +
 	"\aentries\x18\x02 \x03(\v2\x18.diarchy.plugin.v1.EntryR\aentries\x12\x12\n" +
 	"\x04last\x18\x03 \x01(\bR\x04last\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x10R\x04time\x12\x12\n" +
 	"\x04host\x18\x05 \x01(\fR\x04host\x123\n" +
-	"\anotices\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.NoticeR\anotices\"B\n" +
+	"\anotices\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.NoticeR\anotices\x12\x1b\n" +
+	"\tlate_wait\x18\a \x01(\bR\blateWait\x12\x1b\n" +
+	"\tlate_fire\x18\b \x01(\rR\blateFire\"B\n" +
 	"\x06Result\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x10\n" +
 	"\x03err\x18\x02 \x01(\fR\x03err\x12\x10\n" +
@@ -2455,7 +2517,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05topic\x18\x03 \x01(\fR\x05topic\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12\x10\n" +
 	"\x03err\x18\x05 \x01(\fR\x03err\x12\x1c\n" +
-	"\tcontinues\x18\x06 \x01(\bR\tcontinues\"\xf7\x01\n" +
+	"\tcontinues\x18\x06 \x01(\bR\tcontinues\"\xe6\x02\n" +
 	"\n" +
 	"ApplyReply\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x123\n" +
@@ -2464,7 +2526,10 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\afailure\x18\x04 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x1f\n" +
 	"\vstate_bytes\x18\x05 \x01(\x03R\n" +
 	"stateBytes\x123\n" +
-	"\aoutputs\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.OutputR\aoutputs\"t\n" +
+	"\aoutputs\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.OutputR\aoutputs\x12!\n" +
+	"\ftimers_fired\x18\a \x01(\rR\vtimersFired\x12%\n" +
+	"\x0etimers_failing\x18\b \x01(\x04R\rtimersFailing\x12#\n" +
+	"\rtimer_failure\x18\t \x01(\fR\ftimerFailure\"t\n" +
 	"\fQueryRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +

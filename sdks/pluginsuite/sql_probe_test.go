@@ -26,6 +26,10 @@ import (
 //	{"try":[…]}                             runs actions, and says "caught" instead of any error
 //	{"nested":[…]}                          runs actions in the language's nested transaction
 //	{"timer":KEY,"after":MS,"then":[…]}     sets a timer whose value is the actions; with "at", for a Unix time in ms
+//	{"timer":…,"late":true}                 the same with "after", for a timer that can be late
+//	{"timers":N,"from":K,"at":MS,"then":…}  sets N late timers, whose keys count from K
+//	{"again":MS}                            in a timer: sets it again, with this action alone
+//	{"pause":MS}                            takes that long
 //	{"cancel":KEY}                          cancels a timer, and says 1 if it was set, or else 0
 //	{"wait":QUEUE}                          ends the command, which waits
 //	{"count":QUEUE}                         says how many wait
@@ -73,6 +77,7 @@ type probe struct {
 	// These are for the next entry.
 	index, caller uint64
 	now, quota    int64
+	late          fsm.Late
 	// due is from the last batch.
 	due int64
 }
@@ -131,7 +136,7 @@ func (p *probe) entry(actions ...any) fsm.Entry {
 
 // batch returns each result as text. Its mark is the next index.
 func (p *probe) batch(b fsm.Batch) ([]string, error) {
-	b.Time, b.Host = p.now, fmt.Append(nil, p.index)
+	b.Time, b.Host, b.Late = p.now, fmt.Append(nil, p.index), p.late
 	results := make([]fsm.Result, max(1, len(b.Entries)))
 	if err := p.Apply(p.t.Context(), b, results); err != nil {
 		return nil, err

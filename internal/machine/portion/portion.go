@@ -57,9 +57,11 @@ func Apply(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result
 	for from := 0; ; {
 		to := from + firstCall(brief, b.Entries[from:], resultBytes)
 		if to == len(b.Entries) {
-			return Call(ctx, m, fsm.Batch{Entries: b.Entries[from:], Time: b.Time, Host: b.Host, Notices: b.Notices}, results[from:])
+			b.Entries = b.Entries[from:]
+			return Call(ctx, m, b, results[from:])
 		}
-		if err := Call(ctx, m, fsm.Batch{Entries: b.Entries[from:to:to], Time: b.Entries[to-1].Time}, results[from:to:to]); err != nil {
+		part := fsm.Batch{Entries: b.Entries[from:to:to], Time: b.Entries[to-1].Time, Late: b.Late}
+		if err := Call(ctx, m, part, results[from:to:to]); err != nil {
 			return err
 		}
 		if err := held.Add(to); err != nil {

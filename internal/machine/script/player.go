@@ -30,6 +30,9 @@ const Host = "script"
 // Apply executes a tick, or commands in one batch, and returns a copy of the results.
 func (p Player) Apply(ctx context.Context, steps ...Step) ([]fsm.Result, error) {
 	b, results := batchOf(steps...), make([]fsm.Result, len(steps))
+	if last := steps[len(steps)-1]; p.Opened.Capabilities.LateTimers && !last.Punctual {
+		b.Late = fsm.Late{Wait: true, Fire: last.Late}
+	}
 	if has := p.Opened.Capabilities; !has.Callers { // the steps may be another version's
 		for i := range b.Entries {
 			b.Entries[i].Caller = fsm.Caller{}

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 	"time"
@@ -45,6 +46,9 @@ type Step struct {
 	// Entry is a command. A tick has only the Time, and perhaps Notices. A state has the snapshot as its Data.
 	fsm.Entry
 	Notices []fsm.Notice
+	// Late is fsm.Late.Fire of a tick. Punctual is for a step of a group in which no timer can be late yet.
+	Late     int
+	Punctual bool
 	// Name and Version are those of the machine that has written a state.
 	Name, Version string
 	// drawn is the seed from which Opened.Next has made the command; 0 for other steps.
@@ -79,8 +83,14 @@ const fileHead = "diarchy script 1"
 
 var noticeNames = map[fsm.NoticeKind]string{fsm.CallerEnded: "ended", fsm.CallGivenUp: "given-up", fsm.AllCallersEnded: "all-ended"}
 
+const punctualSuffix = " punctual"
+
 // line returns the step as its file has it.
 func (s Step) line() string {
+	if s.Punctual {
+		s.Punctual = false
+		return s.line() + punctualSuffix
+	}
 	switch at := time.Duration(s.Time - FirstTime); {
 	case s.isCommand():
 		line := fmt.Sprintf("%s %d at %s by %d %q %#q", s.Kind, s.Index, at, s.Caller.ID, s.Caller.Name, s.Data)
@@ -92,6 +102,9 @@ func (s Step) line() string {
 		return fmt.Sprintf("state %d at %s of %q %q %#q", s.Index, at, s.Name, s.Version, s.Data)
 	case s.Kind == Tick:
 		parts := []string{"tick at " + at.String()}
+		if s.Late > 0 {
+			parts = append(parts, fmt.Sprint("late ", s.Late))
+		}
 		for _, n := range s.Notices {
 			parts = append(parts, fmt.Sprintf("%s %d %d", cmp.Or(noticeNames[n.Kind], fmt.Sprint(n.Kind)), n.Caller, n.Call))
 		}
@@ -149,6 +162,7 @@ func Parse(file []byte) (Script, error) {
 }
 
 func parseStep(line string) (s Step, err error) {
+	line, s.Punctual = strings.CutSuffix(line, punctualSuffix)
 	kind, rest, _ := strings.Cut(line, " ")
 	var at string
 	switch s.Kind = Kind(kind); {
@@ -167,6 +181,12 @@ func parseStep(line string) (s Step, err error) {
 		parts := strings.Split(rest, ", ")
 		at = strings.TrimPrefix(parts[0], "at ")
 		for _, part := range parts[1:] {
+			if strings.HasPrefix(part, "late ") {
+				if _, err := fmt.Sscanf(part, "late %d\n", &s.Late); err != nil || s.Late < 1 || s.Late > math.MaxInt32 {
+					return s, errors.New("expected: late COUNT")
+				}
+				continue
+			}
 			n, err := parseNotice(part)
 			if err != nil {
 				return s, err

@@ -105,6 +105,11 @@ func (w *writer) command(ctx context.Context, callers *crowd.Crowd) error {
 			return err
 		}
 	}
+	if w.player.Opened.Capabilities.LateTimers && w.due != 0 && w.due <= w.time && w.happens(70) {
+		if err := w.do(ctx, Step{Kind: Tick, Entry: fsm.Entry{Time: w.time}, Late: w.oneOf(1, 2, 100)}); err != nil {
+			return err
+		}
+	}
 	before := w.time
 	if !w.happens(w.end) {
 		before = s.Time // a crowd gives notices only if time has passed

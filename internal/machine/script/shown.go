@@ -20,6 +20,9 @@ func Shown(b []byte) string {
 func (s Step) String() string {
 	switch s.Kind {
 	case Tick:
+		if s.Late > 0 {
+			return fmt.Sprintf("%s for late timers, at most %d", ShownTick(s.Notices), s.Late)
+		}
 		return ShownTick(s.Notices)
 	case Restore:
 		return "a new machine restores a snapshot"

@@ -51,6 +51,10 @@ type Client struct {
 	closed atomic.Bool
 	// size is the size of the machine's state, from the newest reply that can change it.
 	size atomic.Int64
+	// failing is from the newest batch. Only the goroutine that finishes batches uses it.
+	failing fsm.FailingTimers
+	// onProgress, if set, is called whenever the plugin tells that timers have fired.
+	onProgress func()
 	// queries sends queries over a second lane. It is nil if queries use gRPC.
 	queries *queries
 	// calls limits the queries over gRPC, whose answers the plugin queues without a limit.
@@ -127,8 +131,12 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 	if c.size.Store(r.GetStateBytes()); r.GetCapabilities().GetQuota() {
 		size = c.size.Load
 	}
+	var failing func() fsm.FailingTimers
+	if r.GetCapabilities().GetTicks() {
+		failing = func() fsm.FailingTimers { return c.failing }
+	}
 	return fsm.Opened{
-		Name: r.GetName(), Version: r.GetVersion(), Host: r.GetHost(), Waiting: r.GetWaiting(), Size: size,
+		Name: r.GetName(), Version: r.GetVersion(), Host: r.GetHost(), Waiting: r.GetWaiting(), Size: size, FailingTimers: failing,
 		Commands:  c.examples(r.GetCapabilities().GetCommands(), &fsmpb.ExamplesRequest{}),
 		Queries:   c.examples(r.GetCapabilities().GetQueries(), &fsmpb.ExamplesRequest{Queries: true}),
 		Next:      c.examples(r.GetCapabilities().GetNext(), &fsmpb.ExamplesRequest{Next: true}),
@@ -143,6 +151,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 			Waiting: r.GetCapabilities().GetWaiting(),
 			SQL:     r.GetCapabilities().GetSql(),
 
+			LateTimers:        r.GetCapabilities().GetLateTimers(),
 			QueriesIgnoreTime: r.GetCapabilities().GetQueriesIgnoreTime(),
 		},
 	}, nil
@@ -155,6 +164,9 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 func (c *Client) UseLane(dial func(context.Context) (net.Conn, error), replyBytesMax int) {
 	c.lane, c.replyBytesMax = dial, cmp.Or(replyBytesMax, fsmpb.ReplyBytesMax)
 }
+
+// OnProgress sets a function that is called whenever the plugin tells that a batch is not hung. Call it before Open.
+func (c *Client) OnProgress(f func()) { c.onProgress = f }
 
 // batches opens the connection for batches. The connection stays open until the machine
 // is closed or lost.
@@ -199,7 +211,7 @@ func (c *Client) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm
 	if err := c.Begin(b); err != nil {
 		return err
 	}
-	return c.finish(results, deliver, early)
+	return c.finish(ctx, results, deliver, early)
 }
 
 // Begin sends a batch. It may be called before earlier batches are answered. Begin and
@@ -231,7 +243,7 @@ func (c *Client) Begin(b fsm.Batch) error {
 		c.out.bytes += n
 	}
 	c.out.entries, c.out.last, c.out.time, c.out.host = b.Entries[first:], true, b.Time, b.Host
-	c.out.notices = b.Notices
+	c.out.notices, c.out.late = b.Notices, b.Late
 	err := c.send()
 	c.out = batchOut{}
 	return err
@@ -248,9 +260,11 @@ func (c *Client) send() error {
 }
 
 // Finish receives the results of the oldest unanswered batch, one for each entry.
-func (c *Client) Finish(results []fsm.Result) error { return c.finish(results, nil, nil) }
+func (c *Client) Finish(results []fsm.Result) error {
+	return c.finish(context.Background(), results, nil, nil)
+}
 
-func (c *Client) finish(results []fsm.Result, deliver portion.Deliver, early portion.Early) error {
+func (c *Client) finish(ctx context.Context, results []fsm.Result, deliver portion.Deliver, early portion.Early) error {
 	held := portion.Held{Results: results, Deliver: deliver}
 	c.done++
 	clear(results)
@@ -266,6 +280,12 @@ func (c *Client) finish(results []fsm.Result, deliver portion.Deliver, early por
 		if c.in.batch != c.done {
 			return c.lost(fmt.Errorf("apply: answer to batch %d, expected %d", c.in.batch, c.done))
 		}
+		if c.in.fired > 0 {
+			if c.onProgress != nil {
+				c.onProgress()
+			}
+			fsm.TimersFired(ctx, c.in.fired)
+		}
 		if deliver != nil && c.in.failure == nil && c.in.filled < len(results) {
 			if err := c.in.handOver(&held, early); err != nil {
 				return c.lost(fmt.Errorf("apply: %w", err))
@@ -279,6 +299,7 @@ func (c *Client) finish(results []fsm.Result, deliver portion.Deliver, early por
 		return c.lost(fmt.Errorf("apply: %d results, expected %d", c.in.filled, len(results)))
 	}
 	c.size.Store(c.in.state)
+	c.failing = c.in.failing
 	c.in = resultsIn{}
 	return nil
 }

@@ -4,6 +4,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
+	"math"
 
 	"google.golang.org/grpc/mem"
 	"google.golang.org/protobuf/encoding/protowire"
@@ -16,12 +17,14 @@ import (
 // A tag combines a field's number in fsm.proto with the field's wire type. It fits into one byte,
 // because all these numbers are below 16. A field with an unexpected wire type counts as unknown.
 const (
-	requestBatch   = 1<<3 | tagVarint
-	requestEntries = 2<<3 | tagBytes
-	requestLast    = 3<<3 | tagVarint
-	requestTime    = 4<<3 | tagFixed64
-	requestHost    = 5<<3 | tagBytes
-	requestNotices = 6<<3 | tagBytes
+	requestBatch    = 1<<3 | tagVarint
+	requestEntries  = 2<<3 | tagBytes
+	requestLast     = 3<<3 | tagVarint
+	requestTime     = 4<<3 | tagFixed64
+	requestHost     = 5<<3 | tagBytes
+	requestNotices  = 6<<3 | tagBytes
+	requestLateWait = 7<<3 | tagVarint
+	requestLateFire = 8<<3 | tagVarint
 
 	entryIndex      = 1<<3 | tagVarint
 	entryTime       = 2<<3 | tagFixed64
@@ -30,12 +33,15 @@ const (
 	entryCaller     = 5<<3 | tagVarint
 	entryCallerName = 6<<3 | tagBytes
 
-	replyBatch   = 1<<3 | tagVarint
-	replyResults = 2<<3 | tagBytes
-	replyLast    = 3<<3 | tagVarint
-	replyFailure = 4<<3 | tagBytes
-	replyState   = 5<<3 | tagVarint
-	replyOutputs = 6<<3 | tagBytes
+	replyBatch         = 1<<3 | tagVarint
+	replyResults       = 2<<3 | tagBytes
+	replyLast          = 3<<3 | tagVarint
+	replyFailure       = 4<<3 | tagBytes
+	replyState         = 5<<3 | tagVarint
+	replyOutputs       = 6<<3 | tagBytes
+	replyTimersFired   = 7<<3 | tagVarint
+	replyTimersFailing = 8<<3 | tagVarint
+	replyTimerFailure  = 9<<3 | tagBytes
 
 	resultValue = 1<<3 | tagBytes
 	resultErr   = 2<<3 | tagBytes
@@ -52,13 +58,14 @@ type batchOut struct {
 	time    int64
 	host    []byte
 	notices []fsm.Notice
+	late    fsm.Late
 	bytes   int // size of the entries, encoded as fields
 }
 
 func (f *batchOut) size() int {
 	n := f.bytes + sizeVarintField(f.batch)
 	if f.last {
-		n += 2 + sizeFixedField(f.time) + sizeBytesField(len(f.host))
+		n += 2 + sizeFixedField(f.time) + sizeBytesField(len(f.host)) + sizeVarintField(oneIf(f.late.Wait)) + sizeVarintField(uint64(f.late.Fire))
 		for _, notice := range f.notices {
 			n += sizeItem(sizeNotice(notice))
 		}
@@ -86,8 +93,17 @@ func (f *batchOut) appendTo(b []byte) []byte {
 		for _, notice := range f.notices {
 			b = appendNotice(b, notice)
 		}
+		b = appendVarintField(b, requestLateWait, oneIf(f.late.Wait))
+		b = appendVarintField(b, requestLateFire, uint64(f.late.Fire))
 	}
 	return b
+}
+
+func oneIf(is bool) uint64 {
+	if is {
+		return 1
+	}
+	return 0
 }
 
 func sizeEntry(e *fsm.Entry) int {
@@ -103,11 +119,14 @@ type resultsOut struct {
 	failure []byte // an encoded Failure
 	state   int64  // size of the machine's state
 	outputs []output
+	fired   int // timers, since the last message that has told of some
+	failing fsm.FailingTimers
 	bytes   int // size of the results and outputs, encoded as fields
 }
 
 func (f *resultsOut) size() int {
-	n := f.bytes + sizeVarintField(f.batch) + sizeBytesField(len(f.failure)) + sizeVarintField(uint64(f.state))
+	n := f.bytes + sizeVarintField(f.batch) + sizeBytesField(len(f.failure)) + sizeVarintField(uint64(f.state)) +
+		sizeVarintField(uint64(f.fired)) + sizeVarintField(uint64(f.failing.Count)) + sizeBytesField(len(f.failing.Newest))
 	if f.last {
 		n += 2
 	}
@@ -132,7 +151,9 @@ func (f *resultsOut) appendTo(b []byte) []byte {
 	for i := range f.outputs {
 		b = f.outputs[i].appendTo(b)
 	}
-	return b
+	b = appendVarintField(b, replyTimersFired, uint64(f.fired))
+	b = appendVarintField(b, replyTimersFailing, uint64(f.failing.Count))
+	return appendBytesField(b, replyTimerFailure, f.failing.Newest)
 }
 
 func sizeResult(r *fsm.Result) int {
@@ -196,6 +217,7 @@ type batchIn struct {
 	time    int64
 	host    []byte
 	notices []fsm.Notice
+	late    fsm.Late
 	held    []mem.Buffer
 }
 
@@ -224,6 +246,10 @@ func (f *batchIn) fill(data mem.BufferSlice) error {
 			f.time = int64(v.num)
 		case requestHost:
 			f.host = v.bytes
+		case requestLateWait:
+			f.late.Wait = v.num != 0
+		case requestLateFire:
+			f.late.Fire = int(min(v.num, math.MaxInt32))
 		case requestNotices:
 			notice, err := decodeNotice(v.bytes)
 			f.notices = append(f.notices, notice)
@@ -267,6 +293,8 @@ type resultsIn struct {
 	last    bool
 	failure *fsmpb.Failure
 	state   int64
+	fired   int // timers that the newest message has told of
+	failing fsm.FailingTimers
 	spare   []fsm.Output // room for the first outputs of further results
 	// keepsAll is for a caller that wants all outputs in their results, however many they are.
 	keepsAll bool
@@ -279,6 +307,7 @@ var errTooMany = errors.New("more results than commands")
 
 func (f *resultsIn) fill(data mem.BufferSlice) error {
 	complete := f.filled
+	f.fired = 0
 	return eachField(data.Materialize(), func(tag byte, v value) error {
 		switch tag {
 		case replyBatch:
@@ -295,6 +324,12 @@ func (f *resultsIn) fill(data mem.BufferSlice) error {
 			f.last = v.num != 0
 		case replyState:
 			f.state = int64(v.num)
+		case replyTimersFired:
+			f.fired = int(min(v.num, math.MaxInt32))
+		case replyTimersFailing:
+			f.failing.Count = int64(min(v.num, math.MaxInt64))
+		case replyTimerFailure:
+			f.failing.Newest = string(v.bytes[:min(len(v.bytes), timerFailureBytesMax)])
 		case replyFailure:
 			f.failure = new(fsmpb.Failure)
 			return proto.Unmarshal(v.bytes, f.failure)

@@ -23,12 +23,13 @@ func (r *replier) deliver(n int) error {
 	return r.flush()
 }
 
-// finish sends the remaining results, and the size of the state.
-func (r *replier) finish(stateBytes int64) error {
+// finish sends the remaining results, and what describes the state.
+func (r *replier) finish(stateBytes int64, failing fsm.FailingTimers) error {
 	if err := r.addUpTo(len(r.results)); err != nil {
 		return err
 	}
-	r.next.last, r.next.state = true, stateBytes
+	failing.Newest = failing.Newest[:min(len(failing.Newest), timerFailureBytesMax)]
+	r.next.last, r.next.state, r.next.failing = true, stateBytes, failing
 	return r.flush()
 }
 

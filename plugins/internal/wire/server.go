@@ -37,10 +37,11 @@ type Server struct {
 	machine fsm.Machine
 	events  Events
 
-	commands, queries, next fsm.Examples  // set by Open
-	invariant               fsm.Invariant // likewise
-	selects                 fsm.Select    // likewise
-	size                    func() int64  // likewise
+	commands, queries, next fsm.Examples             // set by Open
+	invariant               fsm.Invariant            // likewise
+	selects                 fsm.Select               // likewise
+	size                    func() int64             // likewise
+	failing                 func() fsm.FailingTimers // likewise
 
 	// Open also sets these. They decide in which portions a batch is executed.
 	durable     bool
@@ -68,7 +69,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 	}
 	o, err := s.machine.Open(fsm.WithDir(ctx, r.GetDir()))
 	s.commands, s.queries, s.next, s.invariant, s.selects, s.size = o.Commands, o.Queries, o.Next, o.Invariant, o.Select, o.Size
-	s.durable, s.resultBytes = o.Capabilities.Durable, int(r.GetResultBytes())
+	s.durable, s.resultBytes, s.failing = o.Capabilities.Durable, int(r.GetResultBytes()), o.FailingTimers
 	if s.events.Lane != nil {
 		go s.serveLane(s.events.Lane)
 	}
@@ -79,7 +80,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
 			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers, Invariant: o.Invariant != nil, Next: o.Next != nil,
 			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil, QueriesIgnoreTime: o.Capabilities.QueriesIgnoreTime,
-			Waiting: o.Capabilities.Waiting, Sql: o.Capabilities.SQL,
+			Waiting: o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers,
 		},
 	}, nil
 }
@@ -130,6 +131,8 @@ func (s *Server) serve(ctx context.Context, stream batches) error {
 	var in batchIn
 	defer in.reset()
 	var results []fsm.Result
+	timers := progress{stream: stream}
+	ctx = fsm.WithProgress(ctx, timers.add)
 	for {
 		in.reset()
 		for !in.last {
@@ -141,11 +144,12 @@ func (s *Server) serve(ctx context.Context, stream batches) error {
 		}
 		results = resultsFor(results, len(in.entries))
 		reply := replier{stream: stream, results: results, next: resultsOut{batch: in.batch}}
-		size, err := s.execute(ctx, &in, results, reply.deliver)
+		timers.begin(in.batch)
+		size, failing, err := s.execute(ctx, &in, results, reply.deliver)
 		if err != nil {
 			return stream.SendMsg(&resultsOut{batch: in.batch, last: true, failure: encodeFailure(err)})
 		}
-		if err := reply.finish(size); err != nil {
+		if err := reply.finish(size, failing); err != nil {
 			return err
 		}
 	}
@@ -164,10 +168,12 @@ func resultsFor(reused []fsm.Result, n int) []fsm.Result {
 
 // execute runs a batch on the machine, and returns the size of its state. A durable machine gets the
 // batch whole, because it stores it in one transaction.
-func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result, deliver portion.Deliver) (size int64, err error) {
+func (s *Server) execute(
+	ctx context.Context, in *batchIn, results []fsm.Result, deliver portion.Deliver,
+) (size int64, failing fsm.FailingTimers, err error) {
 	s.state.Lock()
 	defer s.state.Unlock()
-	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host, Notices: in.notices}
+	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host, Notices: in.notices, Late: in.late}
 	if s.durable {
 		err = portion.Call(ctx, s.machine, b, results)
 	} else {
@@ -176,7 +182,10 @@ func (s *Server) execute(ctx context.Context, in *batchIn, results []fsm.Result,
 	if c, ok := errors.AsType[*fsm.Crash](err); ok && c.Stack != "" {
 		fmt.Fprintf(log.Writer(), "%s\n\n%s", c.Text, c.Stack) // as the runtime would, so the node makes one record of it
 	}
-	return s.stateBytes(err), err
+	if err == nil && s.failing != nil {
+		failing = s.failing()
+	}
+	return s.stateBytes(err), failing, err
 }
 
 // Query implements the service.

@@ -2,6 +2,7 @@ package codec
 
 import (
 	"encoding/binary"
+	"math"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -13,7 +14,7 @@ type Control uint8
 const (
 	ControlOpenSession    Control = 1  // body: 16 bytes id, 1 byte flags (bit 0 ordered), 8 bytes owner unless it is zero; with bit 1 always the owner, uvarint timeout in ns, and the name
 	ControlCloseSession   Control = 2  // body: 16 bytes id, 8 bytes owner unless it is zero
-	ControlTick           Control = 3  // no body
+	ControlTick           Control = 3  // body: none, or from level.LateTimers on an uvarint: how many late timers fire
 	ControlRestore        Control = 4  // body: 32 bytes payload hash, 16 bytes new history
 	ControlUpgrade        Control = 5  // body: uvarint timeout in ms, and a Successor
 	ControlUpgradeOutcome Control = 6  // body: 8 bytes position of the upgrade, 1 byte: 1 commit, 0 abort
@@ -64,3 +65,19 @@ func (q Quota) Append(b []byte) []byte {
 
 // Quota reads what Quota.Append wrote.
 func (d *Decoder) Quota() Quota { return Quota{int64(d.Uvarint()), d.Uvarint()} }
+
+// Tick returns a ControlTick in which so many late timers fire.
+func Tick(late int) []byte {
+	if late == 0 {
+		return []byte{byte(ControlTick)}
+	}
+	return binary.AppendUvarint([]byte{byte(ControlTick)}, uint64(late))
+}
+
+// Tick reads the body of what the function Tick has returned.
+func (d *Decoder) Tick() (late int) {
+	if len(d.Rest) == 0 {
+		return 0
+	}
+	return int(min(d.Uvarint(), math.MaxInt32))
+}

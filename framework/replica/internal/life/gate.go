@@ -123,6 +123,7 @@ type Call struct {
 	Slow   bool // it has lasted longer than whoever asks would like
 	Hangs  bool // it has lasted longer than the others wait for a skip
 	Loads  bool // it loads a backup. That takes its time, and says nothing against the machine
+	Fired  int  // how many timers have fired in it
 }
 
 // IsSound reports whether the machine runs and is trusted, however slow it is. Only then does the replica take

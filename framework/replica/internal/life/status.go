@@ -39,6 +39,8 @@ func (s *State) shown(c Call) (state, why string) {
 		return ShownQuarantined, s.quarantine
 	case c.Slow && c.Loads:
 		return Starting.String(), "loading a backup"
+	case c.Slow && c.Fired > 0:
+		return ShownSlow, fmt.Sprintf("many timers are due: %d have fired in %s so far", c.Fired, c.Lasted.Round(time.Millisecond))
 	case c.Slow:
 		return ShownSlow, fmt.Sprintf("a call into the machine has lasted %s", c.Lasted.Round(time.Millisecond))
 	}

@@ -30,6 +30,9 @@ type action struct {
 	Errno                      *syscall.Errno
 	After, At                  int64
 	Call, Caller               uint64
+	Late                       bool
+	Timers, From, Pause        int
+	Again                      *int64
 }
 
 func main() {
@@ -152,10 +155,20 @@ func (p *player) act(a action) error {
 		p.try(a.Try)
 	case a.Nested != nil:
 		return p.nest(a.Nested)
+	case a.Timer != "" && a.Late:
+		tx.Timers().SetLate(a.Timer, tx.Time+a.After*int64(time.Millisecond), a.Then)
 	case a.Timer != "" && a.At != 0:
 		tx.Timers().Set(a.Timer, a.At*int64(time.Millisecond), a.Then)
 	case a.Timer != "":
 		tx.Timers().Set(a.Timer, tx.Time+a.After*int64(time.Millisecond), a.Then)
+	case a.Timers != 0:
+		for i := range a.Timers {
+			tx.Timers().SetLate(fmt.Sprint(a.From+i), a.At*int64(time.Millisecond), a.Then)
+		}
+	case a.Again != nil:
+		tx.Timers().Set(p.said[0], tx.Time+*a.Again*int64(time.Millisecond), []any{map[string]int64{"again": *a.Again}})
+	case a.Pause != 0:
+		time.Sleep(time.Duration(a.Pause) * time.Millisecond)
 	case a.Cancel != "":
 		p.say(map[bool]int{true: 1}[tx.Timers().Cancel(a.Cancel)])
 	case a.Wait != "":

@@ -1,6 +1,7 @@
 """A machine that throws in every way that a plugin must tell apart."""
 
 import importlib
+import select
 from dataclasses import dataclass, field
 from datetime import timedelta
 from pathlib import Path
@@ -33,9 +34,19 @@ class Brittle(Machine):
                 importlib.import_module(data.decode() + "_that_is_missing")
             case b"timer":
                 self.timers.set("t", timedelta(0), 0)
+            case b"slow timers":
+                for key in range(100):
+                    self.timers.set(str(key), timedelta(0), 1)
+            case b"endless timer":
+                self.timers.set("t", timedelta(0), 2)
 
     def on_timer(self, key, value):
-        raise KeyError("no such seat")
+        if value == 1:
+            select.select([], [], [], 0.05)
+        elif value == 2:
+            self.timers.set(key, timedelta(0), value)
+        else:
+            raise KeyError("no such seat")
 
     def on_notice(self, notice):
         raise KeyError("no such seat")

@@ -2,6 +2,7 @@
 
 import json
 import os
+import select
 from datetime import UTC, datetime, timedelta
 
 from diarchy.plugin import Call, Refused, SqlMachine, serve
@@ -41,7 +42,14 @@ class Probe(SqlMachine):
                     with self.db:
                         self.run(inner, said)
                 case {"timer": key, "after": ms, "then": then}:
-                    self.timers.set(key, timedelta(milliseconds=ms), then)
+                    self.timers.set(key, timedelta(milliseconds=ms), then, late=action.get("late", False))
+                case {"again": ms}:
+                    self.timers.set(said[0], timedelta(milliseconds=ms), [action])
+                case {"timers": count, "at": ms, "then": then}:
+                    for number in range(action["from"], action["from"] + count):
+                        self.timers.set(str(number), datetime.fromtimestamp(ms / 1000, UTC), then, late=True)
+                case {"pause": ms}:
+                    select.select([], [], [], ms / 1000)
                 case {"timer": key, "at": ms, "then": then}:
                     self.timers.set(key, datetime.fromtimestamp(ms / 1000, UTC), then)
                 case {"cancel": key}:

@@ -49,7 +49,7 @@ async function answerAll(socket: Socket, service: Service, answer: Answer, reque
       const frame = Buffer.allocUnsafe(4 + reply.length);
       frame.writeUInt32LE(reply.length);
       frame.set(reply, 4);
-      if (socket.write(frame)) continue;
+      if (socket.write(frame) && !service.halfway) continue; // the node must hear of a long step's progress now
       socket.uncork();
       if (socket.writableNeedDrain) await once(socket.pause(), "drain");
       socket.cork();

@@ -6,7 +6,7 @@ import { duringHandover } from "./handover.js";
 import { dump } from "./json.js";
 import { Machine, outcome, type Outcome, type Step } from "./machine.js";
 import { Spool } from "./spool.js";
-import { Timers } from "./timers.js";
+import { isProgress, Timers, type Late } from "./timers.js";
 
 // A field with one of these names would be taken for the method.
 const METHODS = (
@@ -48,6 +48,10 @@ export interface SqlFeatures {
 export class Runner<M extends Machine = Machine> {
   readonly machine: M;
   readonly sql: SqlFeatures | undefined;
+  /** Of the present batch. */
+  late: Late = { wait: false, fire: 0 };
+  /** Counts the timers that were set before the step in which they fired. */
+  fired = 0;
   // The names of the fields, since their values may be replaced.
   readonly #timers: string[];
   readonly #calls: string[];
@@ -81,6 +85,11 @@ export class Runner<M extends Machine = Machine> {
   /** The time of the next timer, or 0. */
   get due(): bigint {
     return this.#firstDue()?.due ?? 0n;
+  }
+
+  /** How many timers have failed at their last attempt, and the newest failure. */
+  get failing(): { count: bigint; newest: string } {
+    return { count: 0n, newest: "" };
   }
 
   /** Whether a timer must fire before an entry. */
@@ -132,7 +141,9 @@ export class Runner<M extends Machine = Machine> {
   }
 
   protected onTimer(): void {
-    this.#firstDue()?.fireNext();
+    const timers = this.#firstDue();
+    if (timers && isProgress(timers.nextKey)) this.fired++;
+    timers?.fireNext();
   }
 
   protected onNotice(notice: Notice): void {

@@ -3,6 +3,7 @@
 import { once } from "node:events";
 import { lstatSync, unlinkSync, writeSync } from "node:fs";
 import { createServer, type Http2Server } from "node:http2";
+import { setImmediate } from "node:timers/promises";
 
 import type { ServiceImpl } from "@connectrpc/connect";
 
@@ -97,7 +98,12 @@ function methods(service: Service): Partial<ServiceImpl<typeof pb.Machine>> {
       await once(signal, "abort");
     },
     async *apply(requests) {
-      for await (const request of requests) yield* service.apply(request);
+      for await (const request of requests) {
+        for (const reply of service.apply(request)) {
+          yield reply;
+          if (reply.timersFired > 0) await setImmediate(); // only then is it sent
+        }
+      }
     },
     open: (request) => unary(() => service.open(request)),
     async query(request) {

@@ -19,6 +19,7 @@ const CHUNK_BYTES = 1 << 20;
 const RESULT_BYTES_MAX = 4 << 20;
 const TOPIC_BYTES_MAX = 4096;
 const FIELD_BYTES = 64; // more than what surrounds a result or output in its message
+const PROGRESS_MS = 50; // how often the node hears of the timers that fire in a long batch
 
 export class Service {
   readonly #runner: Runner;
@@ -28,6 +29,7 @@ export class Service {
   #lost = false; // the state may be half changed, so nobody may see it
   #halfway: Promise<void> | undefined;
   #crash: pb.Crash | undefined; // what has thrown, if it was a command, a timer or a notice
+  #toldAt = 0; // when the batch began, or the node last heard of its progress
 
   constructor(kind: new () => Machine) {
     this.#runner = runnerOf(kind, "node");
@@ -59,6 +61,7 @@ export class Service {
       callers: true,
       sql: sql !== undefined,
       waiting: sql !== undefined,
+      lateTimers: sql !== undefined && this.#runner.hasTimers,
     };
     return {
       name: machine.name,
@@ -94,13 +97,19 @@ export class Service {
   }
 
   /** Sends results as they are made, because thousands of them can be large. */
-  *#batch({ batch, host, notices }: pb.ApplyRequest, entries: Entry[]): Iterable<pb.ApplyReply> {
+  *#batch({ batch, host, notices, lateWait, lateFire }: pb.ApplyRequest, entries: Entry[]): Iterable<pb.ApplyReply> {
     let reply = create(pb.ApplyReplySchema, { batch });
     let size = 0;
+    this.#runner.late = { wait: lateWait, fire: lateFire };
+    [this.#runner.fired, this.#toldAt] = [0, performance.now()];
     for (const [place, entry] of entries.entries()) {
       const source = entry.index === 0 ? pb.Crash_Source.NOTICE : pb.Crash_Source.COMMAND;
       const execute = (): Step => this.#watched(source, entry, () => this.#runner.execute(entry, notices.map(toNotice)));
       for (const part of this.#runner.isDue(entry) ? this.#afterTimers(entry, place, execute) : partsOf(execute(), place)) {
+        if (typeof part === "number") {
+          yield create(pb.ApplyReplySchema, { batch, timersFired: part });
+          continue;
+        }
         const isResult = part.$typeName === "diarchy.plugin.v1.Result";
         const bytes = FIELD_BYTES + part.err.length + (isResult ? part.value.length : part.topic.length + part.data.length);
         if (size > 0 && size + bytes > CHUNK_BYTES) {
@@ -114,16 +123,22 @@ export class Service {
     }
     this.#machine.onCommit?.(Buffer.from(host));
     for (const result of reply.results.slice(-1)) result.due = this.#runner.due;
-    yield { ...reply, last: true, stateBytes: this.#size() };
+    const { count, newest } = this.#runner.failing;
+    yield { ...reply, last: true, stateBytes: this.#size(), timersFailing: count, timerFailure: toBytes(newest) };
   }
 
-  /** Any number of timers may be due before a step, so their outputs leave as they are made. */
-  *#afterTimers(entry: Entry, place: number, execute: () => Step): Iterable<pb.Output | pb.Result> {
+  /** Any number of timers may be due before a step, so their outputs leave as they are made. A number is progress. */
+  *#afterTimers(entry: Entry, place: number, execute: () => Step): Iterable<pb.Output | pb.Result | number> {
     let end: (() => void) | undefined;
     this.#halfway = new Promise((resolve) => (end = resolve));
     try {
       const fire = (): Output[] => this.#runner.fire(entry);
-      while (this.#runner.isDue(entry)) yield* outputParts(this.#watched(pb.Crash_Source.TIMER, entry, fire), place);
+      while (this.#runner.isDue(entry)) {
+        yield* outputParts(this.#watched(pb.Crash_Source.TIMER, entry, fire), place);
+        if (this.#runner.fired === 0 || performance.now() - this.#toldAt < PROGRESS_MS) continue;
+        yield this.#runner.fired;
+        [this.#runner.fired, this.#toldAt] = [0, performance.now()];
+      }
       yield* partsOf(execute(), place);
     } finally {
       this.#halfway = undefined;
@@ -288,7 +303,7 @@ function toBytes(text: string): Buffer {
 function* whenStored(replies: Iterable<pb.ApplyReply>): Iterable<pb.ApplyReply> {
   const held = [];
   for (const reply of replies) {
-    if (held.length > 0 || reply.results.length > 0) held.push(reply);
+    if (reply.results.length > 0 || (held.length > 0 && reply.timersFired === 0)) held.push(reply);
     else yield reply;
   }
   yield* held;

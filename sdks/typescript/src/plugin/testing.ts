@@ -22,6 +22,7 @@ type Request<M, N extends keyof M> = { [Name in N]: M[Name] extends Handler<Kind
 type Answer<H> = H extends Handler<Kind, unknown, infer T> ? (T extends Uint8Array ? unknown : Json<T>) : never;
 type Raw = string | Uint8Array;
 
+const LATE_COUNT = 100; // late timers in one tick
 const NEVER_SENT = 2 ** 52; // the index of no command
 
 /** A command, and its answer so far. */
@@ -104,7 +105,7 @@ export class Replica<M extends Machine> {
     return parse(answer.toString());
   }
 
-  /** Lets time pass, with a tick for each timer. */
+  /** Lets time pass, with a tick for each timer. To let a command come before late timers, raise `time` instead. */
   advance(milliseconds: number): void {
     if (milliseconds < 0) throw new RangeError("the time of a group never decreases");
     const end = this.time + BigInt(Math.ceil(milliseconds)) * MILLISECOND;
@@ -157,6 +158,7 @@ export class Replica<M extends Machine> {
     try {
       twin.machine.restore([stateOf(this.#runner)], this.machine.version);
       const again = new Entry(time, index, Buffer.from(data), quota, caller, callerName);
+      for (const runner of [this.#runner, twin]) runner.late = { wait: true, fire: index + notices.length > 0 ? 0 : LATE_COUNT };
       const step = this.#runner.execute(entry, notices);
       expectSame("a restored replica answers differently", outcome(step), outcome(twin.execute(again, notices)));
       expectSame("a restored replica gets another state", stateOf(this.#runner), stateOf(twin));
@@ -186,6 +188,7 @@ export class Replica<M extends Machine> {
       const twin = this.#open("twin");
       try {
         twin.machine.restore([state], this.machine.version);
+        twin.late = { wait: true, fire: 0 };
         const step = twin.execute(new Entry(this.time), [new Notice("callGivenUp", from, call)]);
         return [outcome(step), stateOf(twin).toString("latin1")];
       } finally {

@@ -1,4 +1,4 @@
-import { currentEntry, MILLISECOND } from "./entry.js";
+import { currentEntry, executing, MILLISECOND, type Entry } from "./entry.js";
 
 export interface Timer<T> {
   readonly key: string;
@@ -12,6 +12,26 @@ interface Queued<T> extends Timer<T> {
 }
 
 const NEVER = 2n ** 63n - 1n;
+
+/** What the node says of timers that can be late. Unless they wait, they are ordinary ones. */
+export interface Late {
+  readonly wait: boolean;
+  /** So many may still fire in this tick. */
+  fire: number;
+}
+
+/** The keys of the timers that a step has set for its own time, or earlier. */
+const overdue = new WeakMap<Entry, Set<string>>();
+
+export function noteSet(key: string, at: bigint): void {
+  const entry = executing?.outputs && executing.entry; // an import has none
+  if (entry && at <= entry.time) overdue.set(entry, (overdue.get(entry) ?? new Set<string>()).add(key));
+}
+
+/** Whether a timer that is about to fire was set before the present step. */
+export function isProgress(key: string): boolean {
+  return !overdue.get(currentEntry())?.has(key);
+}
 
 /** Named timers in the group's time. They must be a field of the machine itself. They fire by time, and then by key. */
 export class Timers<T = void> implements Iterable<Timer<T>> {
@@ -59,6 +79,11 @@ export class Timers<T = void> implements Iterable<Timer<T>> {
     for (const timer of timers) this.#add(timer);
   }
 
+  /** @internal */
+  get nextKey(): string {
+    return this.#heap[0]?.key ?? "";
+  }
+
   /** Removes the next timer and fires it. A machine does not call it. */
   fireNext(): void {
     const timer = this.#heap[0];
@@ -73,6 +98,7 @@ export class Timers<T = void> implements Iterable<Timer<T>> {
 
   #add({ key, at, value }: Timer<T>): void {
     this.cancel(key);
+    noteSet(key, at);
     const timer = { key, at, value, place: 0 };
     this.#byKey.set(key, timer);
     this.#settle(timer, this.#heap.length);

@@ -11,7 +11,11 @@ function fail(): never {
 
 export default class Brittle extends Machine {
   readonly name = "brittle";
-  timers = new Timers<number>(fail);
+  timers: Timers<number> = new Timers((value, key) => {
+    if (value === 1) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 50);
+    else if (value === 2) this.timers.set(key, 0, value);
+    else fail();
+  });
 
   override onCommand(data: Buffer): unknown {
     switch (data.toString()) {
@@ -33,6 +37,12 @@ export default class Brittle extends Machine {
         }
       case "import":
         return createRequire(process.execPath)("./module-that-is-missing");
+      case "slow timers":
+        for (let key = 0; key < 100; key++) this.timers.set(`${key}`, 0, 1);
+        break;
+      case "endless timer":
+        this.timers.set("t", 0, 2);
+        break;
       case "timer":
         this.timers.set("t", 0, 0);
     }

@@ -10,7 +10,10 @@ type Action =
   | { first: string }
   | { try: Action[] }
   | { nested: Action[] }
-  | { timer: string; after?: number; at?: number; then: Action[] }
+  | { timer: string; after?: number; at?: number; late?: boolean; then: Action[] }
+  | { timers: number; from: number; at: number; then: Action[] }
+  | { again: number }
+  | { pause: number }
   | { cancel: string }
   | { wait: string }
   | { count: string }
@@ -72,7 +75,13 @@ export default class Probe extends SqlMachine<unknown> {
         said.push("caught");
       }
     } else if ("nested" in action) this.db.transaction(() => this.run(action.nested, said));
-    else if ("timer" in action) this.timers.set(action.timer, action.after ?? new Date(action.at ?? 0), action.then);
+    else if ("timer" in action)
+      this.timers.set(action.timer, action.after ?? new Date(action.at ?? 0), action.then, { late: action.late ?? false });
+    else if ("timers" in action) {
+      for (let i = 0; i < action.timers; i++)
+        this.timers.set(`${action.from + i}`, new Date(action.at), action.then, { late: true });
+    } else if ("again" in action) this.timers.set(String(said[0]), action.again, [action]);
+    else if ("pause" in action) Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, action.pause);
     else if ("cancel" in action) said.push(Number(this.timers.cancel(action.cancel)));
     else if ("wait" in action) this.calls(action.wait).wait();
     else if ("count" in action) said.push(this.calls(action.count).size);

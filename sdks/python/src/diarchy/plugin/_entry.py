@@ -46,6 +46,11 @@ class Entry:
         """For Random() without a seed. Libraries make one at their first use in a process, which must not advance `random`."""
         return Random(1 << 128 | self.index << 64 | self.time)
 
+    @functools.cached_property
+    def _overdue(self) -> set[str]:
+        """The keys of the timers that this step has set for its own time, or earlier. To fire them is no progress."""
+        return set()
+
     def check_quota(self, size: int, after: int) -> None:
         """Raises Refused if the state may not grow from one size to the other. Call it before you change anything."""
         if self.quota and after > max(self.quota, size):

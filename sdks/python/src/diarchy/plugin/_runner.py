@@ -9,7 +9,7 @@ from . import _codec, _guard
 from ._calls import Calls, Notice
 from ._entry import Entry, executing
 from ._machine import Machine, Output, Step, methods, outcome, state_converter
-from ._timers import Timers
+from ._timers import Late, Timers
 
 
 class Runner:
@@ -17,6 +17,8 @@ class Runner:
 
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
+        self.late = Late()  # of the present batch
+        self.fired = 0  # timers that were set before the step in which they fired
         kind: type = type(machine)
         if not machine.name:
             raise TypeError(f'{kind.__name__} needs a name for its snapshots: name = "{kind.__name__.lower()}"')
@@ -44,6 +46,10 @@ class Runner:
     def due(self) -> int:
         return self._the_timers()._due() if self._timers else 0
 
+    def failing(self) -> tuple[int, str]:
+        """How many timers have failed at their last attempt, and the newest failure."""
+        return 0, ""
+
     def _the_timers(self) -> Timers[Any]:
         timers: Timers[Any] = getattr(self.machine, self._timers[0])
         return timers
@@ -57,7 +63,10 @@ class Runner:
 
     def fire(self, entry: Entry) -> list[Output] | None:
         """Fires the next timer and returns its outputs, or None if no timer is due at the entry's time."""
-        return self._run(Step(entry), self._on_timer).outputs if self._has_timers and 0 < self.due() <= entry.time else None
+        return self._run(Step(entry), self._on_timer).outputs if self._has_timers and self._is_due(entry) else None
+
+    def _is_due(self, entry: Entry) -> bool:
+        return 0 < self.due() <= entry.time
 
     def finish(self, step: Step) -> Step:
         """Executes what follows the timers: the notices, or the command."""
@@ -73,8 +82,10 @@ class Runner:
             self.machine._outputs = None
         return step
 
-    def _on_timer(self, _: Step) -> None:
-        self.machine.on_timer(*self._the_timers()._pop())
+    def _on_timer(self, step: Step) -> None:
+        key, value = self._the_timers()._pop()
+        self.fired += key not in step.entry._overdue
+        self.machine.on_timer(key, value)
 
     def _on_entry(self, step: Step) -> None:
         machine = self.machine

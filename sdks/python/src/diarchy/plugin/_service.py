@@ -3,6 +3,7 @@
 import platform
 import tempfile
 import threading
+import time
 import traceback
 from collections.abc import Iterable, Iterator
 from pathlib import Path
@@ -18,14 +19,17 @@ from ._crash import crash
 from ._entry import Entry
 from ._machine import Machine, Output, Step, open_machine, reason
 from ._runner import Runner
+from ._timers import Late
 
 _CHUNK_BYTES = 1 << 20
 _RESULT_BYTES_MAX = 4 << 20
 _TOPIC_BYTES_MAX = 4096
 _FIELD_BYTES = 64  # more than what surrounds a result or output in its message
 _SPOOL_BYTES = 64 << 20
+_PROGRESS_SECONDS = 0.05  # how often the node hears of the timers that fire in a long batch
 
-_Part = tuple[str, int, dict[str, Any]]  # a field of ApplyReply, and the size and content of one of its elements
+# A field of ApplyReply, and the size and content of one of its elements. Without a field, the content is a message of its own.
+_Part = tuple[str, int, dict[str, Any]]
 
 
 class Service:
@@ -35,6 +39,7 @@ class Service:
         self._lost = False  # the state may be half changed, so no query may see it
         self._directory: str | None = None
         self._crash: Any = None  # what has thrown, if it was a command, a timer or a notice
+        self._told_at = 0.0  # when the batch began, or the node last heard of its progress
 
     def Open(self, request: Any) -> Any:
         machine, has = self._machine, self._runner.has
@@ -75,8 +80,13 @@ class Service:
     def _batch(self, request: Any, entries: list[Entry]) -> Iterator[Any]:
         """Sends results as they are made, because thousands of them can be large."""
         reply, size, notices = pb.ApplyReply(batch=request.batch), 0, _notices(request)
+        self._runner.late, self._runner.fired = Late(request.late_wait, request.late_fire), 0
+        self._told_at = time.monotonic()
         for place, entry in enumerate(entries):
             for field, length, part in self._parts(place, Step(entry, notices)):
+                if not field:
+                    yield pb.ApplyReply(batch=request.batch, **part)
+                    continue
                 if size and size + length + _FIELD_BYTES > _CHUNK_BYTES:
                     yield reply
                     reply, size = pb.ApplyReply(batch=request.batch), 0
@@ -85,6 +95,8 @@ class Service:
         with self._lock:
             self._machine.on_commit(request.host)
             reply.last, reply.results[-1].due, reply.state_bytes = True, self._runner.due(), self._machine.state_bytes()
+            reply.timers_failing, newest = self._runner.failing()
+            reply.timer_failure = newest.encode(errors="replace")
         yield reply
 
     def _parts(self, place: int, step: Step) -> Iterator[_Part]:
@@ -95,6 +107,9 @@ class Service:
             try:
                 while (outputs := self._runner.fire(step.entry)) is not None:
                     yield from _output_parts(place, outputs)
+                    if self._runner.fired and time.monotonic() - self._told_at >= _PROGRESS_SECONDS:
+                        yield "", 0, {"timers_fired": self._runner.fired}
+                        self._runner.fired, self._told_at = 0, time.monotonic()
                 source = pb.Crash.COMMAND if step.entry.index else pb.Crash.NOTICE
                 self._runner.finish(step)
             except Exception as error:
@@ -178,7 +193,7 @@ class Service:
             with self._lock:
                 self._machine.invariant(last if last.entry != Entry() else None)
         except Exception as error:
-            return pb.InvariantReply(broken=pb.Failure(message=_described(error)))
+            return pb.InvariantReply(broken=pb.Failure(message=described(error)))
         return pb.InvariantReply()
 
     def Close(self, _: Any) -> Any:
@@ -212,8 +227,13 @@ def _notices(request: Any) -> tuple[Notice, ...]:
 
 def _when_stored(replies: Iterator[Any]) -> Iterator[Any]:
     """Holds the results back until the batch has ended. Outputs may go ahead: the node passes none on without its result."""
+    held: list[Any] = []
     for reply in replies:
-        yield from [reply, *replies] if reply.results else [reply]
+        if reply.results or (held and not reply.timers_fired):
+            held.append(reply)
+        else:
+            yield reply
+    yield from held
 
 
 def _output_parts(place: int, outputs: list[Output]) -> Iterator[_Part]:
@@ -235,10 +255,10 @@ def _result_part(step: Step) -> _Part:
 def failure(error: Exception, thrown: Any = None) -> Any:
     if not isinstance(error, Refused):
         traceback.print_exception(error)  # into the node's log
-    return pb.Failure(message=_described(error), crash=thrown)
+    return pb.Failure(message=described(error), crash=thrown)
 
 
-def _described(error: Exception) -> str:
+def described(error: Exception) -> str:
     """The error's text, with the author's line that it came from."""
     if isinstance(error, Refused):
         text = reason(error)

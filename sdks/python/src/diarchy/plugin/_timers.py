@@ -2,11 +2,12 @@
 
 import heapq
 from collections.abc import Iterable, Iterator
+from dataclasses import dataclass
 from datetime import datetime, timedelta
 from typing import Generic, TypeVar
 
 from .._values import EPOCH
-from ._entry import current
+from ._entry import current, executing
 
 T = TypeVar("T")
 
@@ -22,16 +23,32 @@ def time_of(when: timedelta | datetime) -> int:
     return min(max(start + span // _MICROSECOND * 1000, 1), TIME_MAX)
 
 
+def note_set(key: str, at: int) -> None:
+    if (entry := executing.get()) is not None and at <= entry.time:
+        entry._overdue.add(key)
+
+
+@dataclass
+class Late:
+    """What the node says of timers that can be late. Unless they `wait`, they are ordinary ones."""
+
+    wait: bool = False
+    fire: int = 0  # so many may still fire in this tick
+
+
 class Timers(Generic[T]):
     """One field of a machine may have this type. Machine.on_timer gets them by time, and then by key."""
 
     def __init__(self, timers: Iterable[tuple[int, str, T]] = ()) -> None:
         self._set = {key: (at, value) for at, key, value in timers}
         self._compact()
+        for at, key in self._heap:
+            note_set(key, at)
 
     def set(self, key: str, when: timedelta | datetime, value: T) -> None:
         """Sets or replaces a timer. A timedelta counts from the entry's time."""
         at = time_of(when)
+        note_set(key, at)
         self._set[key] = at, value
         heapq.heappush(self._heap, (at, key))
         if len(self._heap) > 2 * len(self._set) + 64:

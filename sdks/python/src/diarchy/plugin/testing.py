@@ -15,12 +15,14 @@ from ._entry import Entry
 from ._kinds import runner_of
 from ._machine import Machine, Output, Step, open_machine
 from ._runner import Runner
+from ._timers import Late
 
 __all__ = ["Replica", "Sent"]
 
 M = TypeVar("M", bound=Machine)
 
 _NEVER_SENT = 1 << 52  # the index of no command
+_LATE_COUNT = 100  # late timers in one tick
 
 
 @dataclass
@@ -97,7 +99,7 @@ class Replica(Generic[M]):
         return json.loads(answer)
 
     def advance(self, span: timedelta) -> None:
-        """Lets time pass, with a tick for each timer."""
+        """Lets time pass, with a tick for each timer. To let a command come before late timers, raise `time` instead."""
         if span < timedelta():
             raise ValueError("the time of a group never decreases")
         end = self.time + span // timedelta(microseconds=1) * 1000
@@ -129,6 +131,8 @@ class Replica(Generic[M]):
         twin = self._open(is_twin=True)
         try:
             twin.machine.restore(io.BytesIO(_state(self._runner)), self.machine.version)
+            for runner in (self._runner, twin):
+                runner.late = Late(wait=True, fire=0 if entry.index or notices else _LATE_COUNT)
             step = self._runner.execute(entry, notices)
             _same("a restored replica answers differently", step, twin.execute(replace(entry), notices))
             _same("a restored replica gets another state", _state(self._runner), _state(twin))
@@ -157,6 +161,7 @@ class Replica(Generic[M]):
             twin = self._open()
             try:
                 twin.machine.restore(io.BytesIO(state), self.machine.version)
+                twin.late = Late(wait=True)
                 return twin.execute(Entry(time=self.time), (Notice(CALL_GIVEN_UP, caller, index),)).outputs, _state(twin)
             finally:
                 twin.machine.on_close()

@@ -5,18 +5,19 @@ import { inspect } from "node:util";
 import { Refused } from "../../errors.js";
 import { Notice, presentCall } from "../calls.js";
 import { isOrdinary, sqliteCode } from "../crash.js";
-import { executing, NO_BYTES, type Entry } from "../entry.js";
-import { log } from "../failure.js";
+import { currentEntry, executing, NO_BYTES, type Entry } from "../entry.js";
+import { described, log } from "../failure.js";
 import { NotDeterministic } from "../guard.js";
 import { outcome, stateOf, type Machine, type Outcome, type Step } from "../machine.js";
 import { Runner, type Receiver, type Role, type SqlFeatures } from "../runner.js";
 import { readFields } from "../state.js";
+import { isProgress } from "../timers.js";
 import { addCall, dropCalls, isLater, Later, SqlCalls, waitingCalls } from "./calls.js";
 import { Statement } from "./database.js";
 import { sqliteVersion } from "./functions.js";
 import { select } from "./select.js";
 import type { Store } from "./store.js";
-import { dueOf, firstTimer, putOff } from "./timers.js";
+import { dueOf, firstPunctualTimer, firstTimer, putOff, type DueTimer } from "./timers.js";
 
 const SQLITE_CONSTRAINT = 19;
 
@@ -46,6 +47,7 @@ export class SqlRunner extends Runner<Hooks> {
   readonly #store: Store;
   readonly #isTest: boolean;
   #thrown: unknown[] = []; // in a test, by the present step
+  #timerFailure = ""; // the newest
 
   constructor(machine: Hooks, store: Store, role: Role) {
     super(machine);
@@ -62,6 +64,19 @@ export class SqlRunner extends Runner<Hooks> {
 
   override get due(): bigint {
     return this.hasTimers ? dueOf(this.#store.state) : 0n;
+  }
+
+  override get failing(): { count: bigint; newest: string } {
+    const count = this.due > 0n ? this.#store.state.timers.failing : 0n;
+    return { count, newest: count > 0n ? this.#timerFailure : "" };
+  }
+
+  override isDue(entry: Entry): boolean {
+    return super.isDue(entry) && (!this.late.wait || this.late.fire > 0 || this.#firstPunctual(entry) !== undefined);
+  }
+
+  #firstPunctual({ time }: Entry): DueTimer | undefined {
+    return this.late.wait ? firstPunctualTimer(this.#store.state, time) : undefined;
   }
 
   /** In a test each step is a batch, and what it has thrown is thrown again after the rollback. */
@@ -89,15 +104,20 @@ export class SqlRunner extends Runner<Hooks> {
 
   protected override onTimer(): void {
     const { state } = this.#store;
-    const timer = firstTimer(state);
+    const punctual = this.#firstPunctual(currentEntry());
+    const timer = punctual ?? firstTimer(state);
     if (!timer) return;
+    if (!punctual) this.late.fire--;
+    if (isProgress(timer.key)) this.fired++;
     const result = this.#atomically(() => {
       this.machine.timers.cancel(timer.key);
       this.machine.onTimer?.(timer.value, timer.key);
     });
     if (!(result instanceof Thrown)) return;
     const next = `attempt ${timer.failures + 2} is in ${putOff(state, timer)} s`;
-    this.#report(result.error, `the timer ${JSON.stringify(timer.key.slice(0, 200))} has failed and had no effect; ${next}`);
+    const name = `the timer ${JSON.stringify(timer.key.slice(0, 200))}`;
+    this.#timerFailure = `${name}: ${described(result.error).slice(0, 1000)}`;
+    this.#report(result.error, `${name} has failed and had no effect; ${next}`);
   }
 
   protected override onNotice(notice: Notice): void {
@@ -138,7 +158,8 @@ export class SqlRunner extends Runner<Hooks> {
 
   /** If the work throws, it is undone with its outputs. This throws only if the machine is lost. */
   #atomically<T>(work: () => T): T | Thrown {
-    const { writer } = this.#store.state;
+    const { writer, timers } = this.#store.state;
+    const { wantsIndex } = timers;
     const outputs = executing?.outputs ?? [];
     const before = outputs.length;
     writer.begin();
@@ -147,6 +168,7 @@ export class SqlRunner extends Runner<Hooks> {
     if (result instanceof Thrown) {
       if (!isOrdinary(result.error)) throw result.error;
       outputs.length = before;
+      timers.wantsIndex = wantsIndex;
     }
     return result;
   }

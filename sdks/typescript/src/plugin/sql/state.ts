@@ -8,11 +8,13 @@ import { Connection } from "./connection.js";
 import { dumpPages, dumpRows } from "./dump.js";
 import { connect, type NativeDatabase } from "./native.js";
 import { watchSize } from "./schema.js";
+import { TimerRows } from "./timer-rows.js";
 
 export class State {
   readonly writer: Connection;
   /** The time of the next timer, until a timer changes. It is asked for only between steps, so no rollback can outdate it. */
   due: bigint | undefined;
+  readonly timers = new TimerRows();
   readonly #reverse: boolean;
   readonly #checkpoints: Checkpoints;
   #reader: Connection | undefined;
@@ -44,6 +46,7 @@ export class State {
 
   commit(mark: Uint8Array): void {
     this.#reader?.closeCursors();
+    this.timers.endBatch(this.writer.own);
     this.writer.commit(mark);
     this.#checkpoints.afterCommit();
   }

@@ -1,12 +1,13 @@
 // Timers, as rows.
 
 import { parse, stringify } from "../../client/json.js";
-import { currentEntry } from "../entry.js";
+import { currentEntry, executing } from "../entry.js";
 import type { Json } from "../json.js";
-import { timeOf, type Timer } from "../timers.js";
+import { noteSet, timeOf, type Timer } from "../timers.js";
 import type { Run } from "./native.js";
 import type { State } from "./state.js";
 import type { Store } from "./store.js";
+import { INDEX_PUNCTUAL, IS_PUNCTUAL, LATE_MARK } from "./timer-rows.js";
 
 const RETRY_SECONDS_MAX = 3600;
 
@@ -27,16 +28,22 @@ export class SqlTimers<T = void> implements Iterable<Timer<Json<T>>> {
 
   /** The time of the next timer, or 0 if none is set. */
   get due(): bigint {
-    return earliest(this.#read);
+    return this.#read<[bigint | null]>("select min(at) from diarchy_timers")[0]?.[0] ?? 0n;
   }
 
   has(key: string): boolean {
     return this.#read("select 1 from diarchy_timers where key = ?", String(key)).length > 0;
   }
 
-  /** Sets or replaces a timer, for a date or for a number of milliseconds after the entry's time. The value is stored as JSON. */
-  set(key: string, when: Date | number, value: T): void {
-    this.#add({ key, at: timeOf(key, when), value });
+  /**
+   * Sets or replaces a timer, for a date or for a number of milliseconds after the entry's time. The value is stored as JSON.
+   * With `late`, commands of a later time may come before it, so they need not wait when many are due at once.
+   */
+  set(key: string, when: Date | number, value: T, { late = false }: { late?: boolean } = {}): void {
+    this.#add({ key, at: timeOf(key, when), value }, late ? LATE_MARK : "");
+    if (!late) return;
+    if (executing?.outputs) this.#store.state.timers.wantsIndex = true;
+    else this.#change(INDEX_PUNCTUAL); // an import is in no batch
   }
 
   /** Removes a timer, and says whether it was set. */
@@ -57,9 +64,10 @@ export class SqlTimers<T = void> implements Iterable<Timer<Json<T>>> {
     return rows.map(([key, at, value]) => ({ key, at, value: parse(value) as Json<T> })).values();
   }
 
-  #add({ key, at, value }: Timer<T>): void {
+  #add({ key, at, value }: Timer<T>, mark = ""): void {
     if (!this.#canFire()) throw new TypeError("for timers, the machine needs the method onTimer");
-    this.#change("replace into diarchy_timers values (?, ?, ?, 0)", String(key), at, stringify(value ?? null));
+    this.#change("replace into diarchy_timers values (?, ?, ?, 0)", String(key), at, mark + stringify(value ?? null));
+    noteSet(String(key), at);
   }
 
   get #read(): Run {
@@ -72,13 +80,9 @@ export class SqlTimers<T = void> implements Iterable<Timer<Json<T>>> {
   }
 }
 
-function earliest(run: Run): bigint {
-  return run<[bigint | null]>("select min(at) from diarchy_timers")[0]?.[0] ?? 0n;
-}
-
 /** The time of the next timer, or 0. It is asked for before every command. */
 export function dueOf(state: State): bigint {
-  return (state.due ??= earliest(state.writer.own));
+  return (state.due ??= state.timers.findDue(state.writer.own));
 }
 
 export interface DueTimer {
@@ -88,7 +92,16 @@ export interface DueTimer {
 }
 
 export function firstTimer({ writer }: State): DueTimer | undefined {
-  const [row] = writer.own<[string, string, bigint]>("select key, value, failures from diarchy_timers order by at, key limit 1");
+  return timerOf(writer.own("select key, value, failures from diarchy_timers order by at, key limit 1"));
+}
+
+/** The first timer that is due, and cannot be late. */
+export function firstPunctualTimer({ writer }: State, now: bigint): DueTimer | undefined {
+  const sql = `select key, value, failures from diarchy_timers where at <= ? and ${IS_PUNCTUAL} order by at, key limit 1`;
+  return timerOf(writer.own(sql, now));
+}
+
+function timerOf([row]: [string, string, bigint][]): DueTimer | undefined {
   return row && { key: row[0], value: parse(row[1]), failures: Number(row[2]) };
 }
 

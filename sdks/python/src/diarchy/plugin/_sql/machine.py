@@ -94,6 +94,7 @@ class SqlMachine(Machine):
 
     @final
     def on_commit(self, mark: bytes) -> None:
+        self._sql_timers._index(self._store.database.writer)
         self._store.database.commit(mark)
 
     @final

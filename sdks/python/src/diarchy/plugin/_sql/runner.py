@@ -13,9 +13,10 @@ from .._entry import Entry
 from .._guard import NotDeterministic
 from .._machine import Machine, Step, methods, outcome
 from .._runner import Runner
+from .._service import described
 from .._timers import Timers
 from .machine import SqlMachine
-from .waiting import Later, add_call, drop_calls
+from .waiting import Later, Row, add_call, drop_calls, first_punctual_timer, first_timer
 
 _PROVIDED = ("on_open", "on_commit", "on_close", "state_bytes", "snapshot", "restore", "migrate")
 
@@ -27,12 +28,25 @@ class SqlRunner(Runner):
         _check_class(machine)
         super().__init__(machine)
         self._thrown: list[Exception] | None = None  # in a test, they are collected in place of being printed
+        self._timer_failure = ""  # the newest
 
     def _check_timers(self) -> None:
         """They are rows, and need no field."""
 
     def due(self) -> int:
         return self.machine.timers._due(self.machine._store.database.writer)
+
+    def failing(self) -> tuple[int, str]:
+        count = self.machine.timers._failing if self.due() else 0
+        return count, self._timer_failure if count else ""
+
+    def _is_due(self, entry: Entry) -> bool:
+        if not super()._is_due(entry):
+            return False
+        return not self.late.wait or self.late.fire > 0 or self._first_punctual(entry) is not None
+
+    def _first_punctual(self, entry: Entry) -> Row | None:
+        return first_punctual_timer(self.machine._store.database.writer, entry.time) if self.late.wait else None
 
     def execute(self, entry: Entry, notices: tuple[Notice, ...] = ()) -> Step:
         """For tests: a batch of one step. It raises what the step has thrown, after the rollback."""
@@ -45,7 +59,11 @@ class SqlRunner(Runner):
 
     def _on_timer(self, step: Step) -> None:
         timers = self.machine.timers
-        key, text, failures = timers._first()
+        if (row := self._first_punctual(step.entry)) is None:
+            row = first_timer(self.machine._store.database.writer)
+            self.late.fire -= 1
+        key, text, failures = row
+        self.fired += key not in step.entry._overdue
 
         def fire() -> None:
             timers.cancel(key)
@@ -53,6 +71,7 @@ class SqlRunner(Runner):
 
         if error := self._attempt(step, fire):
             seconds = timers._put_off(key, failures, step.entry.time)
+            self._timer_failure = f"the timer {key!r:.200}: {described(error):.1000}"
             self._report(error, f"the timer {key!r:.200} has failed and had no effect; attempt {failures + 2} is in {seconds} s")
 
     def _on_entry(self, step: Step) -> None:
@@ -88,6 +107,7 @@ class SqlRunner(Runner):
     def _attempt(self, step: Step, work: Callable[[], None]) -> Exception | None:
         """Returns what the work has raised, and then has undone it. It raises if the machine is lost."""
         writer, outputs = self.machine._store.database.writer, len(step.outputs)
+        wanted_index = self.machine.timers._wants_index
         writer.begin()
         writer.forget()
         writer.own("savepoint step")
@@ -101,6 +121,7 @@ class SqlRunner(Runner):
             writer.own("rollback to step")  # like any statement, it raises a fault that the work has caught
             writer.own("release step")
             del step.outputs[outputs:]
+            self.machine.timers._wants_index = wanted_index
             return error
         writer.close_cursors()
         writer.own("release step")

@@ -27,6 +27,7 @@ class SqlService(Service):
     def Open(self, request: Any) -> Any:
         reply = super().Open(request)
         reply.capabilities.sql = reply.capabilities.waiting = True
+        reply.capabilities.late_timers = reply.capabilities.ticks
         reply.waiting.extend(waiting_calls(self._machine._store.database.writer))
         reply.interpreter += f", SQLite {sqlite3.sqlite_version}"
         return reply

@@ -8,11 +8,28 @@ from typing import Any, NoReturn
 from ..._errors import LATER, Refused
 from .._calls import ALL_CALLERS_ENDED, CALL_GIVEN_UP, CALLER_ENDED, Call, Notice, waiting_call
 from .._codec import Converter
-from .._timers import TIME_MAX, time_of
+from .._timers import TIME_MAX, note_set, time_of
 from . import rules
 from .connection import Guard
 
 _RETRY_SECONDS_MAX = 3600
+
+# A timer that can be late is a row like any other, whose value begins with a space. So a library that knows no late timers
+# fires it as an ordinary one. The index finds an ordinary timer behind any number of late ones.
+_LATE_MARK = " "
+_IS_PUNCTUAL = "substr(value, 1, 1) <> ' '"
+_INDEX_PUNCTUAL = f"create index if not exists diarchy_timers_punctual on diarchy_timers (at, key) where {_IS_PUNCTUAL};"
+
+# The number of failing timers is in a table of the connection, where it is rolled back with the rows.
+_WATCH_FAILING = (
+    "create temp table if not exists diarchy_failing as select count(*) timers from main.diarchy_timers where failures > 0",
+    "create temp trigger if not exists diarchy_fails after update of failures on main.diarchy_timers when old.failures = 0"
+    " begin update diarchy_failing set timers = timers + 1; end",
+    "create temp trigger if not exists diarchy_mends after delete on main.diarchy_timers when old.failures > 0"
+    " begin update diarchy_failing set timers = timers - 1; end",
+)
+
+Row = tuple[str, str, int]  # a timer's key, its value's JSON, and its failures
 
 _json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
 
@@ -29,16 +46,30 @@ class SqlTimers:
     def __init__(self, guard: Callable[[], Guard], convert: Converter | None) -> None:
         self._guard, self._convert = guard, convert
         self._next: int | None = None  # what _due has found. Only asked between steps, so no rollback can outdate it
+        self._failing = 0  # found with it
+        self._watched: Guard | None = None  # the connection that counts failing timers
+        # The batch has set a late timer. The index is made only at its end, because after a change of the schema a rollback
+        # ends all open statements, and that would show how commands are divided into batches.
+        self._wants_index = False
 
-    def set(self, key: str, when: timedelta | datetime, value: Any = None) -> None:
-        """Sets or replaces a timer. A timedelta counts from the entry's time."""
+    def set(self, key: str, when: timedelta | datetime, value: Any = None, *, late: bool = False) -> None:
+        """Sets or replaces a timer. A timedelta counts from the entry's time.
+
+        With `late`, commands of a later time may come before it, so they need not wait when many are due at once.
+        """
         if self._convert is None:
             raise TypeError("for timers, the machine needs on_timer")
         if not isinstance(key, str):
             raise TypeError(f"a timer's key is a string, not {key!r:.40}")
-        row = key, time_of(when), _json(self._convert(value, set()))
+        at, text = time_of(when), (_LATE_MARK if late else "") + _json(self._convert(value, set()))
         self._next = None
-        writable(self._guard()).own("replace into diarchy_timers values (?, ?, ?, 0)", row)
+        guard = writable(self._guard())
+        guard.own("replace into diarchy_timers values (?, ?, ?, 0)", (key, at, text))
+        note_set(key, at)
+        if late and guard.access is rules.Access.MIGRATE:  # an import is in no batch
+            guard.own(_INDEX_PUNCTUAL)
+        elif late:
+            self._wants_index = True
 
     def cancel(self, key: str) -> bool:
         """Removes a timer, and says whether it was set."""
@@ -60,14 +91,23 @@ class SqlTimers:
         return self._convert(json.loads(text), None) if self._convert else json.loads(text)
 
     def _due(self, writer: Guard) -> int:
+        """It is asked before a batch's first step, so a new connection is in no transaction yet."""
+        if self._convert is None:
+            return 0
+        if writer is not self._watched:
+            for statement in _WATCH_FAILING:
+                writer.own(statement)
+            self._watched, self._next = writer, None
         if self._next is None:
-            self._next = writer.own("select coalesce(min(at), 0) from diarchy_timers")[0][0] if self._convert else 0
+            both = "select (select coalesce(min(at), 0) from diarchy_timers), timers from diarchy_failing"
+            self._next, self._failing = writer.own(both)[0]
         return self._next
 
-    def _first(self) -> tuple[str, str, int]:
-        """The key, the value's JSON and the failures."""
-        key, text, failures = self._guard().own("select key, value, failures from diarchy_timers order by at, key limit 1")[0]
-        return key, text, failures
+    def _index(self, writer: Guard) -> None:
+        """Ends a batch."""
+        if self._wants_index:
+            self._wants_index = False
+            writer.own(_INDEX_PUNCTUAL)
 
     def _put_off(self, key: str, failures: int, now: int) -> int:
         """Counts one more failure, and returns the seconds until the next attempt."""
@@ -76,6 +116,17 @@ class SqlTimers:
         row = min(now + seconds * 10**9, TIME_MAX), failures + 1, key
         self._guard().own("update diarchy_timers set at = ?, failures = ? where key = ?", row)
         return seconds
+
+
+def first_timer(writer: Guard) -> Row:
+    row: Row = writer.own("select key, value, failures from diarchy_timers order by at, key limit 1")[0]
+    return row
+
+
+def first_punctual_timer(writer: Guard, now: int) -> Row | None:
+    """The first that is due, and cannot be late."""
+    sql = f"select key, value, failures from diarchy_timers where at <= ? and {_IS_PUNCTUAL} order by at, key limit 1"
+    return next(iter(writer.own(sql, (now,))), None)
 
 
 class Later(Refused):
