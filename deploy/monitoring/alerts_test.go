@@ -79,10 +79,30 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	f.awaitAlert("GroupWithoutLeader")
 }
 
+func TestTimerAlerts_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	t.Parallel()
+	block := plantedGroups(t)("overdue", planted.Overdue)
+	cl := start(t, func(int) string { return block }, "overdue")
+	s := prometheus(t, configFor(cl), strings.Replace(soon(t), "diarchy_is_leader == 1) > 60", "diarchy_is_leader == 1) > 2", 1))
+	s.awaitAlert("TimersFail", `group="overdue"`)
+	s.awaitAlert("TimersLag", `group="overdue"`)
+}
+
 // faultyMachines configures two groups whose machines run in this test program. The returned
 // function gives a node's configuration. In the group "crashing", a certain command crashes all
 // machines. In the group "differing", only the machine on the third node returns other results.
 func faultyMachines(t *testing.T) func(node int) string {
+	group := plantedGroups(t)
+	return func(node int) string {
+		return group("crashing", "panics") + group("differing", []string{planted.Sound, planted.Sound, "clock"}[node])
+	}
+}
+
+// plantedGroups returns a function that configures a group with a planted machine.
+func plantedGroups(t *testing.T) func(name, machine string) string {
 	t.Helper()
 	self, err := os.Executable()
 	if err != nil {
@@ -92,13 +112,10 @@ func faultyMachines(t *testing.T) func(node int) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	group := func(name, machine string) string {
+	return func(name, machine string) string {
 		key, value, _ := strings.Cut(served.Env(machine)[0], "=")
 		return fmt.Sprintf("plugin %[1]q {\n path = %[2]q\n sha256 = %[3]q\n env = { %[4]s = %[5]q }\n}\ngroup %[1]q { machine = \"plugin:%[1]s\" }\n",
 			name, self, sum, key, value)
-	}
-	return func(node int) string {
-		return group("crashing", "panics") + group("differing", []string{planted.Sound, planted.Sound, "clock"}[node])
 	}
 }
 

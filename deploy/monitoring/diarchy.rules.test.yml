@@ -88,6 +88,30 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyMachineDown", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_timers_failing{job="diarchy",group="orders",instance="n1"}', values: '50+0x10'}
+      - {series: 'diarchy_is_leader{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
+      - {series: 'diarchy_timers_failing{job="diarchy",group="other",instance="n1"}', values: '50+0x10'} # a follower may be behind
+      - {series: 'diarchy_is_leader{job="diarchy",group="other",instance="n1"}', values: '0+0x10'}
+      - {series: 'diarchy_is_leader{job="diarchy",group="other",instance="n2"}', values: '1+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyTimersFail", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_timers_lag_seconds{job="diarchy",group="orders",instance="n1"}', values: '90+0x10'}
+      - {series: 'diarchy_is_leader{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
+      - {series: 'diarchy_timers_lag_seconds{job="diarchy",group="other",instance="n1"}', values: '90+0x10'} # a follower may be behind
+      - {series: 'diarchy_is_leader{job="diarchy",group="other",instance="n1"}', values: '0+0x10'}
+      - {series: 'diarchy_is_leader{job="diarchy",group="other",instance="n2"}', values: '1+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyTimersLag", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_snapshots_failing{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_entries_since_snapshot{job="diarchy",group="orders",instance="n1"}', values: '100+100x10'}
       - {series: 'diarchy_snapshots_failing{job="diarchy",group="orders",instance="n2"}', values: '0+0x10'}

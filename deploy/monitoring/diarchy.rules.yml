@@ -114,6 +114,22 @@ groups:
           summary: 'The log of group {{ $labels.group }} grows, because its snapshots fail'
           description: 'The state machine on {{ $labels.instance }} cannot write its state. {{ $value | humanize }} entries are in no snapshot, and backups fail.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#snapshots-fail
+      - alert: DiarchyTimersFail
+        expr: 'max by (job, group) (diarchy_timers_failing and on (instance, group) diarchy_is_leader == 1) > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Timers of group {{ $labels.group }} fail'
+          description: '{{ $value | humanize }} timers throw or refuse, and have had no effect. diarchy status has the exception.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#timers-fail
+      - alert: DiarchyTimersLag
+        expr: 'max by (job, group) (diarchy_timers_lag_seconds and on (instance, group) diarchy_is_leader == 1) > 60'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Timers of group {{ $labels.group }} lag'
+          description: 'The earliest timer has been overdue for {{ $value | humanizeDuration }}.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#timers-lag
       - alert: DiarchyReplicaQuarantined
         expr: 'diarchy_quarantined == 1 or diarchy_replicas_disputed > 0'
         for: 1m
