@@ -23,6 +23,8 @@ func TestCallsOfDurableMachinesAreChecked_long(t *testing.T) {
 	for fault, check := range map[string]string{
 		"a machine lists no calls":       operator.CallOutlivesRestarts,
 		"a machine lists answered calls": operator.AnsweredCallEnds,
+		"ticks have no count":            operator.LateTimersFire,
+		"each replica chooses a count":   operator.LateTimersFire,
 	} {
 		t.Run(fault, func(t *testing.T) {
 			expect(t, check, waiting("vsr", plan.Step{Kind: fault, At: plan.BeforeStart}), planted.Waits()...)

@@ -16,13 +16,15 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
 
-// The checks of the calls of a durable machine.
+// The checks of the calls and timers of a durable machine.
 const (
 	CallOutlivesRestarts = "a durable machine's call outlives restarts"
 	AnsweredCallEnds     = "a durable machine's call ends once it is answered"
+	LateTimersFire       = "late timers fire once, in order, and alike on all replicas"
 
 	callOutlived = "a call outlives restarts"
 	answerMissed = "no replica has seen a call's answer"
+	firedLate    = "late timers have fired in several ticks"
 )
 
 // waitingTime limits each stage of such a step.
@@ -48,6 +50,7 @@ func WaitKinds() (kinds []world.Kind) {
 
 // Wait takes the plan's steps of those kinds, in a cluster that has come back. Six calls wait on a durable machine,
 // three of them since before a snapshot. Two are answered just as the restarts begin, and the others afterwards.
+// Late timers come due meanwhile.
 func (o *Operator) Wait() {
 	for _, s := range o.w.Plan.Steps {
 		for _, restart := range restarts {
@@ -116,17 +119,72 @@ func (t *waiting) play(restart func(*waiting)) {
 			return // the cluster's level has no calls
 		}
 	}
+	if !t.await(all, t.setTimers) {
+		return
+	}
 	restart(t)
 	t.beside.Wait()
 	if !t.await(nil, func(ctx context.Context) { t.answer(ctx, all) }) {
 		t.w.Fail("it comes back", "group %s has not executed the answers to its calls", world.PatientGroup)
 		return
 	}
-	defer time.AfterFunc(waitingTime, func() {
+	overdue := time.AfterFunc(waitingTime, func() {
 		t.w.Fail(AnsweredCallEnds, "a client of group %s still waits, although its machine has answered all calls", world.PatientGroup)
 		end()
-	}).Stop()
+	})
 	calls.Wait()
+	if overdue.Stop() {
+		t.checkTimers()
+	}
+}
+
+// setTimers repeats the command until it is known to have happened.
+func (t *waiting) setTimers(ctx context.Context) {
+	for ctx.Err() == nil {
+		if _, err := t.group.ProposeWithoutSession(ctx, fmt.Append(nil, world.SetTimers)); err == nil {
+			return
+		}
+		world.Sleep(ctx, 100*time.Millisecond)
+	}
+}
+
+// checkTimers asks each replica which timers it has fired.
+func (t *waiting) checkTimers() {
+	var first []world.Fired
+	for i, c := range t.computers {
+		fired := t.firedOn(c)
+		if i == 0 {
+			first = fired
+		}
+		for n, f := range fired {
+			if f.Number != n || n < len(first) && f != first[n] {
+				t.w.Fail(LateTimersFire, "in place %d, %s has fired %+v; %s has %+v", n, c.Name, f, t.computers[0].Name, first[min(n, len(first)-1)])
+				return
+			}
+		}
+		if len(fired) != world.PatientTimers {
+			t.w.Fail(LateTimersFire, "%s has fired %d of %d timers", c.Name, len(fired), world.PatientTimers)
+			return
+		}
+	}
+	if first[0].Count > 0 {
+		t.w.Count(firedLate)
+	}
+}
+
+// firedOn waits until a replica has fired all timers, and returns what it has fired by then.
+func (t *waiting) firedOn(c *world.Computer) (fired []world.Fired) {
+	ctx, cancel := context.WithTimeout(context.Background(), waitingTime)
+	defer cancel()
+	there := t.clientOf(c)
+	defer there.Close()
+	for len(fired) < world.PatientTimers && world.Sleep(ctx, 500*time.Millisecond) {
+		a, err := there.Group(world.PatientGroup).Query(ctx, []byte(world.FiredQuery), client.ReadOptions{Consistency: client.Stale})
+		if err == nil {
+			_ = json.Unmarshal(a.Value, &fired) // the machine has written it
+		}
+	}
+	return fired
 }
 
 func (t *waiting) takeSnapshots(ctx context.Context) {

@@ -48,6 +48,8 @@ type World struct {
 	SpoilBrittle func(*Brittle)
 	// SpoilWaiting is nil, or a planted fault that changes which calls the machines of PatientGroup list.
 	SpoilWaiting func([]uint64) []uint64
+	// SpoilLate is nil, or one that changes what they are told of late timers.
+	SpoilLate func(*Computer, fsm.Late) fsm.Late
 	// Machines makes the machines of all other groups. A planted fault may wrap it before a node starts.
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
 	// Signers are those of all nodes. A planted fault may change them before a node starts.
