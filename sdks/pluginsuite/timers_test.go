@@ -5,11 +5,13 @@ package pluginsuite
 import (
 	"errors"
 	"fmt"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/promises"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -124,7 +126,6 @@ func keepsTablesWithLateTimers(t *testing.T, path probeProgram) {
 	p.run("error: no", lateTimer("a", 1), do{"refuse": "no"})
 	same(t, "after a command without effect", p.rows(), empty)
 
-	// The rollback in the second command would end its open statement, if the first had changed the schema.
 	commands := []all{
 		{lateTimer("a", 1), "insert into t values (1, 1), (2, 2)"},
 		{do{"first": "select id from t order by id"}, do{"try": all{do{"nested": all{throw}}}}, lateTimer("b", 1), do{"cancel": "a"}},
@@ -148,6 +149,32 @@ func keepsTablesWithLateTimers(t *testing.T, path probeProgram) {
 	if rows := importing.rows(); !strings.Contains(rows, index) {
 		t.Errorf("after an import, the index is missing:\n%s", rows)
 	}
+}
+
+func TestReleasedSQLKeepsLateTimers_python(t *testing.T) {
+	sqlInPython.releasedKeepsLateTimers(t, packReleasedPython, "../python/tests/probe")
+}
+
+func TestReleasedSQLKeepsLateTimers_typescript(t *testing.T) {
+	findNodeForSQL(t)
+	sqlInTypeScript.releasedKeepsLateTimers(t, packReleasedTypeScript, "../typescript/test/probe")
+}
+
+// releasedKeepsLateTimers gives a state with a late timer to a probe that has the newest release's package.
+func (l sqlLanguage) releasedKeepsLateTimers(t *testing.T, pack packer, project string) {
+	t.Parallel()
+	today := probeProgram(l.probe(t)).start(t, nil)
+	today.late.Wait = true
+	today.run("", lateTimer("a", 0))
+	promises.WithPackages(t, true, func(t *testing.T, root string) {
+		path := filepath.Join(t.TempDir(), "plugin")
+		pack(t, root, project, path)
+		for _, state := range []string{today.rows(), today.pages()} {
+			released := probeProgram(path).start(t, nil)
+			check(t, released.restore(state))
+			released.run("<fired:a>", nothing)
+		}
+	})
 }
 
 func countsFailingTimers(t *testing.T, path probeProgram) {

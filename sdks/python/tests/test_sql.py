@@ -156,6 +156,19 @@ class SqlMachineTest(unittest.TestCase):
         ):
             self.assertRaisesRegex(TypeError, text, doing, None, **members)
 
+    def test_replica_lets_a_command_pass_a_late_timer(self):
+        def work(machine):
+            if machine.entry.index == 1:
+                machine.timers.set("a", timedelta(seconds=1), late=True)
+            return len(machine.timers)
+
+        replica = doing(work, on_timer=lambda self, key, value: None)
+        replica.propose(b"")
+        replica.time += 2 * 10**9
+        self.assertEqual(replica.propose(b""), 1)
+        replica.advance(timedelta())
+        self.assertEqual(replica.propose(b""), 0)
+
     def test_a_machine_in_memory_needs_no_sqlite(self):
         code = "import sys; sys.modules['sqlite3'] = None; import diarchy.plugin, diarchy.plugin.testing"
         subprocess.run([sys.executable, "-c", code], check=True)

@@ -439,3 +439,25 @@ suite("an operator's SELECT", needsSql, () => {
     while (isReading(reader)) await sleep(20, null, { signal: t.signal });
   });
 });
+
+test("Replica lets a command pass a late timer", needsSql, () => {
+  class Renewals extends SqlMachine {
+    readonly name = "renewals";
+    readonly migrations = [];
+
+    override onCommand(): number {
+      if (this.entry.index === 1) this.timers.set("a", 1000, undefined, { late: true });
+      return this.timers.size;
+    }
+
+    override onTimer(): void {
+      this.emit("renewed", null);
+    }
+  }
+  const replica = new Replica(Renewals);
+  replica.propose("");
+  replica.time += 2n * 10n ** 9n;
+  assert.equal(replica.propose(""), 1);
+  replica.advance(0);
+  assert.equal(replica.propose(""), 0);
+});
