@@ -91,7 +91,8 @@ func (t Timers) Get(key string) (timer fsm.Timer[json.RawMessage], ok bool) {
 func (t Timers) Len() int { return int(must(t.tx.reader().Int("select count(*) from diarchy_timers"))) }
 
 func timerOf(row *sqlite3.Stmt) fsm.Timer[json.RawMessage] {
-	return fsm.Timer[json.RawMessage]{Key: row.ColumnText(0), At: row.ColumnInt64(1), Value: bytes.TrimPrefix(row.ColumnBlob(2, nil), []byte(lateMark))}
+	value := bytes.TrimPrefix(row.ColumnBlob(2, nil), []byte(lateMark))
+	return fsm.Timer[json.RawMessage]{Key: row.ColumnText(0), At: row.ColumnInt64(1), Value: value}
 }
 
 // watchTimers begins with the timers of a new database.

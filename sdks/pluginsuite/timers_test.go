@@ -106,7 +106,8 @@ func firesLateTimers(t *testing.T, path probeProgram) {
 	p.lateTick("<fired:g>", 0, 1)
 
 	// One that fails counts, and stays late. What a late timer sets for now does not wait.
-	p.run("", lateTimer("bad", 0, "insert into t values (1, 1)"), lateTimer("good", 0, ordinaryTimer("next", 0)), "insert into t values (1, 1)")
+	p.run("", lateTimer("bad", 0, "insert into t values (1, 1)"), lateTimer("good", 0, ordinaryTimer("next", 0)),
+		"insert into t values (1, 1)")
 	p.lateTick("", 0, 1)
 	p.lateTick("<fired:good><fired:next>", 0, 1)
 	p.now += int64(time.Second)

@@ -156,15 +156,15 @@ func (t *waiting) checkTimers() {
 		if i == 0 {
 			first = fired
 		}
-		for n, f := range fired {
-			if f.Number != n || n < len(first) && f != first[n] {
-				t.w.Fail(LateTimersFire, "in place %d, %s has fired %+v; %s has %+v", n, c.Name, f, t.computers[0].Name, first[min(n, len(first)-1)])
-				return
-			}
-		}
 		if len(fired) != world.PatientTimers {
 			t.w.Fail(LateTimersFire, "%s has fired %d of %d timers", c.Name, len(fired), world.PatientTimers)
 			return
+		}
+		for n, f := range fired {
+			if f.Number != n || f != first[n] {
+				t.w.Fail(LateTimersFire, "in place %d, %s has fired %+v; %s has %+v", n, c.Name, f, t.computers[0].Name, first[n])
+				return
+			}
 		}
 	}
 	if first[0].Count > 0 {

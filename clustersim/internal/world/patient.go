@@ -15,7 +15,8 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// PatientGroup is the group whose durable machine has waiting calls and late timers, and PatientMachine that machine. The ledger is told of neither.
+// PatientGroup is the group whose durable machine has waiting calls and late timers, and PatientMachine that machine.
+// The ledger is told of neither.
 const (
 	PatientGroup   = "patient"
 	PatientMachine = "builtin:patient"

@@ -65,7 +65,8 @@ type batchOut struct {
 func (f *batchOut) size() int {
 	n := f.bytes + sizeVarintField(f.batch)
 	if f.last {
-		n += 2 + sizeFixedField(f.time) + sizeBytesField(len(f.host)) + sizeVarintField(oneIf(f.late.Wait)) + sizeVarintField(uint64(f.late.Fire))
+		n += 2 + sizeFixedField(f.time) + sizeBytesField(len(f.host))
+		n += sizeVarintField(oneIf(f.late.Wait)) + sizeVarintField(uint64(f.late.Fire))
 		for _, notice := range f.notices {
 			n += sizeItem(sizeNotice(notice))
 		}
