@@ -80,6 +80,9 @@ func (d *Dir) Open(name string, o Options) (*Conn, error) {
 		if c.raw, err = sqlite3.OpenContext(ctx, uri); err != nil {
 			return err
 		}
+		if err := growStack(c.raw); err != nil {
+			return err
+		}
 		c.raw.SetInterrupt(interruption{ctx, &c.closed})
 		return configure(c.raw, max(o.CacheBytes, 2<<20))
 	})
@@ -92,8 +95,8 @@ func (d *Dir) Open(name string, o Options) (*Conn, error) {
 
 func configure(raw *sqlite3.Conn, cacheBytes int) error {
 	raw.Limit(sqlite3.LIMIT_LENGTH, ValueBytesMax)
-	// This build of SQLite has a stack of 64 KiB, which the usual limits can overflow. That would lose the machine
-	// on every replica, and a pattern may come from a client.
+	// These are lower than SQLite's own, and keep its recursion well within the stack (stack.go). They decide
+	// results, so they must not change.
 	raw.Limit(sqlite3.LIMIT_LIKE_PATTERN_LENGTH, 1000)
 	raw.Limit(sqlite3.LIMIT_EXPR_DEPTH, 200)
 	raw.Limit(sqlite3.LIMIT_COMPOUND_SELECT, 100)
