@@ -103,6 +103,7 @@ func (c machineCall) measure(stallAfter time.Duration) life.Call {
 // from machineState must close it. machineState.mu guards the fields below "spoiled".
 type heldMachine struct {
 	fsm.Machine
+	isSQL   atomic.Bool // its queries can take disk
 	spoiled atomic.Bool // its state may have effects of a command that is skipped
 	queries int
 	idle    chan struct{} // closed when queries falls to 0; nil unless a goroutine waits for that
@@ -155,6 +156,7 @@ func (s *machineState) serve(o fsm.Opened, runs statefile.ActiveMachine) {
 	s.mu.Lock()
 	s.opened, s.active = o, runs
 	if s.held != nil {
+		s.held.isSQL.Store(o.Capabilities.SQL)
 		s.onLocked(life.Served, nil)
 	}
 	s.mu.Unlock()
@@ -306,7 +308,15 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	l := s.life.Load()
-	m := l.Status(s.busy.measure(stallAfter))
+	call := s.busy.measure(stallAfter)
+	m := l.Status(call)
+	if m.State == life.ShownSlow && s.held != nil {
+		if q, ok := s.held.Machine.(slowQuerier); ok {
+			if name := q.SlowQuery(call.Lasted); name != "" {
+				m.Err = fmt.Sprintf("the query %s has held up its commands for %s", name, call.Lasted.Round(time.Millisecond))
+			}
+		}
+	}
 	m.Name, m.Version, m.Machine, m.UpgradedAt = s.opened.Name, s.opened.Version, s.active.Name, s.active.Since
 	m.Upgrade, m.SnapshotFailure = s.upgrade.Load().status(), s.unsaved.last.Load().status()
 	if p := s.opened.Process; p != nil && l.IsServing() {
@@ -329,6 +339,7 @@ func (s *machineState) replace(m fsm.Machine, o fsm.Opened) *heldMachine {
 	defer s.mu.Unlock()
 	old := s.held
 	s.held, s.opened = &heldMachine{Machine: m}, o
+	s.held.isSQL.Store(o.Capabilities.SQL)
 	s.onLocked(life.Served, nil)
 	return old
 }

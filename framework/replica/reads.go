@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -161,6 +162,12 @@ type batchQuerier interface {
 	QueryAsync(ctx context.Context, queries []fsm.Query, done func(i int, answer []byte, err error))
 }
 
+// slowQuerier is implemented by machines in another process.
+type slowQuerier interface {
+	// SlowQuery names a query that has kept the machine from its other calls for so long, or returns "".
+	SlowQuery(lasted time.Duration) string
+}
+
 // ask passes the queries to the machine. A query whose token names a later state waits for that
 // state, and delays no other.
 func (b *readBatch) ask() {
@@ -252,9 +259,11 @@ type question struct {
 	token    service.Token
 	time     time.Time
 	age      time.Duration
-	skips    bool         // the group skips commands (skip_reads.go)
-	index    []int        // which reads were asked; nil for all
-	open     atomic.Int64 // queries without an answer, plus 1 until ask has returned
+	skips    bool            // the group skips commands (skip_reads.go)
+	index    []int           // which reads were asked; nil for all
+	ctx      context.Context // of the queries; set by ask
+	unwatch  func()          // ends the watch on the disk; nil without one
+	open     atomic.Int64    // queries without an answer, plus 1 until ask has returned
 
 	released atomic.Bool // the answers may be returned; never reset
 	mu       sync.Mutex
@@ -315,10 +324,13 @@ func (q *question) ask() {
 		queries[k] = fsm.Query{Data: reads[q.read(k)].Data, Index: q.token.Number, Time: q.time.UnixNano()}
 	}
 	q.open.Store(int64(n) + 1)
+	if q.ctx = q.b.ctx; q.machine.isSQL.Load() {
+		q.ctx, q.unwatch = q.b.g.cfg.TempBudget.WatchReader(q.ctx)
+	}
 	if m, ok := q.machine.Machine.(batchQuerier); ok {
-		m.QueryAsync(q.b.ctx, queries, q.answer)
+		m.QueryAsync(q.ctx, queries, q.answer)
 	} else if n > 0 {
-		w := &localQueries{ctx: q.b.ctx, log: q.b.g.cfg.Logger, machine: q.machine, queries: queries, done: q.answer}
+		w := &localQueries{ctx: q.ctx, log: q.b.g.cfg.Logger, machine: q.machine, queries: queries, done: q.answer}
 		if q.b.mayBlock {
 			w.run()
 		} else {
@@ -338,14 +350,20 @@ func (q *question) read(k int) int {
 
 // close subtracts 1 from q.open. If nothing is left, it releases the machine.
 func (q *question) close() {
-	if q.open.Add(-1) <= 0 {
-		q.b.g.a.state.release(q.machine)
+	if q.open.Add(-1) > 0 {
+		return
+	}
+	q.b.g.a.state.release(q.machine)
+	if q.unwatch != nil {
+		q.unwatch()
 	}
 }
 
 // answer handles the machine's answer to the k-th query.
 func (q *question) answer(k int, value []byte, err error) {
-	if err = q.b.checkAnswer(value, err, q.b.reads[q.read(k)].AnswerBytes); err != nil {
+	if err != nil && context.Cause(q.ctx) == staging.ErrReaderTakesDisk {
+		value, err = nil, staging.ErrReaderTakesDisk
+	} else if err = q.b.checkAnswer(value, err, q.b.reads[q.read(k)].AnswerBytes); err != nil {
 		value = nil
 	}
 	if !q.released.Load() && q.hold(heldAnswer{k, value, err}) {

@@ -15,8 +15,9 @@ import (
 // An operator's statement runs in the machine, beside the commands. Whoever may read a group may send one, so
 // their number is limited, and their time too: a database cannot reuse its write-ahead log during a read.
 
-// diskCheckEvery is how often a statement that is running looks at the disk. Its sorts and the log that it keeps
-// from being reused both grow there. Shorter statements always run, so that one can see what takes the room.
+// diskCheckEvery is how often a statement that is running asks whether the node is short of disk: the log that it keeps
+// from being reused grows there. Shorter statements run even then, so that one can see what takes the room. The budget
+// for temporary files ends a sort before it makes the node short.
 const diskCheckEvery = 250 * time.Millisecond
 
 var errFillsDisk = engine.ErrNoRoom.Because("the statement was ended, because the node is short of disk and a long one takes more: " +
@@ -70,7 +71,9 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 	patience := patienceOfSelect(ctx)
 	limited, cancel := context.WithTimeout(ctx, patience)
 	defer cancel()
-	watched, end := context.WithCancelCause(limited)
+	budgeted, done := s.cfg.TempBudget.WatchReader(limited)
+	defer done()
+	watched, end := context.WithCancelCause(budgeted)
 	defer end(nil)
 	go func() {
 		for notify.Sleep(watched, diskCheckEvery) {
@@ -83,8 +86,8 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 	switch {
 	case err == nil:
 		return found, nil
-	case errors.Is(context.Cause(watched), errFillsDisk):
-		err = errFillsDisk
+	case errors.Is(context.Cause(watched), engine.ErrNoRoom):
+		err = context.Cause(watched)
 	case ctx.Err() != nil:
 		err = engine.ErrDeadline.Because("the statement was ended: %v", ctx.Err())
 	case limited.Err() != nil, errors.Is(err, context.DeadlineExceeded): // a retry would only cost the same again
