@@ -286,8 +286,8 @@ func (h *Host) Status() []Process {
 			continue
 		default:
 		}
-		if err != nil {
-			continue // not started yet
+		if err != nil || p.isReader.Load() {
+			continue // not started yet, or no machine of its own
 		}
 		list = append(list, Process{
 			Name: p.spec.Name, Version: p.spec.Version, Group: p.group, PID: pid,

@@ -50,6 +50,8 @@ type process struct {
 	client  *plugin.Client
 	machine *wire.Client
 	started time.Time
+	// isReader: it only answers the queries of another process (readers.go).
+	isReader atomic.Bool
 
 	opened atomic.Pointer[fsm.Opened]
 	// The exchanges "snapshots" and "pages" track WriteTo, which can run at the same time as another
@@ -120,7 +122,11 @@ func (p *process) start(ctx context.Context) error {
 		err = p.child.limit(true) // set the limits again: see limits_linux.go
 	}
 	if err == nil && stop() {
-		p.log.Info("plugin started", "pid", p.child.ID(), "sha256", p.sha256)
+		what := "plugin started"
+		if p.isReader.Load() {
+			what = "process for queries started"
+		}
+		p.log.Info(what, "pid", p.child.ID(), "sha256", p.sha256)
 		go p.watch()
 		return nil
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"strconv"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -47,13 +48,17 @@ var (
 )
 
 // An exchange tracks whether the machine is working on a call. The counter "turn" is odd during
-// a call and even between calls. This is cheap, because a call needs no lock and no clock.
+// a call and even between calls. This is cheap, because a call needs no lock.
 type exchange struct {
-	turn atomic.Uint64
-	call atomic.Pointer[call]
+	turn  atomic.Uint64
+	call  atomic.Pointer[call]
+	began atomic.Int64 // of the call, since the epoch. It decides only who is blamed
 }
 
+var epoch = time.Now()
+
 func (x *exchange) await(c *call) {
+	x.began.Store(int64(time.Since(epoch)))
 	x.call.Store(c)
 	x.turn.Add(1)
 }
@@ -105,20 +110,41 @@ func (p *process) check(x *exchange, s *watchState, every time.Duration) {
 	}
 	switch waited := time.Duration(s.checks) * every; {
 	case waited >= deadline:
-		p.giveUp(c, deadline)
+		p.giveUp(x, deadline)
 	case waited >= deadline/3 && !s.told:
 		s.told = true
-		p.log.Warn("plugin is slow", "pid", p.child.ID(), "unanswered", c.name, "for", waited, "deadline", deadline)
+		p.log.Warn("plugin is slow", "pid", p.child.ID(), "unanswered", p.unanswered(x), "for", waited, "deadline", deadline)
 	}
 }
 
+// unanswered names what a call has waited for.
+func (p *process) unanswered(x *exchange) string {
+	c := x.call.Load()
+	if name := p.slowQuery(time.Since(epoch) - time.Duration(x.began.Load())); name != "" {
+		return fmt.Sprintf("the query %s (%s waits for it)", name, c.name)
+	}
+	return c.name
+}
+
+// slowQuery names a query that has lasted so long, if other calls wait for it. Only Go's machines on SQLite
+// run them beside a query in the same process.
+func (p *process) slowQuery(lasted time.Duration) string {
+	if o := p.opened.Load(); o == nil || o.Capabilities.SQL && strings.HasPrefix(p.machine.Interpreter(), "go") {
+		return ""
+	}
+	if name, since := p.machine.SlowQuery(); !since.IsZero() && time.Since(since) >= lasted {
+		return name
+	}
+	return ""
+}
+
 // giveUp kills a hung process. A Go program first prints its stacks.
-func (p *process) giveUp(c *call, deadline time.Duration) {
+func (p *process) giveUp(x *exchange, deadline time.Duration) {
 	stopped := ""
 	if isStopped(p.child.ID()) {
 		stopped = "; its process is stopped, for example by SIGSTOP"
 	}
-	err := fmt.Errorf("%w: no answer to %s within its deadline of %s%s", fsm.ErrHung, c.name, deadline, stopped)
+	err := fmt.Errorf("%w: no answer to %s within its deadline of %s%s", fsm.ErrHung, p.unanswered(x), deadline, stopped)
 	p.hang.Store(&err)
 	p.stopping.Store(true)
 	p.log.Error("plugin killed", "pid", p.child.ID(), "because", err)
@@ -134,6 +160,7 @@ type instance struct {
 	*wire.Client
 	process     *process
 	filesSHA256 string
+	readers     *readers // set by Open; nil if this process answers the queries
 }
 
 // Open implements fsm.Machine.
@@ -157,6 +184,10 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 				defer p.calls.answered()
 				return check(ctx, last)
 			}
+		}
+		if dir := fsm.Dir(ctx); dir != "" && m.HasReaders() {
+			m.readers = newReaders(p, dir)
+			o.Select = m.readers.wal.Select(o.Select)
 		}
 		p.opened.Store(&o)
 	}
@@ -188,6 +219,7 @@ func (m *instance) Digest(ctx context.Context) ([]byte, error) {
 func (m *instance) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {
 	m.process.calls.await(restoring)
 	defer m.process.calls.answered()
+	defer m.readers.pause()() // they have the old file open
 	return m.Client.Restore(ctx, info, source{r, &m.process.calls})
 }
 
@@ -246,6 +278,7 @@ func (s sink) Write(b []byte) (int, error) {
 
 // Close implements fsm.Machine. It closes the machine and ends its process.
 func (m *instance) Close() error {
+	m.readers.close()
 	err := m.Client.Close()
 	m.process.stop(err == nil)
 	return err

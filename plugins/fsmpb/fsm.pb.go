@@ -491,8 +491,12 @@ type OpenRequest struct {
 	Dir string `protobuf:"bytes,1,opt,name=dir,proto3" json:"dir,omitempty"`
 	// command_bytes and result_bytes are the group's limits on a command and on a result,
 	// equal on all replicas. 0 means that the host does not provide them.
-	CommandBytes  int64 `protobuf:"varint,2,opt,name=command_bytes,json=commandBytes,proto3" json:"command_bytes,omitempty"`
-	ResultBytes   int64 `protobuf:"varint,3,opt,name=result_bytes,json=resultBytes,proto3" json:"result_bytes,omitempty"`
+	CommandBytes int64 `protobuf:"varint,2,opt,name=command_bytes,json=commandBytes,proto3" json:"command_bytes,omitempty"`
+	ResultBytes  int64 `protobuf:"varint,3,opt,name=result_bytes,json=resultBytes,proto3" json:"result_bytes,omitempty"`
+	// reader: another process of this program has dir open, and has announced readers. This one
+	// must change nothing there. It gets only queries, each of which sees the newest batch that
+	// the other has stored. The host may kill it at any time, and does so before a restore.
+	Reader        bool `protobuf:"varint,16,opt,name=reader,proto3" json:"reader,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -548,6 +552,13 @@ func (x *OpenRequest) GetResultBytes() int64 {
 	return 0
 }
 
+func (x *OpenRequest) GetReader() bool {
+	if x != nil {
+		return x.Reader
+	}
+	return false
+}
+
 type OpenReply struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -568,7 +579,11 @@ type OpenReply struct {
 	Interpreter string `protobuf:"bytes,9,opt,name=interpreter,proto3" json:"interpreter,omitempty"`
 	// waiting has the indexes of the commands that got "later", and were neither answered nor
 	// ended by a notice, in the state that host belongs to. They are ascending.
-	Waiting       []uint64 `protobuf:"varint,10,rep,packed,name=waiting,proto3" json:"waiting,omitempty"`
+	Waiting []uint64 `protobuf:"varint,10,rep,packed,name=waiting,proto3" json:"waiting,omitempty"`
+	// readers: the host may send queries to further processes of this program, which it opens
+	// with OpenRequest.reader. It is for a machine on SQLite that cannot run a query beside a
+	// batch, or cannot interrupt one.
+	Readers       bool `protobuf:"varint,16,opt,name=readers,proto3" json:"readers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -671,6 +686,13 @@ func (x *OpenReply) GetWaiting() []uint64 {
 		return x.Waiting
 	}
 	return nil
+}
+
+func (x *OpenReply) GetReaders() bool {
+	if x != nil {
+		return x.Readers
+	}
+	return false
 }
 
 type Entry struct {
@@ -2463,11 +2485,12 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x03sql\x18\f \x01(\bR\x03sql\x12\x18\n" +
 	"\awaiting\x18\r \x01(\bR\awaiting\x12\x1f\n" +
 	"\vlate_timers\x18\x12 \x01(\bR\n" +
-	"lateTimers\"g\n" +
+	"lateTimers\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
-	"\fresult_bytes\x18\x03 \x01(\x03R\vresultBytes\"\xdc\x02\n" +
+	"\fresult_bytes\x18\x03 \x01(\x03R\vresultBytes\x12\x16\n" +
+	"\x06reader\x18\x10 \x01(\bR\x06reader\"\xf6\x02\n" +
 	"\tOpenReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12C\n" +
@@ -2480,7 +2503,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"stateBytes\x12 \n" +
 	"\vinterpreter\x18\t \x01(\tR\vinterpreter\x12\x18\n" +
 	"\awaiting\x18\n" +
-	" \x03(\x04R\awaiting\"\x94\x01\n" +
+	" \x03(\x04R\awaiting\x12\x18\n" +
+	"\areaders\x18\x10 \x01(\bR\areaders\"\x94\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x10R\x04time\x12\x12\n" +

@@ -69,7 +69,7 @@ var throw = do{"throw": "error"}
 // A probe is a process of a probeProgram, with the test as its host.
 type probe struct {
 	fsm.Machine
-	t       *testing.T
+	t       testing.TB
 	factory fsm.Factory
 	dir     string
 	cmd     *exec.Cmd
@@ -99,11 +99,13 @@ func (path probeProgram) start(t *testing.T, migrations all, env ...string) *pro
 	return p
 }
 
-func (path probeProgram) prepare(t *testing.T, dir string, migrations all, env ...string) *probe {
+func (path probeProgram) prepare(t testing.TB, dir string, migrations all, env ...string) *probe {
 	p := &probe{t: t, dir: dir, index: 1, caller: 1, now: probeEpoch}
 	spec := plugins.Spec{Name: "m", Path: string(path), AllowUnpinned: true, Env: probeEnv(migrations, env...)}
 	spec.Launch = func(cmd *exec.Cmd) error {
-		p.cmd = cmd
+		if p.cmd == nil { // the later ones are its readers
+			p.cmd = cmd
+		}
 		return cmd.Start()
 	}
 	host, err := plugins.New(plugins.Options{RunDir: shortDir(t), Specs: []plugins.Spec{spec}})
@@ -115,6 +117,7 @@ func (path probeProgram) prepare(t *testing.T, dir string, migrations all, env .
 }
 
 func (p *probe) open() (err error) {
+	p.cmd = nil
 	if p.Machine, err = p.factory(p.t.Context()); err == nil {
 		p.opened, err = p.Open(fsm.WithDir(p.t.Context(), p.dir))
 	}

@@ -41,6 +41,8 @@ type Client struct {
 	// commandBytes and resultBytes are the group's limits. Open sends them to the plugin.
 	commandBytes, resultBytes int
 	interpreter               string // set by Open
+	// isReader and hasReaders are OpenRequest.reader and OpenReply.readers.
+	isReader, hasReaders bool
 
 	// apply carries the batches: Begin sends them, Finish receives the results.
 	apply  batches
@@ -109,7 +111,10 @@ func (c *Client) SetLimits(commandBytes, resultBytes int) {
 func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 	ctx, cancel := c.within(ctx)
 	defer cancel()
-	r, err := c.rpc.Open(ctx, &fsmpb.OpenRequest{Dir: fsm.Dir(ctx), CommandBytes: int64(c.commandBytes), ResultBytes: int64(c.resultBytes)})
+	r, err := c.rpc.Open(ctx, &fsmpb.OpenRequest{
+		Reader: c.isReader,
+		Dir:    fsm.Dir(ctx), CommandBytes: int64(c.commandBytes), ResultBytes: int64(c.resultBytes),
+	})
 	if err != nil {
 		return fsm.Opened{}, c.lost(fmt.Errorf("open: %w", plain(err)))
 	}
@@ -127,6 +132,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 		c.queries = newQueries(c, conn)
 	}
 	c.interpreter = fmt.Sprintf("%.64s", strings.Map(printable, r.GetInterpreter()))
+	c.hasReaders = r.GetReaders()
 	var size func() int64
 	if c.size.Store(r.GetStateBytes()); r.GetCapabilities().GetQuota() {
 		size = c.size.Load
@@ -452,6 +458,25 @@ type statusError struct{ *status.Status }
 
 func (e *statusError) Error() string              { return e.Message() }
 func (e *statusError) GRPCStatus() *status.Status { return e.Status }
+
+// HasReaders reports whether further processes of the plugin can answer its queries. Call it after Open.
+func (c *Client) HasReaders() bool { return c.hasReaders }
+
+// OpenReader opens the plugin only for queries, beside the process that has this directory open.
+func (c *Client) OpenReader(ctx context.Context, dir string) error {
+	c.isReader = true
+	_, err := c.Open(fsm.WithDir(ctx, dir))
+	return err
+}
+
+// SlowQuery describes the oldest query on the lane that has no answer, even if its caller has left. Without
+// one, "since" is zero.
+func (c *Client) SlowQuery() (name string, since time.Time) {
+	if c.queries == nil {
+		return "", time.Time{}
+	}
+	return c.queries.unanswered.oldest()
+}
 
 // Interpreter returns what runs the plugin's program, or "" if the plugin has not said so. Call it after Open.
 func (c *Client) Interpreter() string { return c.interpreter }

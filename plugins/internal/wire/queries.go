@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"sync/atomic"
 	"time"
 
 	"google.golang.org/protobuf/proto"
@@ -28,8 +27,7 @@ type queries struct {
 	in      *bufio.Reader
 	message []byte // what the method send writes next
 
-	last       atomic.Uint64 // id of the newest query that was sent
-	unanswered atomic.Int64  // also counts queries whose callers have left
+	unanswered unanswered
 }
 
 const (
@@ -96,13 +94,13 @@ func (q *queries) askAll(ctx context.Context, rs []fsm.Query, done func(i int, a
 
 // send writes the queued queries with one system call.
 func (q *queries) send() {
+	now := time.Now()
 	q.mux.Take(func(id uint64, r *fsm.Query) bool {
 		if len(q.message) > writeBytes {
 			return false
 		}
 		q.message = (&queryOut{data: r.Data, index: r.Index, time: r.Time, id: id}).appendMessage(q.message)
-		q.last.Store(id)
-		q.unanswered.Add(1)
+		q.unanswered.add(id, r.Data, now)
 		return true
 	})
 	q.message = write(q.out, q.message)
@@ -164,7 +162,7 @@ func (q *queries) answer(b []byte) error {
 	}); err != nil {
 		return err
 	}
-	if id == 0 || id > q.last.Load() || q.unanswered.Add(-1) < 0 {
+	if !q.unanswered.remove(id) {
 		return fmt.Errorf("answer to query %d, which was not asked", id)
 	}
 	q.mux.Receive(id, answer, errorOf(failure))

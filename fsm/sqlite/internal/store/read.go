@@ -20,6 +20,9 @@ const queriesMax = 4
 
 // Query lends f a connection that only reads, and that keeps seeing one batch. The end of ctx interrupts it.
 func (s *Store) Query(ctx context.Context, f func(*guard.Guard) error) error {
+	if err := s.wal.Wait(ctx); err != nil {
+		return err
+	}
 	select {
 	case s.queries <- struct{}{}:
 		defer func() { <-s.queries }()

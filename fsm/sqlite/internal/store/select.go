@@ -17,7 +17,7 @@ import (
 // Together these keep an operator from exhausting the plugin's memory.
 const (
 	selectsMax          = 4
-	selectMemoryBytes   = 20 << 20
+	selectMemoryBytes   = 20<<20 + conn.StackBytes
 	selectValueBytesMax = 4 << 20
 )
 
@@ -25,6 +25,9 @@ var errNotSelect = errors.New("expected one SELECT: only reading is allowed")
 
 // Select implements [fsm.Select].
 func (s *Store) Select(ctx context.Context, statement fsm.Statement) (found fsm.Selection, err error) {
+	if err := s.wal.Wait(ctx); err != nil {
+		return found, err
+	}
 	select {
 	case s.selects <- struct{}{}:
 		defer func() { <-s.selects }()

@@ -22,6 +22,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/conn"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/format"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/guard"
+	"github.com/diarchy/diarchy/internal/machine/walgate"
 )
 
 const incoming = "incoming.db"
@@ -36,6 +37,7 @@ type Store struct {
 	reverse bool
 
 	queries, selects chan struct{} // a token for each that runs
+	wal              *walgate.Gate
 
 	mu      sync.Mutex // held while the file changes, so that nobody opens one that is being removed
 	closed  bool
@@ -65,7 +67,7 @@ func Open(path string, reverse bool) (_ *Store, err error) {
 	if err != nil {
 		return nil, err
 	}
-	s.dir = conn.NewDir(path)
+	s.dir, s.wal = conn.NewDir(path), walgate.New(path)
 	for _, e := range entries {
 		if m := ours.FindStringSubmatch(e.Name()); m != nil && m[2] == "" {
 			number, _ := strconv.Atoi(m[1]) // 0 for incoming.db

@@ -39,6 +39,8 @@ export interface SqlFeatures {
   readonly version: string;
   /** The indexes of the commands that wait, ascending. */
   waiting(): bigint[];
+  /** Opens the file of another process, only for queries. */
+  openReader(directory: string): void;
   /** Captures the state. Its parts are made while later commands run, and end early with the signal. */
   capture(pages: boolean, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>>;
   select(request: pb.SelectRequest, signal: AbortSignal): Promise<Pick<pb.SelectReply, "columns" | "rows" | "more">>;

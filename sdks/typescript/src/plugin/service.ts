@@ -43,6 +43,10 @@ export class Service {
 
   open(request: pb.OpenRequest): MessageInitShape<typeof pb.OpenReplySchema> {
     const { machine, sql } = this.#runner;
+    if (sql && request.reader) {
+      sql.openReader(request.dir);
+      return { lane: true, laneQueries: true };
+    }
     const has = (method: keyof Machine): boolean => machine[method] !== undefined;
     this.#directory = request.dir || undefined;
     const limits = { commandBytes: Number(request.commandBytes), resultBytes: Number(request.resultBytes) };
@@ -70,6 +74,7 @@ export class Service {
       host,
       lane: true,
       laneQueries: true,
+      readers: sql !== undefined,
       interpreter: `Node ${process.versions.node}${sql ? `, ${sql.version}` : ""}`,
       waiting: sql?.waiting() ?? [],
       stateBytes: this.#size(),

@@ -148,6 +148,7 @@ export class Connection {
     this.closeCursors();
     const fault = this.#fault;
     this.#fault = undefined;
+    if (this.#db.isTransaction) this.own("rollback");
     return fault;
   }
 

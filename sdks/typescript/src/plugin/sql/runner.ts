@@ -41,6 +41,7 @@ export class SqlRunner extends Runner<Hooks> {
   override readonly sql: SqlFeatures = {
     version: sqliteVersion(),
     waiting: () => waitingCalls(this.#store.state.writer.own),
+    openReader: (directory) => this.#store.openReader(directory),
     capture: (pages, signal) => this.#store.state.capture(pages, signal),
     select: (request, signal) => select(this.#store.state.path, request, signal),
   };
@@ -89,8 +90,9 @@ export class SqlRunner extends Runner<Hooks> {
 
   /** A fault fails the query even if that catches it, but does not lose the machine. */
   override query(entry: Entry): Buffer {
-    const { reader } = this.#store.state;
+    const { reader } = this.#store;
     reader.recover(); // from an invariant or an example
+    reader.own("begin"); // all its statements see one batch, also in another process than the writer's
     const answer = attempt(() => super.query(entry));
     const fault = reader.recover();
     if (fault) throw fault;

@@ -31,6 +31,7 @@ export class Store {
   #number = 0;
   #state: State | undefined;
   #migrating: Connection | undefined;
+  #onlyReader: Connection | undefined;
 
   get state(): State {
     if (!this.#state) throw new Error("the database is not open: a constructor can prepare statements, but not run them");
@@ -38,7 +39,19 @@ export class Store {
   }
 
   /** The one for the author's statements at this moment. */
-  readonly connection = (): Connection => this.#migrating ?? (executing?.outputs ? this.state.writer : this.state.reader);
+  readonly connection = (): Connection => this.#migrating ?? (executing?.outputs ? this.state.writer : this.reader);
+
+  /** It sees the last batch that was committed. */
+  get reader(): Connection {
+    return this.#onlyReader ?? this.state.reader;
+  }
+
+  /** In place of `open`, in a process that answers the queries of another. It changes nothing in the directory. */
+  openReader(directory: string): void {
+    keepTemporaryFilesIn(directory);
+    const numbers = readdirSync(directory).map((name) => Number(/^state-(\d+)\.db$/.exec(name)?.[1] ?? 0));
+    this.#onlyReader = new Connection(join(directory, `state-${Math.max(0, ...numbers)}.db`), "read", this.#reverse);
+  }
 
   /** Says that a timer is about to change. */
   forgetDue(): void {

@@ -106,6 +106,14 @@ class Guard:
             if (cursor := self.cursors.pop()()) is not None:
                 cursor.close()
 
+    def end_reading(self) -> BaseException | None:
+        """Returns the fault of the reading. A connection that only reads has no changes to lose, and can go on."""
+        fault, self.fault = self.fault, None
+        self.close_cursors()
+        if self.db.in_transaction:
+            self.own("rollback")
+        return fault
+
     def close(self) -> None:
         self.close_cursors()
         self._cursor.close()

@@ -150,9 +150,10 @@ class SqlRunner(Runner):
         reader = self.machine._store.database.reader
         reader.fault = None
         try:
+            reader.own("begin")  # all its statements see one batch, also in another process than the writer's
             return super().query(entry)
         finally:
-            fault, reader.fault = reader.fault, None
+            fault = reader.end_reading()
             if fault:
                 raise fault
 

@@ -3,6 +3,7 @@
 import io
 import sqlite3
 from collections.abc import Callable, Iterable, Iterator
+from pathlib import Path
 from typing import Any
 
 from ..._pb import fsm_pb2 as pb
@@ -10,6 +11,7 @@ from .._crash import crash, is_ordinary
 from .._entry import Entry
 from .._service import Service, whole_snapshot
 from .machine import SqlMachine
+from .reader import open_reader
 from .runner import SqlRunner
 from .select import Selects
 from .waiting import waiting_calls
@@ -25,7 +27,11 @@ class SqlService(Service):
         self._selects = Selects()
 
     def Open(self, request: Any) -> Any:
+        if request.reader:
+            open_reader(self._machine, Path(request.dir))
+            return pb.OpenReply(lane=True, lane_queries=True)
         reply = super().Open(request)
+        reply.readers = True
         reply.capabilities.sql = reply.capabilities.waiting = True
         reply.capabilities.late_timers = reply.capabilities.ticks
         reply.waiting.extend(waiting_calls(self._machine._store.database.writer))
