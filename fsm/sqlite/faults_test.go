@@ -77,7 +77,7 @@ func TestDeepNestingIsNoFault(t *testing.T) {
 
 func TestSelectCannotHarmTheMachine(t *testing.T) {
 	p := newPuppet(t, "")
-	for _, text := range []string{"select " + strings.Repeat("hex(zeroblob(2000000 + random() % 2)), ", 40) + "1", "select json_set('{}', '$" + strings.Repeat(".a", 900) + "', 1)"} {
+	for _, text := range []string{"select " + strings.Repeat("hex(zeroblob(2000000 + random() % 2)), ", 40) + "1", "select json_set('{}', '$" + strings.Repeat(".a", 9000) + "', 1)"} {
 		if found, err := p.opened.Select(t.Context(), fsm.Statement{Text: text, RowsMax: 1, BytesMax: 100}); err == nil {
 			t.Errorf("%.30s gives %+v", text, found)
 		}

@@ -15,13 +15,14 @@ const (
 )
 
 // ErrReaderTakesDisk is the cause with which [Budget.WatchReader] ends a read.
-var ErrReaderTakesDisk = engine.ErrNoRoom.Because("the read was ended, because half of the node's spare disk was taken while it ran, " +
+var ErrReaderTakesDisk = engine.ErrNoRoom.Because("the read was ended, because a quarter of the spare disk was taken while it ran, " +
 	"probably by its sorts: select less, add an index, or use a copy (see 'diarchy backup sqlite')")
 
 // WatchReader returns the context for a read of a machine's database, and the function to call after it.
 //
 // The files of its sorts have no names, and another process may write them. So the budget watches the disk instead:
-// the context ends when half of the room above the reserve has gone since the first look. A quick read ends before that look.
+// the context ends when a quarter of the room above the reserve has gone since the first look. The rest is for what a
+// sort writes until it has stopped. A quick read ends before the first look.
 func (b *Budget) WatchReader(ctx context.Context) (_ context.Context, done func()) {
 	if b == nil {
 		return ctx, func() {}
@@ -32,7 +33,7 @@ func (b *Budget) WatchReader(ctx context.Context) (_ context.Context, done func(
 		if disk.Size == 0 {
 			return
 		}
-		least := disk.Left() - max(disk.Left()/2, readerBytesMin)
+		least := disk.Left() - max(disk.Left()/4, readerBytesMin)
 		looks := time.NewTicker(readerLookEvery)
 		defer looks.Stop()
 		for b.disk().Left() >= least {

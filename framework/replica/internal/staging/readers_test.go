@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-func TestReaderIsEndedWhileHalfOfTheRoomIsLeft(t *testing.T) {
+func TestReaderIsEndedWhileMostOfTheRoomIsLeft(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var taken atomic.Int64
 		b := NewBudget(func() service.Room {
@@ -21,7 +21,7 @@ func TestReaderIsEndedWhileHalfOfTheRoomIsLeft(t *testing.T) {
 		for _, step := range []struct {
 			taken int64
 			want  error
-		}{{0, nil}, {100 << 20, nil}, {101 << 20, ErrReaderTakesDisk}} {
+		}{{0, nil}, {50 << 20, nil}, {51 << 20, ErrReaderTakesDisk}} {
 			taken.Store(step.taken)
 			time.Sleep(time.Second)
 			if got := context.Cause(ctx); got != step.want {

@@ -16,7 +16,7 @@ from ..._errors import Refused
 from . import rows
 
 _RUNNING_MAX = 4  # each takes one of the threads that all other calls need too
-_CHECK_SECONDS = 0.05
+_CHECK_SECONDS = 0.005  # a sort that is canceled for its size goes on writing meanwhile
 
 
 class Selects:
