@@ -33,7 +33,8 @@ func runsQueriesBeside(t *testing.T, path probeProgram) {
 	for round := range 5 {
 		ctx, cancel := context.WithCancel(t.Context())
 		slow, quick := make(chan error, 1), make(chan string, 2)
-		async.QueryAsync(ctx, []fsm.Query{queryOf("select 1"), queryOf(endless), queryOf("select 1")}, func(i int, answer []byte, err error) {
+		queries := []fsm.Query{queryOf("select 1"), queryOf(endless), queryOf("select 1")}
+		async.QueryAsync(ctx, queries, func(i int, answer []byte, err error) {
 			if i == 1 {
 				slow <- err
 			} else {
@@ -128,6 +129,7 @@ func letsTheWALStartAnew(t *testing.T, path probeProgram) {
 // survivesNestedTexts gives SQLite's recursive functions texts at their limits and beyond. Any result will do.
 func survivesNestedTexts(t *testing.T, path probeProgram) {
 	p := path.start(t, nil)
+	isInGo := strings.HasPrefix(p.opened.Process.Interpreter, "go")
 	for _, depth := range []int{300, 490, 999, 1001, 20_000} {
 		nest := func(open, middle, shut string) string {
 			return "'" + strings.Repeat(open, depth) + middle + strings.Repeat(shut, depth) + "'"
@@ -137,15 +139,16 @@ func survivesNestedTexts(t *testing.T, path probeProgram) {
 		calls := []string{
 			"json(" + arrays + ")", "json(" + objects + ")", "json_valid(" + arrays + ")", "json_pretty(" + arrays + ")",
 			"json(jsonb(" + objects + "))", "json_valid(jsonb(" + arrays + "), 8)", "json_patch(" + objects + ", " + objects + ")",
-			"json_patch('{}', " + objects + ")", "json_extract(" + objects + ", " + keys + ")", "json_remove(" + arrays + ", " + places + ")",
+			"json_patch('{}', " + objects + ")", "json_extract(" + objects + ", " + keys + ")",
+			"json_remove(" + arrays + ", " + places + ")",
 			"(select count(fullkey) from json_tree(" + arrays + "))",
 			"'a' regexp " + nest("(", "a", ")"),
 		}
-		if pairs := min(depth, 499); path.isInGo() { // with ICU, such a pattern takes exponential time
+		if pairs := min(depth, 499); isInGo { // with ICU, such a pattern takes exponential time
 			text := "'" + strings.Repeat("ab", pairs) + "'"
 			calls = append(calls, text+" like '"+strings.Repeat("%a", pairs)+"'", text+" glob '"+strings.Repeat("*[a]", pairs/2)+"'")
 		}
-		if depth < 2000 || path.isInGo() { // older builds of SQLite have no limit on a path, but a native stack
+		if depth < 2000 || isInGo { // older builds of SQLite have no limit on a path, but a native stack
 			calls = append(calls, "json_set('{}', "+keys+", 1)", "json_insert('[]', "+places+", 1)")
 		}
 		for _, call := range calls {
@@ -156,8 +159,6 @@ func survivesNestedTexts(t *testing.T, path probeProgram) {
 	}
 	p.run("2995", "select length(json_set('{}', '$"+strings.Repeat(".a", 499)+"', 1))")
 }
-
-func (path probeProgram) isInGo() bool { return filepath.Base(string(path)) == "plugin" }
 
 func BenchmarkReportInGo(b *testing.B)        { sqlInGo.benchReport(b) }
 func BenchmarkReport_python(b *testing.B)     { sqlInPython.benchReport(b) }
