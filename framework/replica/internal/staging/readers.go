@@ -21,7 +21,7 @@ var ErrReaderTakesDisk = engine.ErrNoRoom.Because("the read was ended, because a
 // WatchReader returns the context for a read of a machine's database, and the function to call after it.
 //
 // The files of its sorts have no names, and another process may write them. So the budget watches the disk instead:
-// the context ends when a quarter of the room above the reserve has gone since the first look. The rest is for what a
+// the context ends when a quarter of the room above the reserve has gone during the read. The rest is for what a
 // sort writes until it has stopped. A quick read ends before the first look.
 func (b *Budget) WatchReader(ctx context.Context) (_ context.Context, done func()) {
 	if b == nil {
@@ -33,12 +33,13 @@ func (b *Budget) WatchReader(ctx context.Context) (_ context.Context, done func(
 		if disk.Size == 0 {
 			return
 		}
-		least := disk.Left() - max(disk.Left()/4, readerBytesMin)
 		looks := time.NewTicker(readerLookEvery)
 		defer looks.Stop()
-		for b.disk().Left() >= least {
+		// The most that was left counts, because the sort before this one may still have had its files at the first look.
+		for most := disk.Left(); most-disk.Left() <= max(most/4, readerBytesMin); most = max(most, disk.Left()) {
 			select {
 			case <-looks.C:
+				disk = b.disk()
 			case <-ctx.Done():
 				return
 			}

@@ -21,7 +21,7 @@ func TestReaderIsEndedWhileMostOfTheRoomIsLeft(t *testing.T) {
 		for _, step := range []struct {
 			taken int64
 			want  error
-		}{{0, nil}, {50 << 20, nil}, {51 << 20, ErrReaderTakesDisk}} {
+		}{{150 << 20, nil}, {0, nil}, {50 << 20, nil}, {51 << 20, ErrReaderTakesDisk}} {
 			taken.Store(step.taken)
 			time.Sleep(time.Second)
 			if got := context.Cause(ctx); got != step.want {
