@@ -49,7 +49,6 @@ var measures = []measure{
 type look struct {
 	goroutines func() map[string][]world.Goroutines
 	ledger     *ledger.Ledger
-	archives   bool
 }
 
 // Check is called when the cluster has come back and the clients have gone. Each measure of each node
@@ -68,7 +67,7 @@ func Check(w *world.World) {
 	var check, wrong string
 	time.Sleep(2 * w.Plan.Setup.Delay) // until the nodes have heard that the clients have gone
 	within(patience, func() bool {
-		l := &look{goroutines: sync.OnceValue(world.AllGoroutines), ledger: w.Ledger, archives: w.Archives()}
+		l := &look{goroutines: sync.OnceValue(world.AllGoroutines), ledger: w.Ledger}
 		todo = slices.DeleteFunc(todo, func(o open) bool {
 			if !o.Alive() {
 				return true

@@ -51,7 +51,7 @@ func files(n *node, l *look) (excess string) {
 		}
 		if s, runs := n.Computer.Replica(groups[i].Name); runs && s.Err == "" {
 			n.walk(path.Join(all, entry.Name()), func(dir string, names []string) {
-				if what := tooMany(dir, names, s, l.archives); what != "" {
+				if what := tooMany(dir, names, s); what != "" {
 					excess = fmt.Sprintf("too many %s in %s: %v", what, dir, names)
 				}
 			})
@@ -61,7 +61,7 @@ func files(n *node, l *look) (excess string) {
 }
 
 // tooMany returns the kind of files of which a replica's directory has too many, or "".
-func tooMany(dir string, names []string, s service.ReplicaStatus, archives bool) string {
+func tooMany(dir string, names []string, s service.ReplicaStatus) string {
 	count := func(patterns ...string) (n int) {
 		for _, name := range names {
 			if slices.ContainsFunc(patterns, func(p string) bool { match, _ := path.Match(p, name); return match }) {
@@ -72,10 +72,9 @@ func tooMany(dir string, names []string, s service.ReplicaStatus, archives bool)
 	}
 	// A temporary file whose name has no number is overwritten by the next one.
 	temporary, allowed := count("*[0-9]*.tmp", "tmp-*"), 0
-	switch base := path.Base(dir); {
-	case base == "log":
+	if path.Base(dir) == "log" {
 		allowed = spareSegments
-	case base == "staged" && archives: // a spool may keep its last segment until the next piece
+	} else if count("tmp-spool-*") > 0 { // a spool may keep its last segment until the next piece
 		allowed = 1
 	}
 	switch {

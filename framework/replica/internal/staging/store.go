@@ -52,7 +52,11 @@ func (s *Store) path(hash [32]byte) string {
 
 // Temp creates a temporary file.
 func (s *Store) Temp(kind Kind) (*File, error) {
-	stream, err := storage.CreateTemp(s.fs, s.dir, stagingTemp)
+	prefix := stagingTemp
+	if kind == Spooled { // the only kind that may stay while the group is idle
+		prefix += "spool-"
+	}
+	stream, err := storage.CreateTemp(s.fs, s.dir, prefix)
 	if err != nil {
 		return nil, err
 	}
