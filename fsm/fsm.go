@@ -124,6 +124,9 @@ type Opened struct {
 	// Select is set by machines with Capabilities.SQL.
 	Select Select `json:"-"`
 
+	// CheckFile, if set, looks for damage in a durable machine's files.
+	CheckFile CheckFile `json:"-"`
+
 	// Lost is closed when the machine is lost between two calls, because its process
 	// ended. It is nil for a machine within the host's process. Only the host sets it.
 	Lost <-chan struct{} `json:"-"`
@@ -170,6 +173,11 @@ type Capabilities struct {
 	// SQL: the state is a SQLite database. The machine has Opened.Select, heeds [WantsPages], and restores both
 	// kinds of its snapshots.
 	SQL bool
+	// CanonicalSnapshots: replicas that run the same program and interpreter, and have executed the same commands, write
+	// the same bytes in a snapshot. That holds however the commands were divided into batches, and whichever of the
+	// replicas were restored on the way. The host then compares hashes of snapshots, and may quarantine a replica
+	// whose hash differs. So leave it unset in doubt. It says nothing about pages, or about a [Handover].
+	CanonicalSnapshots bool
 }
 
 // A Batch is a sequence of consecutive committed commands, in log order.

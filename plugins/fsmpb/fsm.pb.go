@@ -197,7 +197,9 @@ type Failure struct {
 	Unsupported bool   `protobuf:"varint,1,opt,name=unsupported,proto3" json:"unsupported,omitempty"`
 	Message     string `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	// crash says what has thrown in a batch. Without it, no group skips the command.
-	Crash         *Crash `protobuf:"bytes,3,opt,name=crash,proto3" json:"crash,omitempty"`
+	Crash *Crash `protobuf:"bytes,3,opt,name=crash,proto3" json:"crash,omitempty"`
+	// damaged: the cause is damage in the machine's own file, so another replica may succeed.
+	Damaged       bool `protobuf:"varint,14,opt,name=damaged,proto3" json:"damaged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -251,6 +253,13 @@ func (x *Failure) GetCrash() *Crash {
 		return x.Crash
 	}
 	return nil
+}
+
+func (x *Failure) GetDamaged() bool {
+	if x != nil {
+		return x.Damaged
+	}
+	return false
 }
 
 // Crash describes an exception that has ended a batch. A group may skip a command only if
@@ -350,6 +359,11 @@ type Capabilities struct {
 	Sql bool `protobuf:"varint,12,opt,name=sql,proto3" json:"sql,omitempty"`
 	// waiting: the machine is durable, has callers, and reports OpenReply.waiting.
 	Waiting bool `protobuf:"varint,13,opt,name=waiting,proto3" json:"waiting,omitempty"`
+	// canonical_snapshots: replicas with the same program, interpreter and commands write the
+	// same bytes in a snapshot, also after a restore. The host compares hashes of them, and may
+	// quarantine a replica whose hash differs.
+	CanonicalSnapshots bool `protobuf:"varint,14,opt,name=canonical_snapshots,json=canonicalSnapshots,proto3" json:"canonical_snapshots,omitempty"`
+	CheckFile          bool `protobuf:"varint,15,opt,name=check_file,json=checkFile,proto3" json:"check_file,omitempty"`
 	// late_timers: the machine has ticks, and heeds late_wait and late_fire of ApplyRequest.
 	LateTimers    bool `protobuf:"varint,18,opt,name=late_timers,json=lateTimers,proto3" json:"late_timers,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -473,6 +487,20 @@ func (x *Capabilities) GetSql() bool {
 func (x *Capabilities) GetWaiting() bool {
 	if x != nil {
 		return x.Waiting
+	}
+	return false
+}
+
+func (x *Capabilities) GetCanonicalSnapshots() bool {
+	if x != nil {
+		return x.CanonicalSnapshots
+	}
+	return false
+}
+
+func (x *Capabilities) GetCheckFile() bool {
+	if x != nil {
+		return x.CheckFile
 	}
 	return false
 }
@@ -1499,6 +1527,97 @@ func (x *SelectReply) GetFailure() *Failure {
 	return nil
 }
 
+type CheckFileRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckFileRequest) Reset() {
+	*x = CheckFileRequest{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckFileRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckFileRequest) ProtoMessage() {}
+
+func (x *CheckFileRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckFileRequest.ProtoReflect.Descriptor instead.
+func (*CheckFileRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
+}
+
+type CheckFileReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// findings has one line for each thing that is wrong, and is empty if the file is sound. The
+	// host keeps the first 10.
+	Findings []string `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
+	// failure: the check was not completed. That says nothing about the file.
+	Failure       *Failure `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckFileReply) Reset() {
+	*x = CheckFileReply{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckFileReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckFileReply) ProtoMessage() {}
+
+func (x *CheckFileReply) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckFileReply.ProtoReflect.Descriptor instead.
+func (*CheckFileReply) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
+}
+
+func (x *CheckFileReply) GetFindings() []string {
+	if x != nil {
+		return x.Findings
+	}
+	return nil
+}
+
+func (x *CheckFileReply) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
 type SnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// handover: the state goes to another version of the machine, which may mend it. Write
@@ -1513,7 +1632,7 @@ type SnapshotRequest struct {
 
 func (x *SnapshotRequest) Reset() {
 	*x = SnapshotRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1525,7 +1644,7 @@ func (x *SnapshotRequest) String() string {
 func (*SnapshotRequest) ProtoMessage() {}
 
 func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[15]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1538,7 +1657,7 @@ func (x *SnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{15}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *SnapshotRequest) GetHandover() bool {
@@ -1573,7 +1692,7 @@ type SnapshotReply struct {
 
 func (x *SnapshotReply) Reset() {
 	*x = SnapshotReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1585,7 +1704,7 @@ func (x *SnapshotReply) String() string {
 func (*SnapshotReply) ProtoMessage() {}
 
 func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[16]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1598,7 +1717,7 @@ func (x *SnapshotReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReply.ProtoReflect.Descriptor instead.
 func (*SnapshotReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{16}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *SnapshotReply) GetCaptured() bool {
@@ -1661,7 +1780,7 @@ type SnapshotInfo struct {
 
 func (x *SnapshotInfo) Reset() {
 	*x = SnapshotInfo{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1673,7 +1792,7 @@ func (x *SnapshotInfo) String() string {
 func (*SnapshotInfo) ProtoMessage() {}
 
 func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[17]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1686,7 +1805,7 @@ func (x *SnapshotInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotInfo.ProtoReflect.Descriptor instead.
 func (*SnapshotInfo) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{17}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *SnapshotInfo) GetIndex() uint64 {
@@ -1755,7 +1874,7 @@ type RestoreRequest struct {
 
 func (x *RestoreRequest) Reset() {
 	*x = RestoreRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1767,7 +1886,7 @@ func (x *RestoreRequest) String() string {
 func (*RestoreRequest) ProtoMessage() {}
 
 func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[18]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1780,7 +1899,7 @@ func (x *RestoreRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreRequest.ProtoReflect.Descriptor instead.
 func (*RestoreRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{18}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *RestoreRequest) GetInfo() *SnapshotInfo {
@@ -1828,7 +1947,7 @@ type RestoreReply struct {
 
 func (x *RestoreReply) Reset() {
 	*x = RestoreReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1840,7 +1959,7 @@ func (x *RestoreReply) String() string {
 func (*RestoreReply) ProtoMessage() {}
 
 func (x *RestoreReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[19]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1853,7 +1972,7 @@ func (x *RestoreReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreReply.ProtoReflect.Descriptor instead.
 func (*RestoreReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{19}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *RestoreReply) GetFailure() *Failure {
@@ -1878,7 +1997,7 @@ type DigestRequest struct {
 
 func (x *DigestRequest) Reset() {
 	*x = DigestRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1890,7 +2009,7 @@ func (x *DigestRequest) String() string {
 func (*DigestRequest) ProtoMessage() {}
 
 func (x *DigestRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[20]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1903,7 +2022,7 @@ func (x *DigestRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestRequest.ProtoReflect.Descriptor instead.
 func (*DigestRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{20}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
 }
 
 type DigestReply struct {
@@ -1916,7 +2035,7 @@ type DigestReply struct {
 
 func (x *DigestReply) Reset() {
 	*x = DigestReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1928,7 +2047,7 @@ func (x *DigestReply) String() string {
 func (*DigestReply) ProtoMessage() {}
 
 func (x *DigestReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[21]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1941,7 +2060,7 @@ func (x *DigestReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DigestReply.ProtoReflect.Descriptor instead.
 func (*DigestReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{21}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *DigestReply) GetDigest() []byte {
@@ -1967,7 +2086,7 @@ type FreesRoomRequest struct {
 
 func (x *FreesRoomRequest) Reset() {
 	*x = FreesRoomRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1979,7 +2098,7 @@ func (x *FreesRoomRequest) String() string {
 func (*FreesRoomRequest) ProtoMessage() {}
 
 func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[22]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1992,7 +2111,7 @@ func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomRequest.ProtoReflect.Descriptor instead.
 func (*FreesRoomRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{22}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *FreesRoomRequest) GetCommand() []byte {
@@ -2012,7 +2131,7 @@ type FreesRoomReply struct {
 
 func (x *FreesRoomReply) Reset() {
 	*x = FreesRoomReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2024,7 +2143,7 @@ func (x *FreesRoomReply) String() string {
 func (*FreesRoomReply) ProtoMessage() {}
 
 func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[23]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2037,7 +2156,7 @@ func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomReply.ProtoReflect.Descriptor instead.
 func (*FreesRoomReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{23}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *FreesRoomReply) GetFrees() bool {
@@ -2062,7 +2181,7 @@ type ExamplesRequest struct {
 
 func (x *ExamplesRequest) Reset() {
 	*x = ExamplesRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2074,7 +2193,7 @@ func (x *ExamplesRequest) String() string {
 func (*ExamplesRequest) ProtoMessage() {}
 
 func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2087,7 +2206,7 @@ func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesRequest.ProtoReflect.Descriptor instead.
 func (*ExamplesRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *ExamplesRequest) GetQueries() bool {
@@ -2130,7 +2249,7 @@ type ExamplesReply struct {
 
 func (x *ExamplesReply) Reset() {
 	*x = ExamplesReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2142,7 +2261,7 @@ func (x *ExamplesReply) String() string {
 func (*ExamplesReply) ProtoMessage() {}
 
 func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2155,7 +2274,7 @@ func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesReply.ProtoReflect.Descriptor instead.
 func (*ExamplesReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *ExamplesReply) GetExamples() [][]byte {
@@ -2188,7 +2307,7 @@ type InvariantRequest struct {
 
 func (x *InvariantRequest) Reset() {
 	*x = InvariantRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2200,7 +2319,7 @@ func (x *InvariantRequest) String() string {
 func (*InvariantRequest) ProtoMessage() {}
 
 func (x *InvariantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2213,7 +2332,7 @@ func (x *InvariantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvariantRequest.ProtoReflect.Descriptor instead.
 func (*InvariantRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *InvariantRequest) GetEntry() *Entry {
@@ -2254,7 +2373,7 @@ type InvariantReply struct {
 
 func (x *InvariantReply) Reset() {
 	*x = InvariantReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2266,7 +2385,7 @@ func (x *InvariantReply) String() string {
 func (*InvariantReply) ProtoMessage() {}
 
 func (x *InvariantReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2279,7 +2398,7 @@ func (x *InvariantReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvariantReply.ProtoReflect.Descriptor instead.
 func (*InvariantReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *InvariantReply) GetBroken() *Failure {
@@ -2297,7 +2416,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2309,7 +2428,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2322,7 +2441,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 type CloseReply struct {
@@ -2334,7 +2453,7 @@ type CloseReply struct {
 
 func (x *CloseReply) Reset() {
 	*x = CloseReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2346,7 +2465,7 @@ func (x *CloseReply) String() string {
 func (*CloseReply) ProtoMessage() {}
 
 func (x *CloseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2359,7 +2478,7 @@ func (x *CloseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseReply.ProtoReflect.Descriptor instead.
 func (*CloseReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CloseReply) GetFailure() *Failure {
@@ -2377,7 +2496,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2389,7 +2508,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2402,7 +2521,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 type AttendReply struct {
@@ -2413,7 +2532,7 @@ type AttendReply struct {
 
 func (x *AttendReply) Reset() {
 	*x = AttendReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2425,7 +2544,7 @@ func (x *AttendReply) String() string {
 func (*AttendReply) ProtoMessage() {}
 
 func (x *AttendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2438,18 +2557,19 @@ func (x *AttendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendReply.ProtoReflect.Descriptor instead.
 func (*AttendReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 var File_plugins_fsmpb_fsm_proto protoreflect.FileDescriptor
 
 const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
-	"\x17plugins/fsmpb/fsm.proto\x12\x11diarchy.plugin.v1\"u\n" +
+	"\x17plugins/fsmpb/fsm.proto\x12\x11diarchy.plugin.v1\"\x8f\x01\n" +
 	"\aFailure\x12 \n" +
 	"\vunsupported\x18\x01 \x01(\bR\vunsupported\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x12.\n" +
-	"\x05crash\x18\x03 \x01(\v2\x18.diarchy.plugin.v1.CrashR\x05crash\"\xbb\x02\n" +
+	"\x05crash\x18\x03 \x01(\v2\x18.diarchy.plugin.v1.CrashR\x05crash\x12\x18\n" +
+	"\adamaged\x18\x0e \x01(\bR\adamaged\"\xbb\x02\n" +
 	"\x05Crash\x127\n" +
 	"\x06source\x18\x01 \x01(\x0e2\x1f.diarchy.plugin.v1.Crash.SourceR\x06source\x124\n" +
 	"\x05cause\x18\x02 \x01(\x0e2\x1e.diarchy.plugin.v1.Crash.CauseR\x05cause\x12\x18\n" +
@@ -2468,7 +2588,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\x83\x03\n" +
+	"\x06IMPORT\x10\x04\"\xd3\x03\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2483,7 +2603,10 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	" \x01(\bR\tinvariant\x12\x12\n" +
 	"\x04next\x18\v \x01(\bR\x04next\x12\x10\n" +
 	"\x03sql\x18\f \x01(\bR\x03sql\x12\x18\n" +
-	"\awaiting\x18\r \x01(\bR\awaiting\x12\x1f\n" +
+	"\awaiting\x18\r \x01(\bR\awaiting\x12/\n" +
+	"\x13canonical_snapshots\x18\x0e \x01(\bR\x12canonicalSnapshots\x12\x1d\n" +
+	"\n" +
+	"check_file\x18\x0f \x01(\bR\tcheckFile\x12\x1f\n" +
 	"\vlate_timers\x18\x12 \x01(\bR\n" +
 	"lateTimers\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
@@ -2573,7 +2696,11 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\acolumns\x18\x01 \x03(\tR\acolumns\x12\x12\n" +
 	"\x04rows\x18\x02 \x03(\fR\x04rows\x12\x12\n" +
 	"\x04more\x18\x03 \x01(\bR\x04more\x124\n" +
-	"\afailure\x18\x04 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"C\n" +
+	"\afailure\x18\x04 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x12\n" +
+	"\x10CheckFileRequest\"b\n" +
+	"\x0eCheckFileReply\x12\x1a\n" +
+	"\bfindings\x18\x01 \x03(\tR\bfindings\x124\n" +
+	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"C\n" +
 	"\x0fSnapshotRequest\x12\x1a\n" +
 	"\bhandover\x18\x01 \x01(\bR\bhandover\x12\x14\n" +
 	"\x05pages\x18\x02 \x01(\bR\x05pages\"\xb5\x01\n" +
@@ -2631,12 +2758,13 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"CloseReply\x124\n" +
 	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x0f\n" +
 	"\rAttendRequest\"\r\n" +
-	"\vAttendReply2\xb7\a\n" +
+	"\vAttendReply2\x8c\b\n" +
 	"\aMachine\x12D\n" +
 	"\x04Open\x12\x1e.diarchy.plugin.v1.OpenRequest\x1a\x1c.diarchy.plugin.v1.OpenReply\x12K\n" +
 	"\x05Apply\x12\x1f.diarchy.plugin.v1.ApplyRequest\x1a\x1d.diarchy.plugin.v1.ApplyReply(\x010\x01\x12G\n" +
 	"\x05Query\x12\x1f.diarchy.plugin.v1.QueryRequest\x1a\x1d.diarchy.plugin.v1.QueryReply\x12J\n" +
-	"\x06Select\x12 .diarchy.plugin.v1.SelectRequest\x1a\x1e.diarchy.plugin.v1.SelectReply\x12R\n" +
+	"\x06Select\x12 .diarchy.plugin.v1.SelectRequest\x1a\x1e.diarchy.plugin.v1.SelectReply\x12S\n" +
+	"\tCheckFile\x12#.diarchy.plugin.v1.CheckFileRequest\x1a!.diarchy.plugin.v1.CheckFileReply\x12R\n" +
 	"\bSnapshot\x12\".diarchy.plugin.v1.SnapshotRequest\x1a .diarchy.plugin.v1.SnapshotReply0\x01\x12O\n" +
 	"\aRestore\x12!.diarchy.plugin.v1.RestoreRequest\x1a\x1f.diarchy.plugin.v1.RestoreReply(\x01\x12J\n" +
 	"\x06Digest\x12 .diarchy.plugin.v1.DigestRequest\x1a\x1e.diarchy.plugin.v1.DigestReply\x12S\n" +
@@ -2659,7 +2787,7 @@ func file_plugins_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 32)
+var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
 var file_plugins_fsmpb_fsm_proto_goTypes = []any{
 	(Crash_Source)(0),        // 0: diarchy.plugin.v1.Crash.Source
 	(Crash_Cause)(0),         // 1: diarchy.plugin.v1.Crash.Cause
@@ -2679,23 +2807,25 @@ var file_plugins_fsmpb_fsm_proto_goTypes = []any{
 	(*QueryReply)(nil),       // 15: diarchy.plugin.v1.QueryReply
 	(*SelectRequest)(nil),    // 16: diarchy.plugin.v1.SelectRequest
 	(*SelectReply)(nil),      // 17: diarchy.plugin.v1.SelectReply
-	(*SnapshotRequest)(nil),  // 18: diarchy.plugin.v1.SnapshotRequest
-	(*SnapshotReply)(nil),    // 19: diarchy.plugin.v1.SnapshotReply
-	(*SnapshotInfo)(nil),     // 20: diarchy.plugin.v1.SnapshotInfo
-	(*RestoreRequest)(nil),   // 21: diarchy.plugin.v1.RestoreRequest
-	(*RestoreReply)(nil),     // 22: diarchy.plugin.v1.RestoreReply
-	(*DigestRequest)(nil),    // 23: diarchy.plugin.v1.DigestRequest
-	(*DigestReply)(nil),      // 24: diarchy.plugin.v1.DigestReply
-	(*FreesRoomRequest)(nil), // 25: diarchy.plugin.v1.FreesRoomRequest
-	(*FreesRoomReply)(nil),   // 26: diarchy.plugin.v1.FreesRoomReply
-	(*ExamplesRequest)(nil),  // 27: diarchy.plugin.v1.ExamplesRequest
-	(*ExamplesReply)(nil),    // 28: diarchy.plugin.v1.ExamplesReply
-	(*InvariantRequest)(nil), // 29: diarchy.plugin.v1.InvariantRequest
-	(*InvariantReply)(nil),   // 30: diarchy.plugin.v1.InvariantReply
-	(*CloseRequest)(nil),     // 31: diarchy.plugin.v1.CloseRequest
-	(*CloseReply)(nil),       // 32: diarchy.plugin.v1.CloseReply
-	(*AttendRequest)(nil),    // 33: diarchy.plugin.v1.AttendRequest
-	(*AttendReply)(nil),      // 34: diarchy.plugin.v1.AttendReply
+	(*CheckFileRequest)(nil), // 18: diarchy.plugin.v1.CheckFileRequest
+	(*CheckFileReply)(nil),   // 19: diarchy.plugin.v1.CheckFileReply
+	(*SnapshotRequest)(nil),  // 20: diarchy.plugin.v1.SnapshotRequest
+	(*SnapshotReply)(nil),    // 21: diarchy.plugin.v1.SnapshotReply
+	(*SnapshotInfo)(nil),     // 22: diarchy.plugin.v1.SnapshotInfo
+	(*RestoreRequest)(nil),   // 23: diarchy.plugin.v1.RestoreRequest
+	(*RestoreReply)(nil),     // 24: diarchy.plugin.v1.RestoreReply
+	(*DigestRequest)(nil),    // 25: diarchy.plugin.v1.DigestRequest
+	(*DigestReply)(nil),      // 26: diarchy.plugin.v1.DigestReply
+	(*FreesRoomRequest)(nil), // 27: diarchy.plugin.v1.FreesRoomRequest
+	(*FreesRoomReply)(nil),   // 28: diarchy.plugin.v1.FreesRoomReply
+	(*ExamplesRequest)(nil),  // 29: diarchy.plugin.v1.ExamplesRequest
+	(*ExamplesReply)(nil),    // 30: diarchy.plugin.v1.ExamplesReply
+	(*InvariantRequest)(nil), // 31: diarchy.plugin.v1.InvariantRequest
+	(*InvariantReply)(nil),   // 32: diarchy.plugin.v1.InvariantReply
+	(*CloseRequest)(nil),     // 33: diarchy.plugin.v1.CloseRequest
+	(*CloseReply)(nil),       // 34: diarchy.plugin.v1.CloseReply
+	(*AttendRequest)(nil),    // 35: diarchy.plugin.v1.AttendRequest
+	(*AttendReply)(nil),      // 36: diarchy.plugin.v1.AttendReply
 }
 var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	4,  // 0: diarchy.plugin.v1.Failure.crash:type_name -> diarchy.plugin.v1.Crash
@@ -2711,46 +2841,49 @@ var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	12, // 10: diarchy.plugin.v1.ApplyReply.outputs:type_name -> diarchy.plugin.v1.Output
 	3,  // 11: diarchy.plugin.v1.QueryReply.failure:type_name -> diarchy.plugin.v1.Failure
 	3,  // 12: diarchy.plugin.v1.SelectReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 13: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
-	20, // 14: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
-	3,  // 15: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 16: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 17: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
-	8,  // 18: diarchy.plugin.v1.InvariantRequest.entry:type_name -> diarchy.plugin.v1.Entry
-	9,  // 19: diarchy.plugin.v1.InvariantRequest.notices:type_name -> diarchy.plugin.v1.Notice
-	11, // 20: diarchy.plugin.v1.InvariantRequest.result:type_name -> diarchy.plugin.v1.Result
-	12, // 21: diarchy.plugin.v1.InvariantRequest.outputs:type_name -> diarchy.plugin.v1.Output
-	3,  // 22: diarchy.plugin.v1.InvariantReply.broken:type_name -> diarchy.plugin.v1.Failure
-	3,  // 23: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
-	6,  // 24: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
-	10, // 25: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
-	14, // 26: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
-	16, // 27: diarchy.plugin.v1.Machine.Select:input_type -> diarchy.plugin.v1.SelectRequest
-	18, // 28: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
-	21, // 29: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
-	23, // 30: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
-	25, // 31: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
-	27, // 32: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
-	29, // 33: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
-	31, // 34: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
-	33, // 35: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
-	7,  // 36: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
-	13, // 37: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
-	15, // 38: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
-	17, // 39: diarchy.plugin.v1.Machine.Select:output_type -> diarchy.plugin.v1.SelectReply
-	19, // 40: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
-	22, // 41: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
-	24, // 42: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
-	26, // 43: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
-	28, // 44: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
-	30, // 45: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
-	32, // 46: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
-	34, // 47: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
-	36, // [36:48] is the sub-list for method output_type
-	24, // [24:36] is the sub-list for method input_type
-	24, // [24:24] is the sub-list for extension type_name
-	24, // [24:24] is the sub-list for extension extendee
-	0,  // [0:24] is the sub-list for field type_name
+	3,  // 13: diarchy.plugin.v1.CheckFileReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 14: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
+	22, // 15: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
+	3,  // 16: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 17: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
+	3,  // 18: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
+	8,  // 19: diarchy.plugin.v1.InvariantRequest.entry:type_name -> diarchy.plugin.v1.Entry
+	9,  // 20: diarchy.plugin.v1.InvariantRequest.notices:type_name -> diarchy.plugin.v1.Notice
+	11, // 21: diarchy.plugin.v1.InvariantRequest.result:type_name -> diarchy.plugin.v1.Result
+	12, // 22: diarchy.plugin.v1.InvariantRequest.outputs:type_name -> diarchy.plugin.v1.Output
+	3,  // 23: diarchy.plugin.v1.InvariantReply.broken:type_name -> diarchy.plugin.v1.Failure
+	3,  // 24: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
+	6,  // 25: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
+	10, // 26: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
+	14, // 27: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
+	16, // 28: diarchy.plugin.v1.Machine.Select:input_type -> diarchy.plugin.v1.SelectRequest
+	18, // 29: diarchy.plugin.v1.Machine.CheckFile:input_type -> diarchy.plugin.v1.CheckFileRequest
+	20, // 30: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
+	23, // 31: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
+	25, // 32: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
+	27, // 33: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
+	29, // 34: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
+	31, // 35: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
+	33, // 36: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
+	35, // 37: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
+	7,  // 38: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
+	13, // 39: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
+	15, // 40: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
+	17, // 41: diarchy.plugin.v1.Machine.Select:output_type -> diarchy.plugin.v1.SelectReply
+	19, // 42: diarchy.plugin.v1.Machine.CheckFile:output_type -> diarchy.plugin.v1.CheckFileReply
+	21, // 43: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
+	24, // 44: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
+	26, // 45: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
+	28, // 46: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
+	30, // 47: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
+	32, // 48: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
+	34, // 49: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
+	36, // 50: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
+	38, // [38:51] is the sub-list for method output_type
+	25, // [25:38] is the sub-list for method input_type
+	25, // [25:25] is the sub-list for extension type_name
+	25, // [25:25] is the sub-list for extension extendee
+	0,  // [0:25] is the sub-list for field type_name
 }
 
 func init() { file_plugins_fsmpb_fsm_proto_init() }
@@ -2764,7 +2897,7 @@ func file_plugins_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_fsmpb_fsm_proto_rawDesc), len(file_plugins_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   32,
+			NumMessages:   34,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

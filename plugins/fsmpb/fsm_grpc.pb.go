@@ -26,6 +26,7 @@ const (
 	Machine_Apply_FullMethodName     = "/diarchy.plugin.v1.Machine/Apply"
 	Machine_Query_FullMethodName     = "/diarchy.plugin.v1.Machine/Query"
 	Machine_Select_FullMethodName    = "/diarchy.plugin.v1.Machine/Select"
+	Machine_CheckFile_FullMethodName = "/diarchy.plugin.v1.Machine/CheckFile"
 	Machine_Snapshot_FullMethodName  = "/diarchy.plugin.v1.Machine/Snapshot"
 	Machine_Restore_FullMethodName   = "/diarchy.plugin.v1.Machine/Restore"
 	Machine_Digest_FullMethodName    = "/diarchy.plugin.v1.Machine/Digest"
@@ -43,7 +44,7 @@ const (
 // Machine is one replica's state machine. Each process serves exactly one. The host
 // calls Open once and first, and Close last. In between it runs at most one of these at
 // a time: a batch on Apply, Snapshot up to its first message, Restore, Digest, Invariant,
-// Examples with next. It may call Query and Select at any time after Open.
+// Examples with next. It may call Query, Select and CheckFile at any time after Open.
 // package fsm describes what each call has to do.
 type MachineClient interface {
 	Open(ctx context.Context, in *OpenRequest, opts ...grpc.CallOption) (*OpenReply, error)
@@ -56,6 +57,10 @@ type MachineClient interface {
 	// end when the call is canceled or its deadline passes, and never loses the machine. The
 	// host calls it only if the capabilities announce sql.
 	Select(ctx context.Context, in *SelectRequest, opts ...grpc.CallOption) (*SelectReply, error)
+	// CheckFile looks for damage in all of the machine's file, also in its indexes. It must hold
+	// up no batch, must end when the call is canceled, and never loses the machine. The host
+	// calls it only if the capabilities announce it.
+	CheckFile(ctx context.Context, in *CheckFileRequest, opts ...grpc.CallOption) (*CheckFileReply, error)
 	// Snapshot captures the state before it sends its first message. After that message
 	// the host may send further batches, which must not change the snapshot. The host may
 	// cancel the call at any time.
@@ -127,6 +132,16 @@ func (c *machineClient) Select(ctx context.Context, in *SelectRequest, opts ...g
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(SelectReply)
 	err := c.cc.Invoke(ctx, Machine_Select_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *machineClient) CheckFile(ctx context.Context, in *CheckFileRequest, opts ...grpc.CallOption) (*CheckFileReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CheckFileReply)
+	err := c.cc.Invoke(ctx, Machine_CheckFile_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -250,7 +265,7 @@ type Machine_AttendClient = grpc.ServerStreamingClient[AttendReply]
 // Machine is one replica's state machine. Each process serves exactly one. The host
 // calls Open once and first, and Close last. In between it runs at most one of these at
 // a time: a batch on Apply, Snapshot up to its first message, Restore, Digest, Invariant,
-// Examples with next. It may call Query and Select at any time after Open.
+// Examples with next. It may call Query, Select and CheckFile at any time after Open.
 // package fsm describes what each call has to do.
 type MachineServer interface {
 	Open(context.Context, *OpenRequest) (*OpenReply, error)
@@ -263,6 +278,10 @@ type MachineServer interface {
 	// end when the call is canceled or its deadline passes, and never loses the machine. The
 	// host calls it only if the capabilities announce sql.
 	Select(context.Context, *SelectRequest) (*SelectReply, error)
+	// CheckFile looks for damage in all of the machine's file, also in its indexes. It must hold
+	// up no batch, must end when the call is canceled, and never loses the machine. The host
+	// calls it only if the capabilities announce it.
+	CheckFile(context.Context, *CheckFileRequest) (*CheckFileReply, error)
 	// Snapshot captures the state before it sends its first message. After that message
 	// the host may send further batches, which must not change the snapshot. The host may
 	// cancel the call at any time.
@@ -308,6 +327,9 @@ func (UnimplementedMachineServer) Query(context.Context, *QueryRequest) (*QueryR
 }
 func (UnimplementedMachineServer) Select(context.Context, *SelectRequest) (*SelectReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Select not implemented")
+}
+func (UnimplementedMachineServer) CheckFile(context.Context, *CheckFileRequest) (*CheckFileReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckFile not implemented")
 }
 func (UnimplementedMachineServer) Snapshot(*SnapshotRequest, grpc.ServerStreamingServer[SnapshotReply]) error {
 	return status.Error(codes.Unimplemented, "method Snapshot not implemented")
@@ -411,6 +433,24 @@ func _Machine_Select_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(MachineServer).Select(ctx, req.(*SelectRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Machine_CheckFile_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckFileRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServer).CheckFile(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Machine_CheckFile_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServer).CheckFile(ctx, req.(*CheckFileRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -545,6 +585,10 @@ var Machine_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Select",
 			Handler:    _Machine_Select_Handler,
+		},
+		{
+			MethodName: "CheckFile",
+			Handler:    _Machine_CheckFile_Handler,
 		},
 		{
 			MethodName: "Digest",

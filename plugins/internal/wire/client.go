@@ -148,6 +148,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 		Next:      c.examples(r.GetCapabilities().GetNext(), &fsmpb.ExamplesRequest{Next: true}),
 		Invariant: c.invariant(r.GetCapabilities().GetInvariant()),
 		Select:    c.selects(r.GetCapabilities().GetSql()),
+		CheckFile: c.checkFile(r.GetCapabilities().GetCheckFile()),
 		Capabilities: fsm.Capabilities{
 			Digest:  r.GetCapabilities().GetDigest(),
 			Durable: r.GetCapabilities().GetDurable(),
@@ -157,8 +158,9 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 			Waiting: r.GetCapabilities().GetWaiting(),
 			SQL:     r.GetCapabilities().GetSql(),
 
-			LateTimers:        r.GetCapabilities().GetLateTimers(),
-			QueriesIgnoreTime: r.GetCapabilities().GetQueriesIgnoreTime(),
+			LateTimers:         r.GetCapabilities().GetLateTimers(),
+			QueriesIgnoreTime:  r.GetCapabilities().GetQueriesIgnoreTime(),
+			CanonicalSnapshots: r.GetCapabilities().GetCanonicalSnapshots(),
 		},
 	}, nil
 }
@@ -431,6 +433,8 @@ func errorOf(f *fsmpb.Failure) error {
 		c := f.GetCrash()
 		return &fsm.Crash{Source: fsm.CrashSource(c.GetSource()), Cause: fsm.CrashCause(c.GetCause()), Command: c.GetCommand(),
 			Text: fmt.Sprintf("%.8192s", c.GetText()), Detail: fmt.Sprintf("%.16384s", f.GetMessage())}
+	case f.GetDamaged():
+		return damaged(f.GetMessage())
 	case !f.GetUnsupported():
 		return errors.New(f.GetMessage())
 	case f.GetMessage() == fsm.ErrUnsupported.Error():

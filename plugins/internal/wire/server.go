@@ -42,6 +42,7 @@ type Server struct {
 	selects                 fsm.Select               // likewise
 	size                    func() int64             // likewise
 	failing                 func() fsm.FailingTimers // likewise
+	checkFile               fsm.CheckFile            // likewise
 
 	// Open also sets these. They decide in which portions a batch is executed.
 	durable     bool
@@ -70,6 +71,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 	o, err := s.machine.Open(fsm.WithDir(ctx, r.GetDir()))
 	s.commands, s.queries, s.next, s.invariant, s.selects, s.size = o.Commands, o.Queries, o.Next, o.Invariant, o.Select, o.Size
 	s.durable, s.resultBytes, s.failing = o.Capabilities.Durable, int(r.GetResultBytes()), o.FailingTimers
+	s.checkFile = o.CheckFile
 	if s.events.Lane != nil {
 		go s.serveLane(s.events.Lane)
 	}
@@ -81,6 +83,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers, Invariant: o.Invariant != nil, Next: o.Next != nil,
 			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil, QueriesIgnoreTime: o.Capabilities.QueriesIgnoreTime,
 			Waiting: o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers,
+			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil,
 		},
 	}, nil
 }
@@ -304,6 +307,7 @@ func failureOf(err error) *fsmpb.Failure {
 	}
 	f := &fsmpb.Failure{
 		Unsupported: errors.Is(err, fsm.ErrUnsupported),
+		Damaged:     errors.Is(err, fsm.ErrDamaged),
 		Message:     strings.ToValidUTF8(err.Error(), "\uFFFD"),
 	}
 	if c, ok := errors.AsType[*fsm.Crash](err); ok {

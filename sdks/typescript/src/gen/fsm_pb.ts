@@ -13,7 +13,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file fsm.proto.
  */
 export const file_fsm: GenFile = /*@__PURE__*/
-  fileDesc("Cglmc20ucHJvdG8SEWRpYXJjaHkucGx1Z2luLnYxIlgKB0ZhaWx1cmUSEwoLdW5zdXBwb3J0ZWQYASABKAgSDwoHbWVzc2FnZRgCIAEoCRInCgVjcmFzaBgDIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoIp0CCgVDcmFzaBIvCgZzb3VyY2UYASABKA4yHy5kaWFyY2h5LnBsdWdpbi52MS5DcmFzaC5Tb3VyY2USLQoFY2F1c2UYAiABKA4yHi5kaWFyY2h5LnBsdWdpbi52MS5DcmFzaC5DYXVzZRIPCgdjb21tYW5kGAMgASgEEgwKBHRleHQYBCABKAkiRAoGU291cmNlEhYKElNPVVJDRV9VTlNQRUNJRklFRBAAEgsKB0NPTU1BTkQQARIJCgVUSU1FUhACEgoKBk5PVElDRRADIk8KBUNhdXNlEhUKEUNBVVNFX1VOU1BFQ0lGSUVEEAASDQoJRVhDRVBUSU9OEAESCgoGTUVNT1JZEAISCAoERElTSxADEgoKBklNUE9SVBAEIoICCgxDYXBhYmlsaXRpZXMSDgoGZGlnZXN0GAEgASgIEg8KB2R1cmFibGUYAiABKAgSDQoFdGlja3MYAyABKAgSEAoIY29tbWFuZHMYBCABKAgSDwoHcXVlcmllcxgFIAEoCBINCgVxdW90YRgGIAEoCBIbChNxdWVyaWVzX2lnbm9yZV90aW1lGAcgASgIEg4KBmV2ZW50cxgIIAEoCBIPCgdjYWxsZXJzGAkgASgIEhEKCWludmFyaWFudBgKIAEoCBIMCgRuZXh0GAsgASgIEgsKA3NxbBgMIAEoCBIPCgd3YWl0aW5nGA0gASgIEhMKC2xhdGVfdGltZXJzGBIgASgIIlcKC09wZW5SZXF1ZXN0EgsKA2RpchgBIAEoCRIVCg1jb21tYW5kX2J5dGVzGAIgASgDEhQKDHJlc3VsdF9ieXRlcxgDIAEoAxIOCgZyZWFkZXIYECABKAgijAIKCU9wZW5SZXBseRIMCgRuYW1lGAEgASgJEg8KB3ZlcnNpb24YAiABKAkSNQoMY2FwYWJpbGl0aWVzGAMgASgLMh8uZGlhcmNoeS5wbHVnaW4udjEuQ2FwYWJpbGl0aWVzEgwKBGhvc3QYBCABKAwSKwoHZmFpbHVyZRgFIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSDAoEbGFuZRgGIAEoCBIUCgxsYW5lX3F1ZXJpZXMYByABKAgSEwoLc3RhdGVfYnl0ZXMYCCABKAMSEwoLaW50ZXJwcmV0ZXIYCSABKAkSDwoHd2FpdGluZxgKIAMoBBIPCgdyZWFkZXJzGBAgASgIImYKBUVudHJ5Eg0KBWluZGV4GAEgASgEEgwKBHRpbWUYAiABKBASDAoEZGF0YRgDIAEoDBINCgVxdW90YRgEIAEoAxIOCgZjYWxsZXIYBSABKAQSEwoLY2FsbGVyX25hbWUYBiABKAwiqQEKBk5vdGljZRIsCgRraW5kGAEgASgOMh4uZGlhcmNoeS5wbHVnaW4udjEuTm90aWNlLktpbmQSDgoGY2FsbGVyGAIgASgEEgwKBGNhbGwYAyABKAQiUwoES2luZBIPCgtVTlNQRUNJRklFRBAAEhAKDENBTExFUl9FTkRFRBABEhEKDUNBTExfR0lWRU5fVVAQAhIVChFBTExfQ0FMTEVSU19FTkRFRBADIsQBCgxBcHBseVJlcXVlc3QSDQoFYmF0Y2gYASABKAQSKQoHZW50cmllcxgCIAMoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkVudHJ5EgwKBGxhc3QYAyABKAgSDAoEdGltZRgEIAEoEBIMCgRob3N0GAUgASgMEioKB25vdGljZXMYBiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5Ob3RpY2USEQoJbGF0ZV93YWl0GAcgASgIEhEKCWxhdGVfZmlyZRgIIAEoDSIxCgZSZXN1bHQSDQoFdmFsdWUYASABKAwSCwoDZXJyGAIgASgMEgsKA2R1ZRgDIAEoECJjCgZPdXRwdXQSDgoGcmVzdWx0GAEgASgNEgwKBGNhbGwYAiABKAQSDQoFdG9waWMYAyABKAwSDAoEZGF0YRgEIAEoDBILCgNlcnIYBSABKAwSEQoJY29udGludWVzGAYgASgIIogCCgpBcHBseVJlcGx5Eg0KBWJhdGNoGAEgASgEEioKB3Jlc3VsdHMYAiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5SZXN1bHQSDAoEbGFzdBgDIAEoCBIrCgdmYWlsdXJlGAQgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRITCgtzdGF0ZV9ieXRlcxgFIAEoAxIqCgdvdXRwdXRzGAYgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuT3V0cHV0EhQKDHRpbWVyc19maXJlZBgHIAEoDRIWCg50aW1lcnNfZmFpbGluZxgIIAEoBBIVCg10aW1lcl9mYWlsdXJlGAkgASgMIlUKDFF1ZXJ5UmVxdWVzdBIMCgRkYXRhGAEgASgMEg0KBWluZGV4GAIgASgEEgwKBHRpbWUYAyABKBASCgoCaWQYBCABKAQSDgoGY2FuY2VsGAUgASgIIlQKClF1ZXJ5UmVwbHkSDQoFdmFsdWUYASABKAwSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSCgoCaWQYAyABKAQiRwoNU2VsZWN0UmVxdWVzdBIRCglzdGF0ZW1lbnQYASABKAkSEAoIcm93c19tYXgYAiABKA0SEQoJYnl0ZXNfbWF4GAMgASgNImcKC1NlbGVjdFJlcGx5Eg8KB2NvbHVtbnMYASADKAkSDAoEcm93cxgCIAMoDBIMCgRtb3JlGAMgASgIEisKB2ZhaWx1cmUYBCABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIjIKD1NuYXBzaG90UmVxdWVzdBIQCghoYW5kb3ZlchgBIAEoCBINCgVwYWdlcxgCIAEoCCKIAQoNU25hcHNob3RSZXBseRIQCghjYXB0dXJlZBgBIAEoCBINCgVjaHVuaxgCIAEoDBILCgNlbmQYAyABKAgSDAoEc2l6ZRgEIAEoBBIrCgdmYWlsdXJlGAUgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRIOCgZpbnRhY3QYBiABKAgiewoMU25hcHNob3RJbmZvEg0KBWluZGV4GAEgASgEEgwKBHRpbWUYAiABKBASDAoEbmFtZRgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEgwKBHNpemUYBSABKBISDAoEaG9zdBgGIAEoDBITCgtkcm9wX2ZpZWxkcxgHIAMoCSJ4Cg5SZXN0b3JlUmVxdWVzdBItCgRpbmZvGAEgASgLMh8uZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RJbmZvEg0KBWNodW5rGAIgASgMEgsKA2VuZBgDIAEoCBIMCgRzaXplGAQgASgEEg0KBWFib3J0GAUgASgJIlAKDFJlc3RvcmVSZXBseRIrCgdmYWlsdXJlGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRITCgtzdGF0ZV9ieXRlcxgCIAEoAyIPCg1EaWdlc3RSZXF1ZXN0IkoKC0RpZ2VzdFJlcGx5Eg4KBmRpZ2VzdBgBIAEoDBIrCgdmYWlsdXJlGAIgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIjChBGcmVlc1Jvb21SZXF1ZXN0Eg8KB2NvbW1hbmQYASABKAwiHwoORnJlZXNSb29tUmVwbHkSDQoFZnJlZXMYASABKAgiTQoPRXhhbXBsZXNSZXF1ZXN0Eg8KB3F1ZXJpZXMYASABKAgSDAoEc2VlZBgCIAEoBBINCgVjb3VudBgDIAEoDRIMCgRuZXh0GAQgASgIIk4KDUV4YW1wbGVzUmVwbHkSEAoIZXhhbXBsZXMYASADKAwSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUivgEKEEludmFyaWFudFJlcXVlc3QSJwoFZW50cnkYASABKAsyGC5kaWFyY2h5LnBsdWdpbi52MS5FbnRyeRIqCgdub3RpY2VzGAIgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuTm90aWNlEikKBnJlc3VsdBgDIAEoCzIZLmRpYXJjaHkucGx1Z2luLnYxLlJlc3VsdBIqCgdvdXRwdXRzGAQgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuT3V0cHV0IjwKDkludmFyaWFudFJlcGx5EioKBmJyb2tlbhgBIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUiDgoMQ2xvc2VSZXF1ZXN0IjkKCkNsb3NlUmVwbHkSKwoHZmFpbHVyZRgBIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUiDwoNQXR0ZW5kUmVxdWVzdCINCgtBdHRlbmRSZXBseTK3BwoHTWFjaGluZRJECgRPcGVuEh4uZGlhcmNoeS5wbHVnaW4udjEuT3BlblJlcXVlc3QaHC5kaWFyY2h5LnBsdWdpbi52MS5PcGVuUmVwbHkSSwoFQXBwbHkSHy5kaWFyY2h5LnBsdWdpbi52MS5BcHBseVJlcXVlc3QaHS5kaWFyY2h5LnBsdWdpbi52MS5BcHBseVJlcGx5KAEwARJHCgVRdWVyeRIfLmRpYXJjaHkucGx1Z2luLnYxLlF1ZXJ5UmVxdWVzdBodLmRpYXJjaHkucGx1Z2luLnYxLlF1ZXJ5UmVwbHkSSgoGU2VsZWN0EiAuZGlhcmNoeS5wbHVnaW4udjEuU2VsZWN0UmVxdWVzdBoeLmRpYXJjaHkucGx1Z2luLnYxLlNlbGVjdFJlcGx5ElIKCFNuYXBzaG90EiIuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXF1ZXN0GiAuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXBseTABEk8KB1Jlc3RvcmUSIS5kaWFyY2h5LnBsdWdpbi52MS5SZXN0b3JlUmVxdWVzdBofLmRpYXJjaHkucGx1Z2luLnYxLlJlc3RvcmVSZXBseSgBEkoKBkRpZ2VzdBIgLmRpYXJjaHkucGx1Z2luLnYxLkRpZ2VzdFJlcXVlc3QaHi5kaWFyY2h5LnBsdWdpbi52MS5EaWdlc3RSZXBseRJTCglGcmVlc1Jvb20SIy5kaWFyY2h5LnBsdWdpbi52MS5GcmVlc1Jvb21SZXF1ZXN0GiEuZGlhcmNoeS5wbHVnaW4udjEuRnJlZXNSb29tUmVwbHkSUgoIRXhhbXBsZXMSIi5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcXVlc3QaIC5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcGx5MAESUwoJSW52YXJpYW50EiMuZGlhcmNoeS5wbHVnaW4udjEuSW52YXJpYW50UmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkludmFyaWFudFJlcGx5EkcKBUNsb3NlEh8uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXBseRJMCgZBdHRlbmQSIC5kaWFyY2h5LnBsdWdpbi52MS5BdHRlbmRSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuQXR0ZW5kUmVwbHkwAUIqWihnaXRodWIuY29tL2RpYXJjaHkvZGlhcmNoeS9wbHVnaW5zL2ZzbXBiYgZwcm90bzM");
+  fileDesc("Cglmc20ucHJvdG8SEWRpYXJjaHkucGx1Z2luLnYxImkKB0ZhaWx1cmUSEwoLdW5zdXBwb3J0ZWQYASABKAgSDwoHbWVzc2FnZRgCIAEoCRInCgVjcmFzaBgDIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoEg8KB2RhbWFnZWQYDiABKAginQIKBUNyYXNoEi8KBnNvdXJjZRgBIAEoDjIfLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoLlNvdXJjZRItCgVjYXVzZRgCIAEoDjIeLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoLkNhdXNlEg8KB2NvbW1hbmQYAyABKAQSDAoEdGV4dBgEIAEoCSJECgZTb3VyY2USFgoSU09VUkNFX1VOU1BFQ0lGSUVEEAASCwoHQ09NTUFORBABEgkKBVRJTUVSEAISCgoGTk9USUNFEAMiTwoFQ2F1c2USFQoRQ0FVU0VfVU5TUEVDSUZJRUQQABINCglFWENFUFRJT04QARIKCgZNRU1PUlkQAhIICgRESVNLEAMSCgoGSU1QT1JUEAQiswIKDENhcGFiaWxpdGllcxIOCgZkaWdlc3QYASABKAgSDwoHZHVyYWJsZRgCIAEoCBINCgV0aWNrcxgDIAEoCBIQCghjb21tYW5kcxgEIAEoCBIPCgdxdWVyaWVzGAUgASgIEg0KBXF1b3RhGAYgASgIEhsKE3F1ZXJpZXNfaWdub3JlX3RpbWUYByABKAgSDgoGZXZlbnRzGAggASgIEg8KB2NhbGxlcnMYCSABKAgSEQoJaW52YXJpYW50GAogASgIEgwKBG5leHQYCyABKAgSCwoDc3FsGAwgASgIEg8KB3dhaXRpbmcYDSABKAgSGwoTY2Fub25pY2FsX3NuYXBzaG90cxgOIAEoCBISCgpjaGVja19maWxlGA8gASgIEhMKC2xhdGVfdGltZXJzGBIgASgIIlcKC09wZW5SZXF1ZXN0EgsKA2RpchgBIAEoCRIVCg1jb21tYW5kX2J5dGVzGAIgASgDEhQKDHJlc3VsdF9ieXRlcxgDIAEoAxIOCgZyZWFkZXIYECABKAgijAIKCU9wZW5SZXBseRIMCgRuYW1lGAEgASgJEg8KB3ZlcnNpb24YAiABKAkSNQoMY2FwYWJpbGl0aWVzGAMgASgLMh8uZGlhcmNoeS5wbHVnaW4udjEuQ2FwYWJpbGl0aWVzEgwKBGhvc3QYBCABKAwSKwoHZmFpbHVyZRgFIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSDAoEbGFuZRgGIAEoCBIUCgxsYW5lX3F1ZXJpZXMYByABKAgSEwoLc3RhdGVfYnl0ZXMYCCABKAMSEwoLaW50ZXJwcmV0ZXIYCSABKAkSDwoHd2FpdGluZxgKIAMoBBIPCgdyZWFkZXJzGBAgASgIImYKBUVudHJ5Eg0KBWluZGV4GAEgASgEEgwKBHRpbWUYAiABKBASDAoEZGF0YRgDIAEoDBINCgVxdW90YRgEIAEoAxIOCgZjYWxsZXIYBSABKAQSEwoLY2FsbGVyX25hbWUYBiABKAwiqQEKBk5vdGljZRIsCgRraW5kGAEgASgOMh4uZGlhcmNoeS5wbHVnaW4udjEuTm90aWNlLktpbmQSDgoGY2FsbGVyGAIgASgEEgwKBGNhbGwYAyABKAQiUwoES2luZBIPCgtVTlNQRUNJRklFRBAAEhAKDENBTExFUl9FTkRFRBABEhEKDUNBTExfR0lWRU5fVVAQAhIVChFBTExfQ0FMTEVSU19FTkRFRBADIsQBCgxBcHBseVJlcXVlc3QSDQoFYmF0Y2gYASABKAQSKQoHZW50cmllcxgCIAMoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkVudHJ5EgwKBGxhc3QYAyABKAgSDAoEdGltZRgEIAEoEBIMCgRob3N0GAUgASgMEioKB25vdGljZXMYBiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5Ob3RpY2USEQoJbGF0ZV93YWl0GAcgASgIEhEKCWxhdGVfZmlyZRgIIAEoDSIxCgZSZXN1bHQSDQoFdmFsdWUYASABKAwSCwoDZXJyGAIgASgMEgsKA2R1ZRgDIAEoECJjCgZPdXRwdXQSDgoGcmVzdWx0GAEgASgNEgwKBGNhbGwYAiABKAQSDQoFdG9waWMYAyABKAwSDAoEZGF0YRgEIAEoDBILCgNlcnIYBSABKAwSEQoJY29udGludWVzGAYgASgIIogCCgpBcHBseVJlcGx5Eg0KBWJhdGNoGAEgASgEEioKB3Jlc3VsdHMYAiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5SZXN1bHQSDAoEbGFzdBgDIAEoCBIrCgdmYWlsdXJlGAQgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRITCgtzdGF0ZV9ieXRlcxgFIAEoAxIqCgdvdXRwdXRzGAYgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuT3V0cHV0EhQKDHRpbWVyc19maXJlZBgHIAEoDRIWCg50aW1lcnNfZmFpbGluZxgIIAEoBBIVCg10aW1lcl9mYWlsdXJlGAkgASgMIlUKDFF1ZXJ5UmVxdWVzdBIMCgRkYXRhGAEgASgMEg0KBWluZGV4GAIgASgEEgwKBHRpbWUYAyABKBASCgoCaWQYBCABKAQSDgoGY2FuY2VsGAUgASgIIlQKClF1ZXJ5UmVwbHkSDQoFdmFsdWUYASABKAwSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSCgoCaWQYAyABKAQiRwoNU2VsZWN0UmVxdWVzdBIRCglzdGF0ZW1lbnQYASABKAkSEAoIcm93c19tYXgYAiABKA0SEQoJYnl0ZXNfbWF4GAMgASgNImcKC1NlbGVjdFJlcGx5Eg8KB2NvbHVtbnMYASADKAkSDAoEcm93cxgCIAMoDBIMCgRtb3JlGAMgASgIEisKB2ZhaWx1cmUYBCABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIhIKEENoZWNrRmlsZVJlcXVlc3QiTwoOQ2hlY2tGaWxlUmVwbHkSEAoIZmluZGluZ3MYASADKAkSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUiMgoPU25hcHNob3RSZXF1ZXN0EhAKCGhhbmRvdmVyGAEgASgIEg0KBXBhZ2VzGAIgASgIIogBCg1TbmFwc2hvdFJlcGx5EhAKCGNhcHR1cmVkGAEgASgIEg0KBWNodW5rGAIgASgMEgsKA2VuZBgDIAEoCBIMCgRzaXplGAQgASgEEisKB2ZhaWx1cmUYBSABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEg4KBmludGFjdBgGIAEoCCJ7CgxTbmFwc2hvdEluZm8SDQoFaW5kZXgYASABKAQSDAoEdGltZRgCIAEoEBIMCgRuYW1lGAMgASgJEg8KB3ZlcnNpb24YBCABKAkSDAoEc2l6ZRgFIAEoEhIMCgRob3N0GAYgASgMEhMKC2Ryb3BfZmllbGRzGAcgAygJIngKDlJlc3RvcmVSZXF1ZXN0Ei0KBGluZm8YASABKAsyHy5kaWFyY2h5LnBsdWdpbi52MS5TbmFwc2hvdEluZm8SDQoFY2h1bmsYAiABKAwSCwoDZW5kGAMgASgIEgwKBHNpemUYBCABKAQSDQoFYWJvcnQYBSABKAkiUAoMUmVzdG9yZVJlcGx5EisKB2ZhaWx1cmUYASABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEhMKC3N0YXRlX2J5dGVzGAIgASgDIg8KDURpZ2VzdFJlcXVlc3QiSgoLRGlnZXN0UmVwbHkSDgoGZGlnZXN0GAEgASgMEisKB2ZhaWx1cmUYAiABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIiMKEEZyZWVzUm9vbVJlcXVlc3QSDwoHY29tbWFuZBgBIAEoDCIfCg5GcmVlc1Jvb21SZXBseRINCgVmcmVlcxgBIAEoCCJNCg9FeGFtcGxlc1JlcXVlc3QSDwoHcXVlcmllcxgBIAEoCBIMCgRzZWVkGAIgASgEEg0KBWNvdW50GAMgASgNEgwKBG5leHQYBCABKAgiTgoNRXhhbXBsZXNSZXBseRIQCghleGFtcGxlcxgBIAMoDBIrCgdmYWlsdXJlGAIgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSK+AQoQSW52YXJpYW50UmVxdWVzdBInCgVlbnRyeRgBIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkVudHJ5EioKB25vdGljZXMYAiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5Ob3RpY2USKQoGcmVzdWx0GAMgASgLMhkuZGlhcmNoeS5wbHVnaW4udjEuUmVzdWx0EioKB291dHB1dHMYBCADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5PdXRwdXQiPAoOSW52YXJpYW50UmVwbHkSKgoGYnJva2VuGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIOCgxDbG9zZVJlcXVlc3QiOQoKQ2xvc2VSZXBseRIrCgdmYWlsdXJlGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIPCg1BdHRlbmRSZXF1ZXN0Ig0KC0F0dGVuZFJlcGx5MowICgdNYWNoaW5lEkQKBE9wZW4SHi5kaWFyY2h5LnBsdWdpbi52MS5PcGVuUmVxdWVzdBocLmRpYXJjaHkucGx1Z2luLnYxLk9wZW5SZXBseRJLCgVBcHBseRIfLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVxdWVzdBodLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVwbHkoATABEkcKBVF1ZXJ5Eh8uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXBseRJKCgZTZWxlY3QSIC5kaWFyY2h5LnBsdWdpbi52MS5TZWxlY3RSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuU2VsZWN0UmVwbHkSUwoJQ2hlY2tGaWxlEiMuZGlhcmNoeS5wbHVnaW4udjEuQ2hlY2tGaWxlUmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkNoZWNrRmlsZVJlcGx5ElIKCFNuYXBzaG90EiIuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXF1ZXN0GiAuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXBseTABEk8KB1Jlc3RvcmUSIS5kaWFyY2h5LnBsdWdpbi52MS5SZXN0b3JlUmVxdWVzdBofLmRpYXJjaHkucGx1Z2luLnYxLlJlc3RvcmVSZXBseSgBEkoKBkRpZ2VzdBIgLmRpYXJjaHkucGx1Z2luLnYxLkRpZ2VzdFJlcXVlc3QaHi5kaWFyY2h5LnBsdWdpbi52MS5EaWdlc3RSZXBseRJTCglGcmVlc1Jvb20SIy5kaWFyY2h5LnBsdWdpbi52MS5GcmVlc1Jvb21SZXF1ZXN0GiEuZGlhcmNoeS5wbHVnaW4udjEuRnJlZXNSb29tUmVwbHkSUgoIRXhhbXBsZXMSIi5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcXVlc3QaIC5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcGx5MAESUwoJSW52YXJpYW50EiMuZGlhcmNoeS5wbHVnaW4udjEuSW52YXJpYW50UmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkludmFyaWFudFJlcGx5EkcKBUNsb3NlEh8uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXBseRJMCgZBdHRlbmQSIC5kaWFyY2h5LnBsdWdpbi52MS5BdHRlbmRSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuQXR0ZW5kUmVwbHkwAUIqWihnaXRodWIuY29tL2RpYXJjaHkvZGlhcmNoeS9wbHVnaW5zL2ZzbXBiYgZwcm90bzM");
 
 /**
  * Failure is an error that the machine returned. The gRPC status is only for errors of
@@ -40,6 +40,13 @@ export type Failure = Message<"diarchy.plugin.v1.Failure"> & {
    * @generated from field: diarchy.plugin.v1.Crash crash = 3;
    */
   crash?: Crash | undefined;
+
+  /**
+   * damaged: the cause is damage in the machine's own file, so another replica may succeed.
+   *
+   * @generated from field: bool damaged = 14;
+   */
+  damaged: boolean;
 };
 
 /**
@@ -249,6 +256,20 @@ export type Capabilities = Message<"diarchy.plugin.v1.Capabilities"> & {
    * @generated from field: bool waiting = 13;
    */
   waiting: boolean;
+
+  /**
+   * canonical_snapshots: replicas with the same program, interpreter and commands write the
+   * same bytes in a snapshot, also after a restore. The host compares hashes of them, and may
+   * quarantine a replica whose hash differs.
+   *
+   * @generated from field: bool canonical_snapshots = 14;
+   */
+  canonicalSnapshots: boolean;
+
+  /**
+   * @generated from field: bool check_file = 15;
+   */
+  checkFile: boolean;
 
   /**
    * late_timers: the machine has ticks, and heeds late_wait and late_fire of ApplyRequest.
@@ -869,6 +890,46 @@ export const SelectReplySchema: GenMessage<SelectReply> = /*@__PURE__*/
   messageDesc(file_fsm, 14);
 
 /**
+ * @generated from message diarchy.plugin.v1.CheckFileRequest
+ */
+export type CheckFileRequest = Message<"diarchy.plugin.v1.CheckFileRequest"> & {
+};
+
+/**
+ * Describes the message diarchy.plugin.v1.CheckFileRequest.
+ * Use `create(CheckFileRequestSchema)` to create a new message.
+ */
+export const CheckFileRequestSchema: GenMessage<CheckFileRequest> = /*@__PURE__*/
+  messageDesc(file_fsm, 15);
+
+/**
+ * @generated from message diarchy.plugin.v1.CheckFileReply
+ */
+export type CheckFileReply = Message<"diarchy.plugin.v1.CheckFileReply"> & {
+  /**
+   * findings has one line for each thing that is wrong, and is empty if the file is sound. The
+   * host keeps the first 10.
+   *
+   * @generated from field: repeated string findings = 1;
+   */
+  findings: string[];
+
+  /**
+   * failure: the check was not completed. That says nothing about the file.
+   *
+   * @generated from field: diarchy.plugin.v1.Failure failure = 2;
+   */
+  failure?: Failure | undefined;
+};
+
+/**
+ * Describes the message diarchy.plugin.v1.CheckFileReply.
+ * Use `create(CheckFileReplySchema)` to create a new message.
+ */
+export const CheckFileReplySchema: GenMessage<CheckFileReply> = /*@__PURE__*/
+  messageDesc(file_fsm, 16);
+
+/**
  * @generated from message diarchy.plugin.v1.SnapshotRequest
  */
 export type SnapshotRequest = Message<"diarchy.plugin.v1.SnapshotRequest"> & {
@@ -894,7 +955,7 @@ export type SnapshotRequest = Message<"diarchy.plugin.v1.SnapshotRequest"> & {
  * Use `create(SnapshotRequestSchema)` to create a new message.
  */
 export const SnapshotRequestSchema: GenMessage<SnapshotRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 15);
+  messageDesc(file_fsm, 17);
 
 /**
  * @generated from message diarchy.plugin.v1.SnapshotReply
@@ -944,7 +1005,7 @@ export type SnapshotReply = Message<"diarchy.plugin.v1.SnapshotReply"> & {
  * Use `create(SnapshotReplySchema)` to create a new message.
  */
 export const SnapshotReplySchema: GenMessage<SnapshotReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 16);
+  messageDesc(file_fsm, 18);
 
 /**
  * @generated from message diarchy.plugin.v1.SnapshotInfo
@@ -996,7 +1057,7 @@ export type SnapshotInfo = Message<"diarchy.plugin.v1.SnapshotInfo"> & {
  * Use `create(SnapshotInfoSchema)` to create a new message.
  */
 export const SnapshotInfoSchema: GenMessage<SnapshotInfo> = /*@__PURE__*/
-  messageDesc(file_fsm, 17);
+  messageDesc(file_fsm, 19);
 
 /**
  * @generated from message diarchy.plugin.v1.RestoreRequest
@@ -1040,7 +1101,7 @@ export type RestoreRequest = Message<"diarchy.plugin.v1.RestoreRequest"> & {
  * Use `create(RestoreRequestSchema)` to create a new message.
  */
 export const RestoreRequestSchema: GenMessage<RestoreRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 18);
+  messageDesc(file_fsm, 20);
 
 /**
  * @generated from message diarchy.plugin.v1.RestoreReply
@@ -1062,7 +1123,7 @@ export type RestoreReply = Message<"diarchy.plugin.v1.RestoreReply"> & {
  * Use `create(RestoreReplySchema)` to create a new message.
  */
 export const RestoreReplySchema: GenMessage<RestoreReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 19);
+  messageDesc(file_fsm, 21);
 
 /**
  * @generated from message diarchy.plugin.v1.DigestRequest
@@ -1075,7 +1136,7 @@ export type DigestRequest = Message<"diarchy.plugin.v1.DigestRequest"> & {
  * Use `create(DigestRequestSchema)` to create a new message.
  */
 export const DigestRequestSchema: GenMessage<DigestRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 20);
+  messageDesc(file_fsm, 22);
 
 /**
  * @generated from message diarchy.plugin.v1.DigestReply
@@ -1097,7 +1158,7 @@ export type DigestReply = Message<"diarchy.plugin.v1.DigestReply"> & {
  * Use `create(DigestReplySchema)` to create a new message.
  */
 export const DigestReplySchema: GenMessage<DigestReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 21);
+  messageDesc(file_fsm, 23);
 
 /**
  * @generated from message diarchy.plugin.v1.FreesRoomRequest
@@ -1114,7 +1175,7 @@ export type FreesRoomRequest = Message<"diarchy.plugin.v1.FreesRoomRequest"> & {
  * Use `create(FreesRoomRequestSchema)` to create a new message.
  */
 export const FreesRoomRequestSchema: GenMessage<FreesRoomRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 22);
+  messageDesc(file_fsm, 24);
 
 /**
  * @generated from message diarchy.plugin.v1.FreesRoomReply
@@ -1133,7 +1194,7 @@ export type FreesRoomReply = Message<"diarchy.plugin.v1.FreesRoomReply"> & {
  * Use `create(FreesRoomReplySchema)` to create a new message.
  */
 export const FreesRoomReplySchema: GenMessage<FreesRoomReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 23);
+  messageDesc(file_fsm, 25);
 
 /**
  * @generated from message diarchy.plugin.v1.ExamplesRequest
@@ -1171,7 +1232,7 @@ export type ExamplesRequest = Message<"diarchy.plugin.v1.ExamplesRequest"> & {
  * Use `create(ExamplesRequestSchema)` to create a new message.
  */
 export const ExamplesRequestSchema: GenMessage<ExamplesRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 24);
+  messageDesc(file_fsm, 26);
 
 /**
  * ExamplesReply contains some of the examples, about 1 MiB at most. The end of the
@@ -1196,7 +1257,7 @@ export type ExamplesReply = Message<"diarchy.plugin.v1.ExamplesReply"> & {
  * Use `create(ExamplesReplySchema)` to create a new message.
  */
 export const ExamplesReplySchema: GenMessage<ExamplesReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 25);
+  messageDesc(file_fsm, 27);
 
 /**
  * InvariantRequest has the command or tick that the machine has just executed. It is
@@ -1235,7 +1296,7 @@ export type InvariantRequest = Message<"diarchy.plugin.v1.InvariantRequest"> & {
  * Use `create(InvariantRequestSchema)` to create a new message.
  */
 export const InvariantRequestSchema: GenMessage<InvariantRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 26);
+  messageDesc(file_fsm, 28);
 
 /**
  * @generated from message diarchy.plugin.v1.InvariantReply
@@ -1254,7 +1315,7 @@ export type InvariantReply = Message<"diarchy.plugin.v1.InvariantReply"> & {
  * Use `create(InvariantReplySchema)` to create a new message.
  */
 export const InvariantReplySchema: GenMessage<InvariantReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 27);
+  messageDesc(file_fsm, 29);
 
 /**
  * @generated from message diarchy.plugin.v1.CloseRequest
@@ -1267,7 +1328,7 @@ export type CloseRequest = Message<"diarchy.plugin.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 28);
+  messageDesc(file_fsm, 30);
 
 /**
  * @generated from message diarchy.plugin.v1.CloseReply
@@ -1284,7 +1345,7 @@ export type CloseReply = Message<"diarchy.plugin.v1.CloseReply"> & {
  * Use `create(CloseReplySchema)` to create a new message.
  */
 export const CloseReplySchema: GenMessage<CloseReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 29);
+  messageDesc(file_fsm, 31);
 
 /**
  * @generated from message diarchy.plugin.v1.AttendRequest
@@ -1297,7 +1358,7 @@ export type AttendRequest = Message<"diarchy.plugin.v1.AttendRequest"> & {
  * Use `create(AttendRequestSchema)` to create a new message.
  */
 export const AttendRequestSchema: GenMessage<AttendRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 30);
+  messageDesc(file_fsm, 32);
 
 /**
  * @generated from message diarchy.plugin.v1.AttendReply
@@ -1310,13 +1371,13 @@ export type AttendReply = Message<"diarchy.plugin.v1.AttendReply"> & {
  * Use `create(AttendReplySchema)` to create a new message.
  */
 export const AttendReplySchema: GenMessage<AttendReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 31);
+  messageDesc(file_fsm, 33);
 
 /**
  * Machine is one replica's state machine. Each process serves exactly one. The host
  * calls Open once and first, and Close last. In between it runs at most one of these at
  * a time: a batch on Apply, Snapshot up to its first message, Restore, Digest, Invariant,
- * Examples with next. It may call Query and Select at any time after Open.
+ * Examples with next. It may call Query, Select and CheckFile at any time after Open.
  * package fsm describes what each call has to do.
  *
  * @generated from service diarchy.plugin.v1.Machine
@@ -1361,6 +1422,18 @@ export const Machine: GenService<{
     methodKind: "unary";
     input: typeof SelectRequestSchema;
     output: typeof SelectReplySchema;
+  },
+  /**
+   * CheckFile looks for damage in all of the machine's file, also in its indexes. It must hold
+   * up no batch, must end when the call is canceled, and never loses the machine. The host
+   * calls it only if the capabilities announce it.
+   *
+   * @generated from rpc diarchy.plugin.v1.Machine.CheckFile
+   */
+  checkFile: {
+    methodKind: "unary";
+    input: typeof CheckFileRequestSchema;
+    output: typeof CheckFileReplySchema;
   },
   /**
    * Snapshot captures the state before it sends its first message. After that message
