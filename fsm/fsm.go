@@ -127,6 +127,9 @@ type Opened struct {
 	// CheckFile, if set, looks for damage in a durable machine's files.
 	CheckFile CheckFile `json:"-"`
 
+	// TakeOver, if set, lets an upgrade pass the machine's files on. It needs Capabilities.Durable.
+	TakeOver TakeOver `json:"-"`
+
 	// Lost is closed when the machine is lost between two calls, because its process
 	// ended. It is nil for a machine within the host's process. Only the host sets it.
 	Lost <-chan struct{} `json:"-"`

@@ -3326,7 +3326,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\x8b\x13\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xdc\x13\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3346,7 +3346,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"TryUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
 	"\n" +
-	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12H\n" +
+	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12O\n" +
+	"\rExpectUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12H\n" +
 	"\aInspect\x12\x1f.diarchy.peer.v1.InspectRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12B\n" +
 	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12E\n" +
 	"\vAcceptState\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
@@ -3461,62 +3462,64 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	38, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
 	38, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
 	38, // 27: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	29, // 28: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
-	40, // 29: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	41, // 30: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	42, // 31: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	43, // 32: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	44, // 33: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	45, // 34: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	46, // 35: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	46, // 36: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	47, // 37: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	48, // 38: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	8,  // 39: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	9,  // 40: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	6,  // 41: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	1,  // 42: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	2,  // 43: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	3,  // 44: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	0,  // 45: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 46: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	13, // 47: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	18, // 48: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	17, // 49: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	9,  // 50: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	27, // 51: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	31, // 52: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	21, // 53: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	24, // 54: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	24, // 55: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	9,  // 56: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	33, // 57: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	36, // 58: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	9,  // 59: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	49, // 60: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	49, // 61: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	39, // 62: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	49, // 63: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	9,  // 64: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	9,  // 65: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	9,  // 66: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	9,  // 67: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	48, // 68: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	9,  // 69: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	48, // 70: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	48, // 71: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	48, // 72: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	49, // 73: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	9,  // 74: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	9,  // 75: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	6,  // 76: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	1,  // 77: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	9,  // 78: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	4,  // 79: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	48, // 80: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	9,  // 81: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	47, // [47:82] is the sub-list for method output_type
-	12, // [12:47] is the sub-list for method input_type
+	38, // 28: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	29, // 29: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	40, // 30: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	41, // 31: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	42, // 32: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	43, // 33: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	44, // 34: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	45, // 35: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	46, // 36: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	46, // 37: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	47, // 38: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	48, // 39: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	8,  // 40: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	9,  // 41: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	6,  // 42: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	1,  // 43: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	2,  // 44: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	3,  // 45: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	0,  // 46: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 47: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	13, // 48: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	18, // 49: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	17, // 50: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	9,  // 51: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	27, // 52: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	31, // 53: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	21, // 54: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	24, // 55: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	24, // 56: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	9,  // 57: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	33, // 58: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	36, // 59: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	9,  // 60: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	49, // 61: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	49, // 62: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	39, // 63: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	39, // 64: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	49, // 65: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	9,  // 66: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	9,  // 67: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	9,  // 68: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	9,  // 69: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	48, // 70: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	9,  // 71: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	48, // 72: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	48, // 73: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	48, // 74: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	49, // 75: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	9,  // 76: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	9,  // 77: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	6,  // 78: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	1,  // 79: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	9,  // 80: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	4,  // 81: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	48, // 82: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	9,  // 83: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	48, // [48:84] is the sub-list for method output_type
+	12, // [12:48] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name

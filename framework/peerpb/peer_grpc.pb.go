@@ -25,41 +25,42 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Peer_Propose_FullMethodName      = "/diarchy.peer.v1.Peer/Propose"
-	Peer_Query_FullMethodName        = "/diarchy.peer.v1.Peer/Query"
-	Peer_Queries_FullMethodName      = "/diarchy.peer.v1.Peer/Queries"
-	Peer_Session_FullMethodName      = "/diarchy.peer.v1.Peer/Session"
-	Peer_Tail_FullMethodName         = "/diarchy.peer.v1.Peer/Tail"
-	Peer_WaitIndex_FullMethodName    = "/diarchy.peer.v1.Peer/WaitIndex"
-	Peer_Events_FullMethodName       = "/diarchy.peer.v1.Peer/Events"
-	Peer_AwaitCalls_FullMethodName   = "/diarchy.peer.v1.Peer/AwaitCalls"
-	Peer_GiveUp_FullMethodName       = "/diarchy.peer.v1.Peer/GiveUp"
-	Peer_KeepAlive_FullMethodName    = "/diarchy.peer.v1.Peer/KeepAlive"
-	Peer_Status_FullMethodName       = "/diarchy.peer.v1.Peer/Status"
-	Peer_Catalogue_FullMethodName    = "/diarchy.peer.v1.Peer/Catalogue"
-	Peer_Member_FullMethodName       = "/diarchy.peer.v1.Peer/Member"
-	Peer_Upgrade_FullMethodName      = "/diarchy.peer.v1.Peer/Upgrade"
-	Peer_TryUpgrade_FullMethodName   = "/diarchy.peer.v1.Peer/TryUpgrade"
-	Peer_TryMachine_FullMethodName   = "/diarchy.peer.v1.Peer/TryMachine"
-	Peer_Inspect_FullMethodName      = "/diarchy.peer.v1.Peer/Inspect"
-	Peer_Rebuild_FullMethodName      = "/diarchy.peer.v1.Peer/Rebuild"
-	Peer_AcceptState_FullMethodName  = "/diarchy.peer.v1.Peer/AcceptState"
-	Peer_TakeState_FullMethodName    = "/diarchy.peer.v1.Peer/TakeState"
-	Peer_Resolve_FullMethodName      = "/diarchy.peer.v1.Peer/Resolve"
-	Peer_Payload_FullMethodName      = "/diarchy.peer.v1.Peer/Payload"
-	Peer_Stage_FullMethodName        = "/diarchy.peer.v1.Peer/Stage"
-	Peer_Backup_FullMethodName       = "/diarchy.peer.v1.Peer/Backup"
-	Peer_Export_FullMethodName       = "/diarchy.peer.v1.Peer/Export"
-	Peer_Lend_FullMethodName         = "/diarchy.peer.v1.Peer/Lend"
-	Peer_Restore_FullMethodName      = "/diarchy.peer.v1.Peer/Restore"
-	Peer_PrepareLevel_FullMethodName = "/diarchy.peer.v1.Peer/PrepareLevel"
-	Peer_Depart_FullMethodName       = "/diarchy.peer.v1.Peer/Depart"
-	Peer_Greet_FullMethodName        = "/diarchy.peer.v1.Peer/Greet"
-	Peer_Witness_FullMethodName      = "/diarchy.peer.v1.Peer/Witness"
-	Peer_Probe_FullMethodName        = "/diarchy.peer.v1.Peer/Probe"
-	Peer_Measure_FullMethodName      = "/diarchy.peer.v1.Peer/Measure"
-	Peer_Program_FullMethodName      = "/diarchy.peer.v1.Peer/Program"
-	Peer_TakeProgram_FullMethodName  = "/diarchy.peer.v1.Peer/TakeProgram"
+	Peer_Propose_FullMethodName       = "/diarchy.peer.v1.Peer/Propose"
+	Peer_Query_FullMethodName         = "/diarchy.peer.v1.Peer/Query"
+	Peer_Queries_FullMethodName       = "/diarchy.peer.v1.Peer/Queries"
+	Peer_Session_FullMethodName       = "/diarchy.peer.v1.Peer/Session"
+	Peer_Tail_FullMethodName          = "/diarchy.peer.v1.Peer/Tail"
+	Peer_WaitIndex_FullMethodName     = "/diarchy.peer.v1.Peer/WaitIndex"
+	Peer_Events_FullMethodName        = "/diarchy.peer.v1.Peer/Events"
+	Peer_AwaitCalls_FullMethodName    = "/diarchy.peer.v1.Peer/AwaitCalls"
+	Peer_GiveUp_FullMethodName        = "/diarchy.peer.v1.Peer/GiveUp"
+	Peer_KeepAlive_FullMethodName     = "/diarchy.peer.v1.Peer/KeepAlive"
+	Peer_Status_FullMethodName        = "/diarchy.peer.v1.Peer/Status"
+	Peer_Catalogue_FullMethodName     = "/diarchy.peer.v1.Peer/Catalogue"
+	Peer_Member_FullMethodName        = "/diarchy.peer.v1.Peer/Member"
+	Peer_Upgrade_FullMethodName       = "/diarchy.peer.v1.Peer/Upgrade"
+	Peer_TryUpgrade_FullMethodName    = "/diarchy.peer.v1.Peer/TryUpgrade"
+	Peer_TryMachine_FullMethodName    = "/diarchy.peer.v1.Peer/TryMachine"
+	Peer_ExpectUpgrade_FullMethodName = "/diarchy.peer.v1.Peer/ExpectUpgrade"
+	Peer_Inspect_FullMethodName       = "/diarchy.peer.v1.Peer/Inspect"
+	Peer_Rebuild_FullMethodName       = "/diarchy.peer.v1.Peer/Rebuild"
+	Peer_AcceptState_FullMethodName   = "/diarchy.peer.v1.Peer/AcceptState"
+	Peer_TakeState_FullMethodName     = "/diarchy.peer.v1.Peer/TakeState"
+	Peer_Resolve_FullMethodName       = "/diarchy.peer.v1.Peer/Resolve"
+	Peer_Payload_FullMethodName       = "/diarchy.peer.v1.Peer/Payload"
+	Peer_Stage_FullMethodName         = "/diarchy.peer.v1.Peer/Stage"
+	Peer_Backup_FullMethodName        = "/diarchy.peer.v1.Peer/Backup"
+	Peer_Export_FullMethodName        = "/diarchy.peer.v1.Peer/Export"
+	Peer_Lend_FullMethodName          = "/diarchy.peer.v1.Peer/Lend"
+	Peer_Restore_FullMethodName       = "/diarchy.peer.v1.Peer/Restore"
+	Peer_PrepareLevel_FullMethodName  = "/diarchy.peer.v1.Peer/PrepareLevel"
+	Peer_Depart_FullMethodName        = "/diarchy.peer.v1.Peer/Depart"
+	Peer_Greet_FullMethodName         = "/diarchy.peer.v1.Peer/Greet"
+	Peer_Witness_FullMethodName       = "/diarchy.peer.v1.Peer/Witness"
+	Peer_Probe_FullMethodName         = "/diarchy.peer.v1.Peer/Probe"
+	Peer_Measure_FullMethodName       = "/diarchy.peer.v1.Peer/Measure"
+	Peer_Program_FullMethodName       = "/diarchy.peer.v1.Peer/Program"
+	Peer_TakeProgram_FullMethodName   = "/diarchy.peer.v1.Peer/TakeProgram"
 )
 
 // PeerClient is the client API for Peer service.
@@ -101,6 +102,8 @@ type PeerClient interface {
 	TryUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error)
+	// ExpectUpgrade lets this node's replica start a machine to which the group is about to change.
+	ExpectUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error)
 	// Inspect shows the state or the activity of a group's machine, on the leader.
 	Inspect(ctx context.Context, in *InspectRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
@@ -325,6 +328,16 @@ func (c *peerClient) TryMachine(ctx context.Context, in *MachineRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(MachineReply)
 	err := c.cc.Invoke(ctx, Peer_TryMachine_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) ExpectUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(MachineReply)
+	err := c.cc.Invoke(ctx, Peer_ExpectUpgrade_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -608,6 +621,8 @@ type PeerServer interface {
 	TryUpgrade(context.Context, *MachineRequest) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(context.Context, *MachineRequest) (*MachineReply, error)
+	// ExpectUpgrade lets this node's replica start a machine to which the group is about to change.
+	ExpectUpgrade(context.Context, *MachineRequest) (*MachineReply, error)
 	// Inspect shows the state or the activity of a group's machine, on the leader.
 	Inspect(context.Context, *InspectRequest) (*ReportReply, error)
 	// Rebuild has a node's replica take the state of the leader's, on the leader.
@@ -710,6 +725,9 @@ func (UnimplementedPeerServer) TryUpgrade(context.Context, *MachineRequest) (*Re
 }
 func (UnimplementedPeerServer) TryMachine(context.Context, *MachineRequest) (*MachineReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TryMachine not implemented")
+}
+func (UnimplementedPeerServer) ExpectUpgrade(context.Context, *MachineRequest) (*MachineReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method ExpectUpgrade not implemented")
 }
 func (UnimplementedPeerServer) Inspect(context.Context, *InspectRequest) (*ReportReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Inspect not implemented")
@@ -1044,6 +1062,24 @@ func _Peer_TryMachine_Handler(srv interface{}, ctx context.Context, dec func(int
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PeerServer).TryMachine(ctx, req.(*MachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_ExpectUpgrade_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(MachineRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).ExpectUpgrade(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_ExpectUpgrade_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).ExpectUpgrade(ctx, req.(*MachineRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1402,6 +1438,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TryMachine",
 			Handler:    _Peer_TryMachine_Handler,
+		},
+		{
+			MethodName: "ExpectUpgrade",
+			Handler:    _Peer_ExpectUpgrade_Handler,
 		},
 		{
 			MethodName: "Inspect",

@@ -189,6 +189,75 @@ func (Notice_Kind) EnumDescriptor() ([]byte, []int) {
 	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{6, 0}
 }
 
+// The old version gets the first two. The new one was opened in an empty directory, and
+// gets the others in their order.
+type TakeOverRequest_Step int32
+
+const (
+	TakeOverRequest_UNSPECIFIED TakeOverRequest_Step = 0
+	// An upgrade is coming. Batches may follow.
+	TakeOverRequest_OFFER TakeOverRequest_Step = 1
+	// It has not come, or was aborted. The new version has ended.
+	TakeOverRequest_KEEP TakeOverRequest_Step = 2
+	// Read from dir what takes long, beside the old version's batches. Change nothing.
+	TakeOverRequest_SURVEY TakeOverRequest_Step = 3
+	// Run the new migrations on dir in a transaction that stays open. Invariant sees it.
+	TakeOverRequest_PREPARE TakeOverRequest_Step = 4
+	// Store host and commit; with migrations, sync. The directory has another name by now.
+	TakeOverRequest_COMMIT TakeOverRequest_Step = 5
+	// dir is the final name of the directory, which is now the machine's own.
+	TakeOverRequest_MOVE_IN TakeOverRequest_Step = 6
+)
+
+// Enum value maps for TakeOverRequest_Step.
+var (
+	TakeOverRequest_Step_name = map[int32]string{
+		0: "UNSPECIFIED",
+		1: "OFFER",
+		2: "KEEP",
+		3: "SURVEY",
+		4: "PREPARE",
+		5: "COMMIT",
+		6: "MOVE_IN",
+	}
+	TakeOverRequest_Step_value = map[string]int32{
+		"UNSPECIFIED": 0,
+		"OFFER":       1,
+		"KEEP":        2,
+		"SURVEY":      3,
+		"PREPARE":     4,
+		"COMMIT":      5,
+		"MOVE_IN":     6,
+	}
+)
+
+func (x TakeOverRequest_Step) Enum() *TakeOverRequest_Step {
+	p := new(TakeOverRequest_Step)
+	*p = x
+	return p
+}
+
+func (x TakeOverRequest_Step) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (TakeOverRequest_Step) Descriptor() protoreflect.EnumDescriptor {
+	return file_plugins_fsmpb_fsm_proto_enumTypes[3].Descriptor()
+}
+
+func (TakeOverRequest_Step) Type() protoreflect.EnumType {
+	return &file_plugins_fsmpb_fsm_proto_enumTypes[3]
+}
+
+func (x TakeOverRequest_Step) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use TakeOverRequest_Step.Descriptor instead.
+func (TakeOverRequest_Step) EnumDescriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30, 0}
+}
+
 // Failure is an error that the machine returned. The gRPC status is only for errors of
 // the transport.
 type Failure struct {
@@ -365,7 +434,9 @@ type Capabilities struct {
 	CanonicalSnapshots bool `protobuf:"varint,14,opt,name=canonical_snapshots,json=canonicalSnapshots,proto3" json:"canonical_snapshots,omitempty"`
 	CheckFile          bool `protobuf:"varint,15,opt,name=check_file,json=checkFile,proto3" json:"check_file,omitempty"`
 	// late_timers: the machine has ticks, and heeds late_wait and late_fire of ApplyRequest.
-	LateTimers    bool `protobuf:"varint,18,opt,name=late_timers,json=lateTimers,proto3" json:"late_timers,omitempty"`
+	LateTimers bool `protobuf:"varint,18,opt,name=late_timers,json=lateTimers,proto3" json:"late_timers,omitempty"`
+	// take_over: the machine has sql, keeps its files as the libraries do, and has TakeOver.
+	TakeOver      bool `protobuf:"varint,20,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -508,6 +579,13 @@ func (x *Capabilities) GetCheckFile() bool {
 func (x *Capabilities) GetLateTimers() bool {
 	if x != nil {
 		return x.LateTimers
+	}
+	return false
+}
+
+func (x *Capabilities) GetTakeOver() bool {
+	if x != nil {
+		return x.TakeOver
 	}
 	return false
 }
@@ -2408,6 +2486,128 @@ func (x *InvariantReply) GetBroken() *Failure {
 	return nil
 }
 
+type TakeOverRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Step          TakeOverRequest_Step   `protobuf:"varint,1,opt,name=step,proto3,enum=diarchy.plugin.v1.TakeOverRequest_Step" json:"step,omitempty"`
+	Dir           string                 `protobuf:"bytes,2,opt,name=dir,proto3" json:"dir,omitempty"`
+	Host          []byte                 `protobuf:"bytes,3,opt,name=host,proto3" json:"host,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeOverRequest) Reset() {
+	*x = TakeOverRequest{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeOverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeOverRequest) ProtoMessage() {}
+
+func (x *TakeOverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeOverRequest.ProtoReflect.Descriptor instead.
+func (*TakeOverRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+}
+
+func (x *TakeOverRequest) GetStep() TakeOverRequest_Step {
+	if x != nil {
+		return x.Step
+	}
+	return TakeOverRequest_UNSPECIFIED
+}
+
+func (x *TakeOverRequest) GetDir() string {
+	if x != nil {
+		return x.Dir
+	}
+	return ""
+}
+
+func (x *TakeOverRequest) GetHost() []byte {
+	if x != nil {
+		return x.Host
+	}
+	return nil
+}
+
+type TakeOverReply struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Failure *Failure               `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	// migrated answers PREPARE: there were new migrations.
+	Migrated bool `protobuf:"varint,2,opt,name=migrated,proto3" json:"migrated,omitempty"`
+	// state_bytes answers MOVE_IN.
+	StateBytes    int64 `protobuf:"varint,3,opt,name=state_bytes,json=stateBytes,proto3" json:"state_bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeOverReply) Reset() {
+	*x = TakeOverReply{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeOverReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeOverReply) ProtoMessage() {}
+
+func (x *TakeOverReply) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeOverReply.ProtoReflect.Descriptor instead.
+func (*TakeOverReply) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+}
+
+func (x *TakeOverReply) GetFailure() *Failure {
+	if x != nil {
+		return x.Failure
+	}
+	return nil
+}
+
+func (x *TakeOverReply) GetMigrated() bool {
+	if x != nil {
+		return x.Migrated
+	}
+	return false
+}
+
+func (x *TakeOverReply) GetStateBytes() int64 {
+	if x != nil {
+		return x.StateBytes
+	}
+	return 0
+}
+
 type CloseRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2416,7 +2616,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2428,7 +2628,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2441,7 +2641,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 type CloseReply struct {
@@ -2453,7 +2653,7 @@ type CloseReply struct {
 
 func (x *CloseReply) Reset() {
 	*x = CloseReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2465,7 +2665,7 @@ func (x *CloseReply) String() string {
 func (*CloseReply) ProtoMessage() {}
 
 func (x *CloseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2478,7 +2678,7 @@ func (x *CloseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseReply.ProtoReflect.Descriptor instead.
 func (*CloseReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *CloseReply) GetFailure() *Failure {
@@ -2496,7 +2696,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2508,7 +2708,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2521,7 +2721,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 type AttendReply struct {
@@ -2532,7 +2732,7 @@ type AttendReply struct {
 
 func (x *AttendReply) Reset() {
 	*x = AttendReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2544,7 +2744,7 @@ func (x *AttendReply) String() string {
 func (*AttendReply) ProtoMessage() {}
 
 func (x *AttendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2557,7 +2757,7 @@ func (x *AttendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendReply.ProtoReflect.Descriptor instead.
 func (*AttendReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 var File_plugins_fsmpb_fsm_proto protoreflect.FileDescriptor
@@ -2588,7 +2788,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\xd3\x03\n" +
+	"\x06IMPORT\x10\x04\"\xf0\x03\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2608,7 +2808,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\n" +
 	"check_file\x18\x0f \x01(\bR\tcheckFile\x12\x1f\n" +
 	"\vlate_timers\x18\x12 \x01(\bR\n" +
-	"lateTimers\"\x7f\n" +
+	"lateTimers\x12\x1b\n" +
+	"\ttake_over\x18\x14 \x01(\bR\btakeOver\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
@@ -2752,13 +2953,32 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06result\x18\x03 \x01(\v2\x19.diarchy.plugin.v1.ResultR\x06result\x123\n" +
 	"\aoutputs\x18\x04 \x03(\v2\x19.diarchy.plugin.v1.OutputR\aoutputs\"D\n" +
 	"\x0eInvariantReply\x122\n" +
-	"\x06broken\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\x06broken\"\x0e\n" +
+	"\x06broken\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\x06broken\"\xd4\x01\n" +
+	"\x0fTakeOverRequest\x12;\n" +
+	"\x04step\x18\x01 \x01(\x0e2'.diarchy.plugin.v1.TakeOverRequest.StepR\x04step\x12\x10\n" +
+	"\x03dir\x18\x02 \x01(\tR\x03dir\x12\x12\n" +
+	"\x04host\x18\x03 \x01(\fR\x04host\"^\n" +
+	"\x04Step\x12\x0f\n" +
+	"\vUNSPECIFIED\x10\x00\x12\t\n" +
+	"\x05OFFER\x10\x01\x12\b\n" +
+	"\x04KEEP\x10\x02\x12\n" +
+	"\n" +
+	"\x06SURVEY\x10\x03\x12\v\n" +
+	"\aPREPARE\x10\x04\x12\n" +
+	"\n" +
+	"\x06COMMIT\x10\x05\x12\v\n" +
+	"\aMOVE_IN\x10\x06\"\x82\x01\n" +
+	"\rTakeOverReply\x124\n" +
+	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x1a\n" +
+	"\bmigrated\x18\x02 \x01(\bR\bmigrated\x12\x1f\n" +
+	"\vstate_bytes\x18\x03 \x01(\x03R\n" +
+	"stateBytes\"\x0e\n" +
 	"\fCloseRequest\"B\n" +
 	"\n" +
 	"CloseReply\x124\n" +
 	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x0f\n" +
 	"\rAttendRequest\"\r\n" +
-	"\vAttendReply2\x8c\b\n" +
+	"\vAttendReply2\xde\b\n" +
 	"\aMachine\x12D\n" +
 	"\x04Open\x12\x1e.diarchy.plugin.v1.OpenRequest\x1a\x1c.diarchy.plugin.v1.OpenReply\x12K\n" +
 	"\x05Apply\x12\x1f.diarchy.plugin.v1.ApplyRequest\x1a\x1d.diarchy.plugin.v1.ApplyReply(\x010\x01\x12G\n" +
@@ -2770,7 +2990,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06Digest\x12 .diarchy.plugin.v1.DigestRequest\x1a\x1e.diarchy.plugin.v1.DigestReply\x12S\n" +
 	"\tFreesRoom\x12#.diarchy.plugin.v1.FreesRoomRequest\x1a!.diarchy.plugin.v1.FreesRoomReply\x12R\n" +
 	"\bExamples\x12\".diarchy.plugin.v1.ExamplesRequest\x1a .diarchy.plugin.v1.ExamplesReply0\x01\x12S\n" +
-	"\tInvariant\x12#.diarchy.plugin.v1.InvariantRequest\x1a!.diarchy.plugin.v1.InvariantReply\x12G\n" +
+	"\tInvariant\x12#.diarchy.plugin.v1.InvariantRequest\x1a!.diarchy.plugin.v1.InvariantReply\x12P\n" +
+	"\bTakeOver\x12\".diarchy.plugin.v1.TakeOverRequest\x1a .diarchy.plugin.v1.TakeOverReply\x12G\n" +
 	"\x05Close\x12\x1f.diarchy.plugin.v1.CloseRequest\x1a\x1d.diarchy.plugin.v1.CloseReply\x12L\n" +
 	"\x06Attend\x12 .diarchy.plugin.v1.AttendRequest\x1a\x1e.diarchy.plugin.v1.AttendReply0\x01B*Z(github.com/diarchy/diarchy/plugins/fsmpbb\x06proto3"
 
@@ -2786,104 +3007,111 @@ func file_plugins_fsmpb_fsm_proto_rawDescGZIP() []byte {
 	return file_plugins_fsmpb_fsm_proto_rawDescData
 }
 
-var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 34)
+var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
+var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
 var file_plugins_fsmpb_fsm_proto_goTypes = []any{
-	(Crash_Source)(0),        // 0: diarchy.plugin.v1.Crash.Source
-	(Crash_Cause)(0),         // 1: diarchy.plugin.v1.Crash.Cause
-	(Notice_Kind)(0),         // 2: diarchy.plugin.v1.Notice.Kind
-	(*Failure)(nil),          // 3: diarchy.plugin.v1.Failure
-	(*Crash)(nil),            // 4: diarchy.plugin.v1.Crash
-	(*Capabilities)(nil),     // 5: diarchy.plugin.v1.Capabilities
-	(*OpenRequest)(nil),      // 6: diarchy.plugin.v1.OpenRequest
-	(*OpenReply)(nil),        // 7: diarchy.plugin.v1.OpenReply
-	(*Entry)(nil),            // 8: diarchy.plugin.v1.Entry
-	(*Notice)(nil),           // 9: diarchy.plugin.v1.Notice
-	(*ApplyRequest)(nil),     // 10: diarchy.plugin.v1.ApplyRequest
-	(*Result)(nil),           // 11: diarchy.plugin.v1.Result
-	(*Output)(nil),           // 12: diarchy.plugin.v1.Output
-	(*ApplyReply)(nil),       // 13: diarchy.plugin.v1.ApplyReply
-	(*QueryRequest)(nil),     // 14: diarchy.plugin.v1.QueryRequest
-	(*QueryReply)(nil),       // 15: diarchy.plugin.v1.QueryReply
-	(*SelectRequest)(nil),    // 16: diarchy.plugin.v1.SelectRequest
-	(*SelectReply)(nil),      // 17: diarchy.plugin.v1.SelectReply
-	(*CheckFileRequest)(nil), // 18: diarchy.plugin.v1.CheckFileRequest
-	(*CheckFileReply)(nil),   // 19: diarchy.plugin.v1.CheckFileReply
-	(*SnapshotRequest)(nil),  // 20: diarchy.plugin.v1.SnapshotRequest
-	(*SnapshotReply)(nil),    // 21: diarchy.plugin.v1.SnapshotReply
-	(*SnapshotInfo)(nil),     // 22: diarchy.plugin.v1.SnapshotInfo
-	(*RestoreRequest)(nil),   // 23: diarchy.plugin.v1.RestoreRequest
-	(*RestoreReply)(nil),     // 24: diarchy.plugin.v1.RestoreReply
-	(*DigestRequest)(nil),    // 25: diarchy.plugin.v1.DigestRequest
-	(*DigestReply)(nil),      // 26: diarchy.plugin.v1.DigestReply
-	(*FreesRoomRequest)(nil), // 27: diarchy.plugin.v1.FreesRoomRequest
-	(*FreesRoomReply)(nil),   // 28: diarchy.plugin.v1.FreesRoomReply
-	(*ExamplesRequest)(nil),  // 29: diarchy.plugin.v1.ExamplesRequest
-	(*ExamplesReply)(nil),    // 30: diarchy.plugin.v1.ExamplesReply
-	(*InvariantRequest)(nil), // 31: diarchy.plugin.v1.InvariantRequest
-	(*InvariantReply)(nil),   // 32: diarchy.plugin.v1.InvariantReply
-	(*CloseRequest)(nil),     // 33: diarchy.plugin.v1.CloseRequest
-	(*CloseReply)(nil),       // 34: diarchy.plugin.v1.CloseReply
-	(*AttendRequest)(nil),    // 35: diarchy.plugin.v1.AttendRequest
-	(*AttendReply)(nil),      // 36: diarchy.plugin.v1.AttendReply
+	(Crash_Source)(0),         // 0: diarchy.plugin.v1.Crash.Source
+	(Crash_Cause)(0),          // 1: diarchy.plugin.v1.Crash.Cause
+	(Notice_Kind)(0),          // 2: diarchy.plugin.v1.Notice.Kind
+	(TakeOverRequest_Step)(0), // 3: diarchy.plugin.v1.TakeOverRequest.Step
+	(*Failure)(nil),           // 4: diarchy.plugin.v1.Failure
+	(*Crash)(nil),             // 5: diarchy.plugin.v1.Crash
+	(*Capabilities)(nil),      // 6: diarchy.plugin.v1.Capabilities
+	(*OpenRequest)(nil),       // 7: diarchy.plugin.v1.OpenRequest
+	(*OpenReply)(nil),         // 8: diarchy.plugin.v1.OpenReply
+	(*Entry)(nil),             // 9: diarchy.plugin.v1.Entry
+	(*Notice)(nil),            // 10: diarchy.plugin.v1.Notice
+	(*ApplyRequest)(nil),      // 11: diarchy.plugin.v1.ApplyRequest
+	(*Result)(nil),            // 12: diarchy.plugin.v1.Result
+	(*Output)(nil),            // 13: diarchy.plugin.v1.Output
+	(*ApplyReply)(nil),        // 14: diarchy.plugin.v1.ApplyReply
+	(*QueryRequest)(nil),      // 15: diarchy.plugin.v1.QueryRequest
+	(*QueryReply)(nil),        // 16: diarchy.plugin.v1.QueryReply
+	(*SelectRequest)(nil),     // 17: diarchy.plugin.v1.SelectRequest
+	(*SelectReply)(nil),       // 18: diarchy.plugin.v1.SelectReply
+	(*CheckFileRequest)(nil),  // 19: diarchy.plugin.v1.CheckFileRequest
+	(*CheckFileReply)(nil),    // 20: diarchy.plugin.v1.CheckFileReply
+	(*SnapshotRequest)(nil),   // 21: diarchy.plugin.v1.SnapshotRequest
+	(*SnapshotReply)(nil),     // 22: diarchy.plugin.v1.SnapshotReply
+	(*SnapshotInfo)(nil),      // 23: diarchy.plugin.v1.SnapshotInfo
+	(*RestoreRequest)(nil),    // 24: diarchy.plugin.v1.RestoreRequest
+	(*RestoreReply)(nil),      // 25: diarchy.plugin.v1.RestoreReply
+	(*DigestRequest)(nil),     // 26: diarchy.plugin.v1.DigestRequest
+	(*DigestReply)(nil),       // 27: diarchy.plugin.v1.DigestReply
+	(*FreesRoomRequest)(nil),  // 28: diarchy.plugin.v1.FreesRoomRequest
+	(*FreesRoomReply)(nil),    // 29: diarchy.plugin.v1.FreesRoomReply
+	(*ExamplesRequest)(nil),   // 30: diarchy.plugin.v1.ExamplesRequest
+	(*ExamplesReply)(nil),     // 31: diarchy.plugin.v1.ExamplesReply
+	(*InvariantRequest)(nil),  // 32: diarchy.plugin.v1.InvariantRequest
+	(*InvariantReply)(nil),    // 33: diarchy.plugin.v1.InvariantReply
+	(*TakeOverRequest)(nil),   // 34: diarchy.plugin.v1.TakeOverRequest
+	(*TakeOverReply)(nil),     // 35: diarchy.plugin.v1.TakeOverReply
+	(*CloseRequest)(nil),      // 36: diarchy.plugin.v1.CloseRequest
+	(*CloseReply)(nil),        // 37: diarchy.plugin.v1.CloseReply
+	(*AttendRequest)(nil),     // 38: diarchy.plugin.v1.AttendRequest
+	(*AttendReply)(nil),       // 39: diarchy.plugin.v1.AttendReply
 }
 var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
-	4,  // 0: diarchy.plugin.v1.Failure.crash:type_name -> diarchy.plugin.v1.Crash
+	5,  // 0: diarchy.plugin.v1.Failure.crash:type_name -> diarchy.plugin.v1.Crash
 	0,  // 1: diarchy.plugin.v1.Crash.source:type_name -> diarchy.plugin.v1.Crash.Source
 	1,  // 2: diarchy.plugin.v1.Crash.cause:type_name -> diarchy.plugin.v1.Crash.Cause
-	5,  // 3: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
-	3,  // 4: diarchy.plugin.v1.OpenReply.failure:type_name -> diarchy.plugin.v1.Failure
+	6,  // 3: diarchy.plugin.v1.OpenReply.capabilities:type_name -> diarchy.plugin.v1.Capabilities
+	4,  // 4: diarchy.plugin.v1.OpenReply.failure:type_name -> diarchy.plugin.v1.Failure
 	2,  // 5: diarchy.plugin.v1.Notice.kind:type_name -> diarchy.plugin.v1.Notice.Kind
-	8,  // 6: diarchy.plugin.v1.ApplyRequest.entries:type_name -> diarchy.plugin.v1.Entry
-	9,  // 7: diarchy.plugin.v1.ApplyRequest.notices:type_name -> diarchy.plugin.v1.Notice
-	11, // 8: diarchy.plugin.v1.ApplyReply.results:type_name -> diarchy.plugin.v1.Result
-	3,  // 9: diarchy.plugin.v1.ApplyReply.failure:type_name -> diarchy.plugin.v1.Failure
-	12, // 10: diarchy.plugin.v1.ApplyReply.outputs:type_name -> diarchy.plugin.v1.Output
-	3,  // 11: diarchy.plugin.v1.QueryReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 12: diarchy.plugin.v1.SelectReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 13: diarchy.plugin.v1.CheckFileReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 14: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
-	22, // 15: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
-	3,  // 16: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 17: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
-	3,  // 18: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
-	8,  // 19: diarchy.plugin.v1.InvariantRequest.entry:type_name -> diarchy.plugin.v1.Entry
-	9,  // 20: diarchy.plugin.v1.InvariantRequest.notices:type_name -> diarchy.plugin.v1.Notice
-	11, // 21: diarchy.plugin.v1.InvariantRequest.result:type_name -> diarchy.plugin.v1.Result
-	12, // 22: diarchy.plugin.v1.InvariantRequest.outputs:type_name -> diarchy.plugin.v1.Output
-	3,  // 23: diarchy.plugin.v1.InvariantReply.broken:type_name -> diarchy.plugin.v1.Failure
-	3,  // 24: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
-	6,  // 25: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
-	10, // 26: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
-	14, // 27: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
-	16, // 28: diarchy.plugin.v1.Machine.Select:input_type -> diarchy.plugin.v1.SelectRequest
-	18, // 29: diarchy.plugin.v1.Machine.CheckFile:input_type -> diarchy.plugin.v1.CheckFileRequest
-	20, // 30: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
-	23, // 31: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
-	25, // 32: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
-	27, // 33: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
-	29, // 34: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
-	31, // 35: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
-	33, // 36: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
-	35, // 37: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
-	7,  // 38: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
-	13, // 39: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
-	15, // 40: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
-	17, // 41: diarchy.plugin.v1.Machine.Select:output_type -> diarchy.plugin.v1.SelectReply
-	19, // 42: diarchy.plugin.v1.Machine.CheckFile:output_type -> diarchy.plugin.v1.CheckFileReply
-	21, // 43: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
-	24, // 44: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
-	26, // 45: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
-	28, // 46: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
-	30, // 47: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
-	32, // 48: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
-	34, // 49: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
-	36, // 50: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
-	38, // [38:51] is the sub-list for method output_type
-	25, // [25:38] is the sub-list for method input_type
-	25, // [25:25] is the sub-list for extension type_name
-	25, // [25:25] is the sub-list for extension extendee
-	0,  // [0:25] is the sub-list for field type_name
+	9,  // 6: diarchy.plugin.v1.ApplyRequest.entries:type_name -> diarchy.plugin.v1.Entry
+	10, // 7: diarchy.plugin.v1.ApplyRequest.notices:type_name -> diarchy.plugin.v1.Notice
+	12, // 8: diarchy.plugin.v1.ApplyReply.results:type_name -> diarchy.plugin.v1.Result
+	4,  // 9: diarchy.plugin.v1.ApplyReply.failure:type_name -> diarchy.plugin.v1.Failure
+	13, // 10: diarchy.plugin.v1.ApplyReply.outputs:type_name -> diarchy.plugin.v1.Output
+	4,  // 11: diarchy.plugin.v1.QueryReply.failure:type_name -> diarchy.plugin.v1.Failure
+	4,  // 12: diarchy.plugin.v1.SelectReply.failure:type_name -> diarchy.plugin.v1.Failure
+	4,  // 13: diarchy.plugin.v1.CheckFileReply.failure:type_name -> diarchy.plugin.v1.Failure
+	4,  // 14: diarchy.plugin.v1.SnapshotReply.failure:type_name -> diarchy.plugin.v1.Failure
+	23, // 15: diarchy.plugin.v1.RestoreRequest.info:type_name -> diarchy.plugin.v1.SnapshotInfo
+	4,  // 16: diarchy.plugin.v1.RestoreReply.failure:type_name -> diarchy.plugin.v1.Failure
+	4,  // 17: diarchy.plugin.v1.DigestReply.failure:type_name -> diarchy.plugin.v1.Failure
+	4,  // 18: diarchy.plugin.v1.ExamplesReply.failure:type_name -> diarchy.plugin.v1.Failure
+	9,  // 19: diarchy.plugin.v1.InvariantRequest.entry:type_name -> diarchy.plugin.v1.Entry
+	10, // 20: diarchy.plugin.v1.InvariantRequest.notices:type_name -> diarchy.plugin.v1.Notice
+	12, // 21: diarchy.plugin.v1.InvariantRequest.result:type_name -> diarchy.plugin.v1.Result
+	13, // 22: diarchy.plugin.v1.InvariantRequest.outputs:type_name -> diarchy.plugin.v1.Output
+	4,  // 23: diarchy.plugin.v1.InvariantReply.broken:type_name -> diarchy.plugin.v1.Failure
+	3,  // 24: diarchy.plugin.v1.TakeOverRequest.step:type_name -> diarchy.plugin.v1.TakeOverRequest.Step
+	4,  // 25: diarchy.plugin.v1.TakeOverReply.failure:type_name -> diarchy.plugin.v1.Failure
+	4,  // 26: diarchy.plugin.v1.CloseReply.failure:type_name -> diarchy.plugin.v1.Failure
+	7,  // 27: diarchy.plugin.v1.Machine.Open:input_type -> diarchy.plugin.v1.OpenRequest
+	11, // 28: diarchy.plugin.v1.Machine.Apply:input_type -> diarchy.plugin.v1.ApplyRequest
+	15, // 29: diarchy.plugin.v1.Machine.Query:input_type -> diarchy.plugin.v1.QueryRequest
+	17, // 30: diarchy.plugin.v1.Machine.Select:input_type -> diarchy.plugin.v1.SelectRequest
+	19, // 31: diarchy.plugin.v1.Machine.CheckFile:input_type -> diarchy.plugin.v1.CheckFileRequest
+	21, // 32: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
+	24, // 33: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
+	26, // 34: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
+	28, // 35: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
+	30, // 36: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
+	32, // 37: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
+	34, // 38: diarchy.plugin.v1.Machine.TakeOver:input_type -> diarchy.plugin.v1.TakeOverRequest
+	36, // 39: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
+	38, // 40: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
+	8,  // 41: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
+	14, // 42: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
+	16, // 43: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
+	18, // 44: diarchy.plugin.v1.Machine.Select:output_type -> diarchy.plugin.v1.SelectReply
+	20, // 45: diarchy.plugin.v1.Machine.CheckFile:output_type -> diarchy.plugin.v1.CheckFileReply
+	22, // 46: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
+	25, // 47: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
+	27, // 48: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
+	29, // 49: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
+	31, // 50: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
+	33, // 51: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
+	35, // 52: diarchy.plugin.v1.Machine.TakeOver:output_type -> diarchy.plugin.v1.TakeOverReply
+	37, // 53: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
+	39, // 54: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
+	41, // [41:55] is the sub-list for method output_type
+	27, // [27:41] is the sub-list for method input_type
+	27, // [27:27] is the sub-list for extension type_name
+	27, // [27:27] is the sub-list for extension extendee
+	0,  // [0:27] is the sub-list for field type_name
 }
 
 func init() { file_plugins_fsmpb_fsm_proto_init() }
@@ -2896,8 +3124,8 @@ func file_plugins_fsmpb_fsm_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_fsmpb_fsm_proto_rawDesc), len(file_plugins_fsmpb_fsm_proto_rawDesc)),
-			NumEnums:      3,
-			NumMessages:   34,
+			NumEnums:      4,
+			NumMessages:   36,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -33,6 +33,7 @@ const (
 	Machine_FreesRoom_FullMethodName = "/diarchy.plugin.v1.Machine/FreesRoom"
 	Machine_Examples_FullMethodName  = "/diarchy.plugin.v1.Machine/Examples"
 	Machine_Invariant_FullMethodName = "/diarchy.plugin.v1.Machine/Invariant"
+	Machine_TakeOver_FullMethodName  = "/diarchy.plugin.v1.Machine/TakeOver"
 	Machine_Close_FullMethodName     = "/diarchy.plugin.v1.Machine/Close"
 	Machine_Attend_FullMethodName    = "/diarchy.plugin.v1.Machine/Attend"
 )
@@ -78,6 +79,10 @@ type MachineClient interface {
 	// Invariant checks what must always hold. It changes nothing. The host calls it only
 	// if the capabilities announce it: in tests, and on the new version in an upgrade.
 	Invariant(ctx context.Context, in *InvariantRequest, opts ...grpc.CallOption) (*InvariantReply, error)
+	// TakeOver is one step of an upgrade in which the new version goes on with the files of
+	// the old one. The host calls it only if both announce take_over, and never beside a batch
+	// or a restore. After a failure it closes the machine.
+	TakeOver(ctx context.Context, in *TakeOverRequest, opts ...grpc.CallOption) (*TakeOverReply, error)
 	// Close closes the machine. Then the process should end by itself once its standard
 	// input is closed. Otherwise the host kills it.
 	Close(ctx context.Context, in *CloseRequest, opts ...grpc.CallOption) (*CloseReply, error)
@@ -229,6 +234,16 @@ func (c *machineClient) Invariant(ctx context.Context, in *InvariantRequest, opt
 	return out, nil
 }
 
+func (c *machineClient) TakeOver(ctx context.Context, in *TakeOverRequest, opts ...grpc.CallOption) (*TakeOverReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(TakeOverReply)
+	err := c.cc.Invoke(ctx, Machine_TakeOver_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *machineClient) Close(ctx context.Context, in *CloseRequest, opts ...grpc.CallOption) (*CloseReply, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(CloseReply)
@@ -299,6 +314,10 @@ type MachineServer interface {
 	// Invariant checks what must always hold. It changes nothing. The host calls it only
 	// if the capabilities announce it: in tests, and on the new version in an upgrade.
 	Invariant(context.Context, *InvariantRequest) (*InvariantReply, error)
+	// TakeOver is one step of an upgrade in which the new version goes on with the files of
+	// the old one. The host calls it only if both announce take_over, and never beside a batch
+	// or a restore. After a failure it closes the machine.
+	TakeOver(context.Context, *TakeOverRequest) (*TakeOverReply, error)
 	// Close closes the machine. Then the process should end by itself once its standard
 	// input is closed. Otherwise the host kills it.
 	Close(context.Context, *CloseRequest) (*CloseReply, error)
@@ -348,6 +367,9 @@ func (UnimplementedMachineServer) Examples(*ExamplesRequest, grpc.ServerStreamin
 }
 func (UnimplementedMachineServer) Invariant(context.Context, *InvariantRequest) (*InvariantReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Invariant not implemented")
+}
+func (UnimplementedMachineServer) TakeOver(context.Context, *TakeOverRequest) (*TakeOverReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method TakeOver not implemented")
 }
 func (UnimplementedMachineServer) Close(context.Context, *CloseRequest) (*CloseReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Close not implemented")
@@ -538,6 +560,24 @@ func _Machine_Invariant_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Machine_TakeOver_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TakeOverRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServer).TakeOver(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Machine_TakeOver_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServer).TakeOver(ctx, req.(*TakeOverRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Machine_Close_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(CloseRequest)
 	if err := dec(in); err != nil {
@@ -601,6 +641,10 @@ var Machine_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Invariant",
 			Handler:    _Machine_Invariant_Handler,
+		},
+		{
+			MethodName: "TakeOver",
+			Handler:    _Machine_TakeOver_Handler,
 		},
 		{
 			MethodName: "Close",

@@ -149,6 +149,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 		Invariant: c.invariant(r.GetCapabilities().GetInvariant()),
 		Select:    c.selects(r.GetCapabilities().GetSql()),
 		CheckFile: c.checkFile(r.GetCapabilities().GetCheckFile()),
+		TakeOver:  c.takeOver(r.GetCapabilities().GetTakeOver()),
 		Capabilities: fsm.Capabilities{
 			Digest:  r.GetCapabilities().GetDigest(),
 			Durable: r.GetCapabilities().GetDurable(),

@@ -40,6 +40,7 @@ type Server struct {
 	commands, queries, next fsm.Examples             // set by Open
 	invariant               fsm.Invariant            // likewise
 	selects                 fsm.Select               // likewise
+	takeOver                fsm.TakeOver             // likewise
 	size                    func() int64             // likewise
 	failing                 func() fsm.FailingTimers // likewise
 	checkFile               fsm.CheckFile            // likewise
@@ -72,6 +73,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 	s.commands, s.queries, s.next, s.invariant, s.selects, s.size = o.Commands, o.Queries, o.Next, o.Invariant, o.Select, o.Size
 	s.durable, s.resultBytes, s.failing = o.Capabilities.Durable, int(r.GetResultBytes()), o.FailingTimers
 	s.checkFile = o.CheckFile
+	s.takeOver = o.TakeOver
 	if s.events.Lane != nil {
 		go s.serveLane(s.events.Lane)
 	}
@@ -82,7 +84,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
 			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers, Invariant: o.Invariant != nil, Next: o.Next != nil,
 			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil, QueriesIgnoreTime: o.Capabilities.QueriesIgnoreTime,
-			Waiting: o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers,
+			Waiting: o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers, TakeOver: o.TakeOver != nil,
 			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil,
 		},
 	}, nil

@@ -13,7 +13,7 @@ import type { Message } from "@bufbuild/protobuf";
  * Describes the file fsm.proto.
  */
 export const file_fsm: GenFile = /*@__PURE__*/
-  fileDesc("Cglmc20ucHJvdG8SEWRpYXJjaHkucGx1Z2luLnYxImkKB0ZhaWx1cmUSEwoLdW5zdXBwb3J0ZWQYASABKAgSDwoHbWVzc2FnZRgCIAEoCRInCgVjcmFzaBgDIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoEg8KB2RhbWFnZWQYDiABKAginQIKBUNyYXNoEi8KBnNvdXJjZRgBIAEoDjIfLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoLlNvdXJjZRItCgVjYXVzZRgCIAEoDjIeLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoLkNhdXNlEg8KB2NvbW1hbmQYAyABKAQSDAoEdGV4dBgEIAEoCSJECgZTb3VyY2USFgoSU09VUkNFX1VOU1BFQ0lGSUVEEAASCwoHQ09NTUFORBABEgkKBVRJTUVSEAISCgoGTk9USUNFEAMiTwoFQ2F1c2USFQoRQ0FVU0VfVU5TUEVDSUZJRUQQABINCglFWENFUFRJT04QARIKCgZNRU1PUlkQAhIICgRESVNLEAMSCgoGSU1QT1JUEAQiswIKDENhcGFiaWxpdGllcxIOCgZkaWdlc3QYASABKAgSDwoHZHVyYWJsZRgCIAEoCBINCgV0aWNrcxgDIAEoCBIQCghjb21tYW5kcxgEIAEoCBIPCgdxdWVyaWVzGAUgASgIEg0KBXF1b3RhGAYgASgIEhsKE3F1ZXJpZXNfaWdub3JlX3RpbWUYByABKAgSDgoGZXZlbnRzGAggASgIEg8KB2NhbGxlcnMYCSABKAgSEQoJaW52YXJpYW50GAogASgIEgwKBG5leHQYCyABKAgSCwoDc3FsGAwgASgIEg8KB3dhaXRpbmcYDSABKAgSGwoTY2Fub25pY2FsX3NuYXBzaG90cxgOIAEoCBISCgpjaGVja19maWxlGA8gASgIEhMKC2xhdGVfdGltZXJzGBIgASgIIlcKC09wZW5SZXF1ZXN0EgsKA2RpchgBIAEoCRIVCg1jb21tYW5kX2J5dGVzGAIgASgDEhQKDHJlc3VsdF9ieXRlcxgDIAEoAxIOCgZyZWFkZXIYECABKAgijAIKCU9wZW5SZXBseRIMCgRuYW1lGAEgASgJEg8KB3ZlcnNpb24YAiABKAkSNQoMY2FwYWJpbGl0aWVzGAMgASgLMh8uZGlhcmNoeS5wbHVnaW4udjEuQ2FwYWJpbGl0aWVzEgwKBGhvc3QYBCABKAwSKwoHZmFpbHVyZRgFIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSDAoEbGFuZRgGIAEoCBIUCgxsYW5lX3F1ZXJpZXMYByABKAgSEwoLc3RhdGVfYnl0ZXMYCCABKAMSEwoLaW50ZXJwcmV0ZXIYCSABKAkSDwoHd2FpdGluZxgKIAMoBBIPCgdyZWFkZXJzGBAgASgIImYKBUVudHJ5Eg0KBWluZGV4GAEgASgEEgwKBHRpbWUYAiABKBASDAoEZGF0YRgDIAEoDBINCgVxdW90YRgEIAEoAxIOCgZjYWxsZXIYBSABKAQSEwoLY2FsbGVyX25hbWUYBiABKAwiqQEKBk5vdGljZRIsCgRraW5kGAEgASgOMh4uZGlhcmNoeS5wbHVnaW4udjEuTm90aWNlLktpbmQSDgoGY2FsbGVyGAIgASgEEgwKBGNhbGwYAyABKAQiUwoES2luZBIPCgtVTlNQRUNJRklFRBAAEhAKDENBTExFUl9FTkRFRBABEhEKDUNBTExfR0lWRU5fVVAQAhIVChFBTExfQ0FMTEVSU19FTkRFRBADIsQBCgxBcHBseVJlcXVlc3QSDQoFYmF0Y2gYASABKAQSKQoHZW50cmllcxgCIAMoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkVudHJ5EgwKBGxhc3QYAyABKAgSDAoEdGltZRgEIAEoEBIMCgRob3N0GAUgASgMEioKB25vdGljZXMYBiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5Ob3RpY2USEQoJbGF0ZV93YWl0GAcgASgIEhEKCWxhdGVfZmlyZRgIIAEoDSIxCgZSZXN1bHQSDQoFdmFsdWUYASABKAwSCwoDZXJyGAIgASgMEgsKA2R1ZRgDIAEoECJjCgZPdXRwdXQSDgoGcmVzdWx0GAEgASgNEgwKBGNhbGwYAiABKAQSDQoFdG9waWMYAyABKAwSDAoEZGF0YRgEIAEoDBILCgNlcnIYBSABKAwSEQoJY29udGludWVzGAYgASgIIogCCgpBcHBseVJlcGx5Eg0KBWJhdGNoGAEgASgEEioKB3Jlc3VsdHMYAiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5SZXN1bHQSDAoEbGFzdBgDIAEoCBIrCgdmYWlsdXJlGAQgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRITCgtzdGF0ZV9ieXRlcxgFIAEoAxIqCgdvdXRwdXRzGAYgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuT3V0cHV0EhQKDHRpbWVyc19maXJlZBgHIAEoDRIWCg50aW1lcnNfZmFpbGluZxgIIAEoBBIVCg10aW1lcl9mYWlsdXJlGAkgASgMIlUKDFF1ZXJ5UmVxdWVzdBIMCgRkYXRhGAEgASgMEg0KBWluZGV4GAIgASgEEgwKBHRpbWUYAyABKBASCgoCaWQYBCABKAQSDgoGY2FuY2VsGAUgASgIIlQKClF1ZXJ5UmVwbHkSDQoFdmFsdWUYASABKAwSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSCgoCaWQYAyABKAQiRwoNU2VsZWN0UmVxdWVzdBIRCglzdGF0ZW1lbnQYASABKAkSEAoIcm93c19tYXgYAiABKA0SEQoJYnl0ZXNfbWF4GAMgASgNImcKC1NlbGVjdFJlcGx5Eg8KB2NvbHVtbnMYASADKAkSDAoEcm93cxgCIAMoDBIMCgRtb3JlGAMgASgIEisKB2ZhaWx1cmUYBCABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIhIKEENoZWNrRmlsZVJlcXVlc3QiTwoOQ2hlY2tGaWxlUmVwbHkSEAoIZmluZGluZ3MYASADKAkSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUiMgoPU25hcHNob3RSZXF1ZXN0EhAKCGhhbmRvdmVyGAEgASgIEg0KBXBhZ2VzGAIgASgIIogBCg1TbmFwc2hvdFJlcGx5EhAKCGNhcHR1cmVkGAEgASgIEg0KBWNodW5rGAIgASgMEgsKA2VuZBgDIAEoCBIMCgRzaXplGAQgASgEEisKB2ZhaWx1cmUYBSABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEg4KBmludGFjdBgGIAEoCCJ7CgxTbmFwc2hvdEluZm8SDQoFaW5kZXgYASABKAQSDAoEdGltZRgCIAEoEBIMCgRuYW1lGAMgASgJEg8KB3ZlcnNpb24YBCABKAkSDAoEc2l6ZRgFIAEoEhIMCgRob3N0GAYgASgMEhMKC2Ryb3BfZmllbGRzGAcgAygJIngKDlJlc3RvcmVSZXF1ZXN0Ei0KBGluZm8YASABKAsyHy5kaWFyY2h5LnBsdWdpbi52MS5TbmFwc2hvdEluZm8SDQoFY2h1bmsYAiABKAwSCwoDZW5kGAMgASgIEgwKBHNpemUYBCABKAQSDQoFYWJvcnQYBSABKAkiUAoMUmVzdG9yZVJlcGx5EisKB2ZhaWx1cmUYASABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEhMKC3N0YXRlX2J5dGVzGAIgASgDIg8KDURpZ2VzdFJlcXVlc3QiSgoLRGlnZXN0UmVwbHkSDgoGZGlnZXN0GAEgASgMEisKB2ZhaWx1cmUYAiABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIiMKEEZyZWVzUm9vbVJlcXVlc3QSDwoHY29tbWFuZBgBIAEoDCIfCg5GcmVlc1Jvb21SZXBseRINCgVmcmVlcxgBIAEoCCJNCg9FeGFtcGxlc1JlcXVlc3QSDwoHcXVlcmllcxgBIAEoCBIMCgRzZWVkGAIgASgEEg0KBWNvdW50GAMgASgNEgwKBG5leHQYBCABKAgiTgoNRXhhbXBsZXNSZXBseRIQCghleGFtcGxlcxgBIAMoDBIrCgdmYWlsdXJlGAIgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSK+AQoQSW52YXJpYW50UmVxdWVzdBInCgVlbnRyeRgBIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkVudHJ5EioKB25vdGljZXMYAiADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5Ob3RpY2USKQoGcmVzdWx0GAMgASgLMhkuZGlhcmNoeS5wbHVnaW4udjEuUmVzdWx0EioKB291dHB1dHMYBCADKAsyGS5kaWFyY2h5LnBsdWdpbi52MS5PdXRwdXQiPAoOSW52YXJpYW50UmVwbHkSKgoGYnJva2VuGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIOCgxDbG9zZVJlcXVlc3QiOQoKQ2xvc2VSZXBseRIrCgdmYWlsdXJlGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIPCg1BdHRlbmRSZXF1ZXN0Ig0KC0F0dGVuZFJlcGx5MowICgdNYWNoaW5lEkQKBE9wZW4SHi5kaWFyY2h5LnBsdWdpbi52MS5PcGVuUmVxdWVzdBocLmRpYXJjaHkucGx1Z2luLnYxLk9wZW5SZXBseRJLCgVBcHBseRIfLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVxdWVzdBodLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVwbHkoATABEkcKBVF1ZXJ5Eh8uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXBseRJKCgZTZWxlY3QSIC5kaWFyY2h5LnBsdWdpbi52MS5TZWxlY3RSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuU2VsZWN0UmVwbHkSUwoJQ2hlY2tGaWxlEiMuZGlhcmNoeS5wbHVnaW4udjEuQ2hlY2tGaWxlUmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkNoZWNrRmlsZVJlcGx5ElIKCFNuYXBzaG90EiIuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXF1ZXN0GiAuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXBseTABEk8KB1Jlc3RvcmUSIS5kaWFyY2h5LnBsdWdpbi52MS5SZXN0b3JlUmVxdWVzdBofLmRpYXJjaHkucGx1Z2luLnYxLlJlc3RvcmVSZXBseSgBEkoKBkRpZ2VzdBIgLmRpYXJjaHkucGx1Z2luLnYxLkRpZ2VzdFJlcXVlc3QaHi5kaWFyY2h5LnBsdWdpbi52MS5EaWdlc3RSZXBseRJTCglGcmVlc1Jvb20SIy5kaWFyY2h5LnBsdWdpbi52MS5GcmVlc1Jvb21SZXF1ZXN0GiEuZGlhcmNoeS5wbHVnaW4udjEuRnJlZXNSb29tUmVwbHkSUgoIRXhhbXBsZXMSIi5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcXVlc3QaIC5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcGx5MAESUwoJSW52YXJpYW50EiMuZGlhcmNoeS5wbHVnaW4udjEuSW52YXJpYW50UmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkludmFyaWFudFJlcGx5EkcKBUNsb3NlEh8uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuQ2xvc2VSZXBseRJMCgZBdHRlbmQSIC5kaWFyY2h5LnBsdWdpbi52MS5BdHRlbmRSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuQXR0ZW5kUmVwbHkwAUIqWihnaXRodWIuY29tL2RpYXJjaHkvZGlhcmNoeS9wbHVnaW5zL2ZzbXBiYgZwcm90bzM");
+  fileDesc("Cglmc20ucHJvdG8SEWRpYXJjaHkucGx1Z2luLnYxImkKB0ZhaWx1cmUSEwoLdW5zdXBwb3J0ZWQYASABKAgSDwoHbWVzc2FnZRgCIAEoCRInCgVjcmFzaBgDIAEoCzIYLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoEg8KB2RhbWFnZWQYDiABKAginQIKBUNyYXNoEi8KBnNvdXJjZRgBIAEoDjIfLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoLlNvdXJjZRItCgVjYXVzZRgCIAEoDjIeLmRpYXJjaHkucGx1Z2luLnYxLkNyYXNoLkNhdXNlEg8KB2NvbW1hbmQYAyABKAQSDAoEdGV4dBgEIAEoCSJECgZTb3VyY2USFgoSU09VUkNFX1VOU1BFQ0lGSUVEEAASCwoHQ09NTUFORBABEgkKBVRJTUVSEAISCgoGTk9USUNFEAMiTwoFQ2F1c2USFQoRQ0FVU0VfVU5TUEVDSUZJRUQQABINCglFWENFUFRJT04QARIKCgZNRU1PUlkQAhIICgRESVNLEAMSCgoGSU1QT1JUEAQixgIKDENhcGFiaWxpdGllcxIOCgZkaWdlc3QYASABKAgSDwoHZHVyYWJsZRgCIAEoCBINCgV0aWNrcxgDIAEoCBIQCghjb21tYW5kcxgEIAEoCBIPCgdxdWVyaWVzGAUgASgIEg0KBXF1b3RhGAYgASgIEhsKE3F1ZXJpZXNfaWdub3JlX3RpbWUYByABKAgSDgoGZXZlbnRzGAggASgIEg8KB2NhbGxlcnMYCSABKAgSEQoJaW52YXJpYW50GAogASgIEgwKBG5leHQYCyABKAgSCwoDc3FsGAwgASgIEg8KB3dhaXRpbmcYDSABKAgSGwoTY2Fub25pY2FsX3NuYXBzaG90cxgOIAEoCBISCgpjaGVja19maWxlGA8gASgIEhMKC2xhdGVfdGltZXJzGBIgASgIEhEKCXRha2Vfb3ZlchgUIAEoCCJXCgtPcGVuUmVxdWVzdBILCgNkaXIYASABKAkSFQoNY29tbWFuZF9ieXRlcxgCIAEoAxIUCgxyZXN1bHRfYnl0ZXMYAyABKAMSDgoGcmVhZGVyGBAgASgIIowCCglPcGVuUmVwbHkSDAoEbmFtZRgBIAEoCRIPCgd2ZXJzaW9uGAIgASgJEjUKDGNhcGFiaWxpdGllcxgDIAEoCzIfLmRpYXJjaHkucGx1Z2luLnYxLkNhcGFiaWxpdGllcxIMCgRob3N0GAQgASgMEisKB2ZhaWx1cmUYBSABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEgwKBGxhbmUYBiABKAgSFAoMbGFuZV9xdWVyaWVzGAcgASgIEhMKC3N0YXRlX2J5dGVzGAggASgDEhMKC2ludGVycHJldGVyGAkgASgJEg8KB3dhaXRpbmcYCiADKAQSDwoHcmVhZGVycxgQIAEoCCJmCgVFbnRyeRINCgVpbmRleBgBIAEoBBIMCgR0aW1lGAIgASgQEgwKBGRhdGEYAyABKAwSDQoFcXVvdGEYBCABKAMSDgoGY2FsbGVyGAUgASgEEhMKC2NhbGxlcl9uYW1lGAYgASgMIqkBCgZOb3RpY2USLAoEa2luZBgBIAEoDjIeLmRpYXJjaHkucGx1Z2luLnYxLk5vdGljZS5LaW5kEg4KBmNhbGxlchgCIAEoBBIMCgRjYWxsGAMgASgEIlMKBEtpbmQSDwoLVU5TUEVDSUZJRUQQABIQCgxDQUxMRVJfRU5ERUQQARIRCg1DQUxMX0dJVkVOX1VQEAISFQoRQUxMX0NBTExFUlNfRU5ERUQQAyLEAQoMQXBwbHlSZXF1ZXN0Eg0KBWJhdGNoGAEgASgEEikKB2VudHJpZXMYAiADKAsyGC5kaWFyY2h5LnBsdWdpbi52MS5FbnRyeRIMCgRsYXN0GAMgASgIEgwKBHRpbWUYBCABKBASDAoEaG9zdBgFIAEoDBIqCgdub3RpY2VzGAYgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuTm90aWNlEhEKCWxhdGVfd2FpdBgHIAEoCBIRCglsYXRlX2ZpcmUYCCABKA0iMQoGUmVzdWx0Eg0KBXZhbHVlGAEgASgMEgsKA2VychgCIAEoDBILCgNkdWUYAyABKBAiYwoGT3V0cHV0Eg4KBnJlc3VsdBgBIAEoDRIMCgRjYWxsGAIgASgEEg0KBXRvcGljGAMgASgMEgwKBGRhdGEYBCABKAwSCwoDZXJyGAUgASgMEhEKCWNvbnRpbnVlcxgGIAEoCCKIAgoKQXBwbHlSZXBseRINCgViYXRjaBgBIAEoBBIqCgdyZXN1bHRzGAIgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuUmVzdWx0EgwKBGxhc3QYAyABKAgSKwoHZmFpbHVyZRgEIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUSEwoLc3RhdGVfYnl0ZXMYBSABKAMSKgoHb3V0cHV0cxgGIAMoCzIZLmRpYXJjaHkucGx1Z2luLnYxLk91dHB1dBIUCgx0aW1lcnNfZmlyZWQYByABKA0SFgoOdGltZXJzX2ZhaWxpbmcYCCABKAQSFQoNdGltZXJfZmFpbHVyZRgJIAEoDCJVCgxRdWVyeVJlcXVlc3QSDAoEZGF0YRgBIAEoDBINCgVpbmRleBgCIAEoBBIMCgR0aW1lGAMgASgQEgoKAmlkGAQgASgEEg4KBmNhbmNlbBgFIAEoCCJUCgpRdWVyeVJlcGx5Eg0KBXZhbHVlGAEgASgMEisKB2ZhaWx1cmUYAiABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlEgoKAmlkGAMgASgEIkcKDVNlbGVjdFJlcXVlc3QSEQoJc3RhdGVtZW50GAEgASgJEhAKCHJvd3NfbWF4GAIgASgNEhEKCWJ5dGVzX21heBgDIAEoDSJnCgtTZWxlY3RSZXBseRIPCgdjb2x1bW5zGAEgAygJEgwKBHJvd3MYAiADKAwSDAoEbW9yZRgDIAEoCBIrCgdmYWlsdXJlGAQgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSISChBDaGVja0ZpbGVSZXF1ZXN0Ik8KDkNoZWNrRmlsZVJlcGx5EhAKCGZpbmRpbmdzGAEgAygJEisKB2ZhaWx1cmUYAiABKAsyGi5kaWFyY2h5LnBsdWdpbi52MS5GYWlsdXJlIjIKD1NuYXBzaG90UmVxdWVzdBIQCghoYW5kb3ZlchgBIAEoCBINCgVwYWdlcxgCIAEoCCKIAQoNU25hcHNob3RSZXBseRIQCghjYXB0dXJlZBgBIAEoCBINCgVjaHVuaxgCIAEoDBILCgNlbmQYAyABKAgSDAoEc2l6ZRgEIAEoBBIrCgdmYWlsdXJlGAUgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRIOCgZpbnRhY3QYBiABKAgiewoMU25hcHNob3RJbmZvEg0KBWluZGV4GAEgASgEEgwKBHRpbWUYAiABKBASDAoEbmFtZRgDIAEoCRIPCgd2ZXJzaW9uGAQgASgJEgwKBHNpemUYBSABKBISDAoEaG9zdBgGIAEoDBITCgtkcm9wX2ZpZWxkcxgHIAMoCSJ4Cg5SZXN0b3JlUmVxdWVzdBItCgRpbmZvGAEgASgLMh8uZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RJbmZvEg0KBWNodW5rGAIgASgMEgsKA2VuZBgDIAEoCBIMCgRzaXplGAQgASgEEg0KBWFib3J0GAUgASgJIlAKDFJlc3RvcmVSZXBseRIrCgdmYWlsdXJlGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRITCgtzdGF0ZV9ieXRlcxgCIAEoAyIPCg1EaWdlc3RSZXF1ZXN0IkoKC0RpZ2VzdFJlcGx5Eg4KBmRpZ2VzdBgBIAEoDBIrCgdmYWlsdXJlGAIgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIjChBGcmVlc1Jvb21SZXF1ZXN0Eg8KB2NvbW1hbmQYASABKAwiHwoORnJlZXNSb29tUmVwbHkSDQoFZnJlZXMYASABKAgiTQoPRXhhbXBsZXNSZXF1ZXN0Eg8KB3F1ZXJpZXMYASABKAgSDAoEc2VlZBgCIAEoBBINCgVjb3VudBgDIAEoDRIMCgRuZXh0GAQgASgIIk4KDUV4YW1wbGVzUmVwbHkSEAoIZXhhbXBsZXMYASADKAwSKwoHZmFpbHVyZRgCIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUivgEKEEludmFyaWFudFJlcXVlc3QSJwoFZW50cnkYASABKAsyGC5kaWFyY2h5LnBsdWdpbi52MS5FbnRyeRIqCgdub3RpY2VzGAIgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuTm90aWNlEikKBnJlc3VsdBgDIAEoCzIZLmRpYXJjaHkucGx1Z2luLnYxLlJlc3VsdBIqCgdvdXRwdXRzGAQgAygLMhkuZGlhcmNoeS5wbHVnaW4udjEuT3V0cHV0IjwKDkludmFyaWFudFJlcGx5EioKBmJyb2tlbhgBIAEoCzIaLmRpYXJjaHkucGx1Z2luLnYxLkZhaWx1cmUiwwEKD1Rha2VPdmVyUmVxdWVzdBI1CgRzdGVwGAEgASgOMicuZGlhcmNoeS5wbHVnaW4udjEuVGFrZU92ZXJSZXF1ZXN0LlN0ZXASCwoDZGlyGAIgASgJEgwKBGhvc3QYAyABKAwiXgoEU3RlcBIPCgtVTlNQRUNJRklFRBAAEgkKBU9GRkVSEAESCAoES0VFUBACEgoKBlNVUlZFWRADEgsKB1BSRVBBUkUQBBIKCgZDT01NSVQQBRILCgdNT1ZFX0lOEAYiYwoNVGFrZU92ZXJSZXBseRIrCgdmYWlsdXJlGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZRIQCghtaWdyYXRlZBgCIAEoCBITCgtzdGF0ZV9ieXRlcxgDIAEoAyIOCgxDbG9zZVJlcXVlc3QiOQoKQ2xvc2VSZXBseRIrCgdmYWlsdXJlGAEgASgLMhouZGlhcmNoeS5wbHVnaW4udjEuRmFpbHVyZSIPCg1BdHRlbmRSZXF1ZXN0Ig0KC0F0dGVuZFJlcGx5Mt4ICgdNYWNoaW5lEkQKBE9wZW4SHi5kaWFyY2h5LnBsdWdpbi52MS5PcGVuUmVxdWVzdBocLmRpYXJjaHkucGx1Z2luLnYxLk9wZW5SZXBseRJLCgVBcHBseRIfLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVxdWVzdBodLmRpYXJjaHkucGx1Z2luLnYxLkFwcGx5UmVwbHkoATABEkcKBVF1ZXJ5Eh8uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXF1ZXN0Gh0uZGlhcmNoeS5wbHVnaW4udjEuUXVlcnlSZXBseRJKCgZTZWxlY3QSIC5kaWFyY2h5LnBsdWdpbi52MS5TZWxlY3RSZXF1ZXN0Gh4uZGlhcmNoeS5wbHVnaW4udjEuU2VsZWN0UmVwbHkSUwoJQ2hlY2tGaWxlEiMuZGlhcmNoeS5wbHVnaW4udjEuQ2hlY2tGaWxlUmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkNoZWNrRmlsZVJlcGx5ElIKCFNuYXBzaG90EiIuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXF1ZXN0GiAuZGlhcmNoeS5wbHVnaW4udjEuU25hcHNob3RSZXBseTABEk8KB1Jlc3RvcmUSIS5kaWFyY2h5LnBsdWdpbi52MS5SZXN0b3JlUmVxdWVzdBofLmRpYXJjaHkucGx1Z2luLnYxLlJlc3RvcmVSZXBseSgBEkoKBkRpZ2VzdBIgLmRpYXJjaHkucGx1Z2luLnYxLkRpZ2VzdFJlcXVlc3QaHi5kaWFyY2h5LnBsdWdpbi52MS5EaWdlc3RSZXBseRJTCglGcmVlc1Jvb20SIy5kaWFyY2h5LnBsdWdpbi52MS5GcmVlc1Jvb21SZXF1ZXN0GiEuZGlhcmNoeS5wbHVnaW4udjEuRnJlZXNSb29tUmVwbHkSUgoIRXhhbXBsZXMSIi5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcXVlc3QaIC5kaWFyY2h5LnBsdWdpbi52MS5FeGFtcGxlc1JlcGx5MAESUwoJSW52YXJpYW50EiMuZGlhcmNoeS5wbHVnaW4udjEuSW52YXJpYW50UmVxdWVzdBohLmRpYXJjaHkucGx1Z2luLnYxLkludmFyaWFudFJlcGx5ElAKCFRha2VPdmVyEiIuZGlhcmNoeS5wbHVnaW4udjEuVGFrZU92ZXJSZXF1ZXN0GiAuZGlhcmNoeS5wbHVnaW4udjEuVGFrZU92ZXJSZXBseRJHCgVDbG9zZRIfLmRpYXJjaHkucGx1Z2luLnYxLkNsb3NlUmVxdWVzdBodLmRpYXJjaHkucGx1Z2luLnYxLkNsb3NlUmVwbHkSTAoGQXR0ZW5kEiAuZGlhcmNoeS5wbHVnaW4udjEuQXR0ZW5kUmVxdWVzdBoeLmRpYXJjaHkucGx1Z2luLnYxLkF0dGVuZFJlcGx5MAFCKlooZ2l0aHViLmNvbS9kaWFyY2h5L2RpYXJjaHkvcGx1Z2lucy9mc21wYmIGcHJvdG8z");
 
 /**
  * Failure is an error that the machine returned. The gRPC status is only for errors of
@@ -277,6 +277,13 @@ export type Capabilities = Message<"diarchy.plugin.v1.Capabilities"> & {
    * @generated from field: bool late_timers = 18;
    */
   lateTimers: boolean;
+
+  /**
+   * take_over: the machine has sql, keeps its files as the libraries do, and has TakeOver.
+   *
+   * @generated from field: bool take_over = 20;
+   */
+  takeOver: boolean;
 };
 
 /**
@@ -1318,6 +1325,125 @@ export const InvariantReplySchema: GenMessage<InvariantReply> = /*@__PURE__*/
   messageDesc(file_fsm, 29);
 
 /**
+ * @generated from message diarchy.plugin.v1.TakeOverRequest
+ */
+export type TakeOverRequest = Message<"diarchy.plugin.v1.TakeOverRequest"> & {
+  /**
+   * @generated from field: diarchy.plugin.v1.TakeOverRequest.Step step = 1;
+   */
+  step: TakeOverRequest_Step;
+
+  /**
+   * @generated from field: string dir = 2;
+   */
+  dir: string;
+
+  /**
+   * @generated from field: bytes host = 3;
+   */
+  host: Uint8Array;
+};
+
+/**
+ * Describes the message diarchy.plugin.v1.TakeOverRequest.
+ * Use `create(TakeOverRequestSchema)` to create a new message.
+ */
+export const TakeOverRequestSchema: GenMessage<TakeOverRequest> = /*@__PURE__*/
+  messageDesc(file_fsm, 30);
+
+/**
+ * The old version gets the first two. The new one was opened in an empty directory, and
+ * gets the others in their order.
+ *
+ * @generated from enum diarchy.plugin.v1.TakeOverRequest.Step
+ */
+export enum TakeOverRequest_Step {
+  /**
+   * @generated from enum value: UNSPECIFIED = 0;
+   */
+  UNSPECIFIED = 0,
+
+  /**
+   * An upgrade is coming. Batches may follow.
+   *
+   * @generated from enum value: OFFER = 1;
+   */
+  OFFER = 1,
+
+  /**
+   * It has not come, or was aborted. The new version has ended.
+   *
+   * @generated from enum value: KEEP = 2;
+   */
+  KEEP = 2,
+
+  /**
+   * Read from dir what takes long, beside the old version's batches. Change nothing.
+   *
+   * @generated from enum value: SURVEY = 3;
+   */
+  SURVEY = 3,
+
+  /**
+   * Run the new migrations on dir in a transaction that stays open. Invariant sees it.
+   *
+   * @generated from enum value: PREPARE = 4;
+   */
+  PREPARE = 4,
+
+  /**
+   * Store host and commit; with migrations, sync. The directory has another name by now.
+   *
+   * @generated from enum value: COMMIT = 5;
+   */
+  COMMIT = 5,
+
+  /**
+   * dir is the final name of the directory, which is now the machine's own.
+   *
+   * @generated from enum value: MOVE_IN = 6;
+   */
+  MOVE_IN = 6,
+}
+
+/**
+ * Describes the enum diarchy.plugin.v1.TakeOverRequest.Step.
+ */
+export const TakeOverRequest_StepSchema: GenEnum<TakeOverRequest_Step> = /*@__PURE__*/
+  enumDesc(file_fsm, 30, 0);
+
+/**
+ * @generated from message diarchy.plugin.v1.TakeOverReply
+ */
+export type TakeOverReply = Message<"diarchy.plugin.v1.TakeOverReply"> & {
+  /**
+   * @generated from field: diarchy.plugin.v1.Failure failure = 1;
+   */
+  failure?: Failure | undefined;
+
+  /**
+   * migrated answers PREPARE: there were new migrations.
+   *
+   * @generated from field: bool migrated = 2;
+   */
+  migrated: boolean;
+
+  /**
+   * state_bytes answers MOVE_IN.
+   *
+   * @generated from field: int64 state_bytes = 3;
+   */
+  stateBytes: bigint;
+};
+
+/**
+ * Describes the message diarchy.plugin.v1.TakeOverReply.
+ * Use `create(TakeOverReplySchema)` to create a new message.
+ */
+export const TakeOverReplySchema: GenMessage<TakeOverReply> = /*@__PURE__*/
+  messageDesc(file_fsm, 31);
+
+/**
  * @generated from message diarchy.plugin.v1.CloseRequest
  */
 export type CloseRequest = Message<"diarchy.plugin.v1.CloseRequest"> & {
@@ -1328,7 +1454,7 @@ export type CloseRequest = Message<"diarchy.plugin.v1.CloseRequest"> & {
  * Use `create(CloseRequestSchema)` to create a new message.
  */
 export const CloseRequestSchema: GenMessage<CloseRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 30);
+  messageDesc(file_fsm, 32);
 
 /**
  * @generated from message diarchy.plugin.v1.CloseReply
@@ -1345,7 +1471,7 @@ export type CloseReply = Message<"diarchy.plugin.v1.CloseReply"> & {
  * Use `create(CloseReplySchema)` to create a new message.
  */
 export const CloseReplySchema: GenMessage<CloseReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 31);
+  messageDesc(file_fsm, 33);
 
 /**
  * @generated from message diarchy.plugin.v1.AttendRequest
@@ -1358,7 +1484,7 @@ export type AttendRequest = Message<"diarchy.plugin.v1.AttendRequest"> & {
  * Use `create(AttendRequestSchema)` to create a new message.
  */
 export const AttendRequestSchema: GenMessage<AttendRequest> = /*@__PURE__*/
-  messageDesc(file_fsm, 32);
+  messageDesc(file_fsm, 34);
 
 /**
  * @generated from message diarchy.plugin.v1.AttendReply
@@ -1371,7 +1497,7 @@ export type AttendReply = Message<"diarchy.plugin.v1.AttendReply"> & {
  * Use `create(AttendReplySchema)` to create a new message.
  */
 export const AttendReplySchema: GenMessage<AttendReply> = /*@__PURE__*/
-  messageDesc(file_fsm, 33);
+  messageDesc(file_fsm, 35);
 
 /**
  * Machine is one replica's state machine. Each process serves exactly one. The host
@@ -1498,6 +1624,18 @@ export const Machine: GenService<{
     methodKind: "unary";
     input: typeof InvariantRequestSchema;
     output: typeof InvariantReplySchema;
+  },
+  /**
+   * TakeOver is one step of an upgrade in which the new version goes on with the files of
+   * the old one. The host calls it only if both announce take_over, and never beside a batch
+   * or a restore. After a failure it closes the machine.
+   *
+   * @generated from rpc diarchy.plugin.v1.Machine.TakeOver
+   */
+  takeOver: {
+    methodKind: "unary";
+    input: typeof TakeOverRequestSchema;
+    output: typeof TakeOverReplySchema;
   },
   /**
    * Close closes the machine. Then the process should end by itself once its standard
