@@ -5,6 +5,7 @@ package pluginsuite
 import (
 	"context"
 	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
 	"os/exec"
@@ -74,6 +75,8 @@ type probe struct {
 	dir     string
 	cmd     *exec.Cmd
 	opened  fsm.Opened
+	// hasNoReaders: only one process at a time starts.
+	hasNoReaders bool
 	// These are for the next entry.
 	index, caller uint64
 	now, quota    int64
@@ -105,6 +108,8 @@ func (path probeProgram) prepare(t testing.TB, dir string, migrations all, env .
 	spec.Launch = func(cmd *exec.Cmd) error {
 		if p.cmd == nil { // the later ones are its readers
 			p.cmd = cmd
+		} else if p.hasNoReaders {
+			return errors.New("no further process may start")
 		}
 		return cmd.Start()
 	}

@@ -65,6 +65,16 @@ func runsQueriesBeside(t *testing.T, path probeProgram) {
 	}
 }
 
+func answersWithoutReaders(t *testing.T, path probeProgram) {
+	p := path.prepare(t, t.TempDir(), nil)
+	p.hasNoReaders = true
+	check(t, p.open())
+	for i := range 3 {
+		p.run("", "insert into t (id) values (null)")
+		p.ask(fmt.Sprint(i+1), "select count(*) from t")
+	}
+}
+
 // keepReading repeats a read until the returned function is called, which returns after the last.
 func keepReading(read func()) (stop func()) {
 	stopped := make(chan struct{})
@@ -144,10 +154,9 @@ func survivesNestedTexts(t *testing.T, path probeProgram) {
 			"(select count(fullkey) from json_tree(" + arrays + "))",
 			"'a' regexp " + nest("(", "a", ")"),
 		}
-		if pairs := min(depth, 499); isInGo { // with ICU, such a pattern takes exponential time
-			text := "'" + strings.Repeat("ab", pairs) + "'"
-			calls = append(calls, text+" like '"+strings.Repeat("%a", pairs)+"'", text+" glob '"+strings.Repeat("*[a]", pairs/2)+"'")
-		}
+		pairs := min(depth, 499)
+		text := "'" + strings.Repeat("ab", pairs) + "'"
+		calls = append(calls, text+" like '"+strings.Repeat("%a", pairs)+"'", text+" glob '"+strings.Repeat("*[a]", pairs/2)+"'")
 		if depth < 2000 || isInGo { // older builds of SQLite have no limit on a path, but a native stack
 			calls = append(calls, "json_set('{}', "+keys+", 1)", "json_insert('[]', "+places+", 1)")
 		}

@@ -69,6 +69,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"migrations that are refused":             refusesMigrations,
 	"a machine in memory is upgraded":         importsAState,
 	"a slow query holds up nothing":           runsQueriesBeside,
+	"queries go on if no reader starts":       answersWithoutReaders,
 	"a query sees one batch":                  seesOneBatch,
 	"reads in a row let the WAL start anew":   letsTheWALStartAnew,
 	"no nested text loses the machine":        survivesNestedTexts,

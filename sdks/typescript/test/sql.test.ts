@@ -18,6 +18,7 @@ import * as pb from "../src/gen/fsm_pb.js";
 import { Service } from "../src/plugin/service.js";
 import { copyWhenAsked } from "../src/plugin/sql/checkpoints.js";
 import { readRow } from "../src/plugin/sql/format.js";
+import { replaceFunctions } from "../src/plugin/sql/functions.js";
 import { connect, sqlite, supportsSql, type NativeStatement } from "../src/plugin/sql/native.js";
 import { statementsOf } from "../src/plugin/sql/rules.js";
 import Seats from "./seats/machine.js";
@@ -460,4 +461,45 @@ test("Replica lets a command pass a late timer", needsSql, () => {
   assert.equal(replica.propose(""), 1);
   replica.advance(0);
   assert.equal(replica.propose(""), 0);
+});
+
+test("LIKE has the results of SQLite's own", needsSql, () => {
+  const [own, ours] = [connect(":memory:"), connect(":memory:")];
+  replaceFunctions(ours);
+  const results = (sql: string, ...values: unknown[]) =>
+    [own, ours].map((db) => {
+      try {
+        return db.prepare(sql).get(...values);
+      } catch (error) {
+        return String(error);
+      }
+    });
+  const letters = Array.from("%%%__aAb!.\\[\n\0äÄßẞıIİiſsςΣ😀𐐀𐐨");
+  let seed = 1;
+  const below = (n: number) => (seed = (seed * 48271) % 2147483647) % n;
+  const word = (from: string[]) => Array.from({ length: below(6) }, () => from[below(from.length)]).join("");
+  const cases: unknown[][] = [
+    [1.5e300, "1.5e+%", "!"],
+    [12n, 12n, "1"],
+    [Buffer.from("ab"), Buffer.from("_b"), "!"],
+    [null, "%", "!"],
+    ["a", "a", null],
+    ["a", "a", "ab"],
+    ["a", "%".repeat(50_001), "!"],
+    ["a".repeat(50_000), "a".repeat(50_000), "!"],
+    ["😀".repeat(300) + "b", `%${"😀".repeat(250)}B`, "!"],
+    ["😀".repeat(300) + "b", `%${"😀".repeat(250)}c`, "!"],
+  ];
+  for (let i = 0; i < 20_000; i++) {
+    const few = Array.from({ length: 4 }, () => letters[below(letters.length)] ?? "");
+    cases.push([word(few), word([...few, "%"]), "!"]);
+  }
+  for (const [text, pattern, escape] of cases) {
+    for (const [want, got] of [
+      results("select ? like ?", text, pattern),
+      results("select ? like ? escape ?", text, pattern, escape),
+    ]) {
+      assert.deepEqual(got, want, JSON.stringify([String(text), String(pattern)]).slice(0, 100));
+    }
+  }
 });

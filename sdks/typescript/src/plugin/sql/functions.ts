@@ -1,9 +1,10 @@
 // Replaces SQLite's functions of time and chance by the entry's, and refuses those that describe one replica.
 //
-// None is declared deterministic, so SQLite refuses them in indexes and generated columns, where 'now' would corrupt the file.
+// They are not declared deterministic, so SQLite refuses them in indexes and generated columns, where 'now' would corrupt the file.
 
 import { executing, type Entry } from "../entry.js";
 import { asBuffer } from "../json.js";
+import { likeOf } from "./like.js";
 import { connect, VALUE_BYTES_MAX, type NativeDatabase, type NativeStatement, type Value } from "./native.js";
 import { Forbidden, NO_ENTRY } from "./rules.js";
 
@@ -39,12 +40,36 @@ export function replaceFunctions(db: NativeDatabase): void {
       throw new Forbidden(`${name}() is not allowed, because it differs between replicas`);
     });
   }
+  if (!hasIcu()) return;
+  db.function("like", { deterministic: true, useBigIntArguments: true }, (pattern, text) => like(pattern, text));
+  db.function("like", { deterministic: true, useBigIntArguments: true }, (pattern, text, escape) => like(pattern, text, escape));
+}
+
+function hasIcu(): boolean {
+  return original("sqlite_compileoption_used('ENABLE_ICU')") === 1n;
+}
+
+let lastLike: { pattern: Value; escape: Value | undefined; fits: (text: string) => boolean } | undefined;
+
+function like(pattern: Value, text: Value, escape?: Value): Value {
+  if (pattern === null || text === null || escape === null) return null;
+  if (lastLike?.pattern !== pattern || lastLike.escape !== escape) {
+    original("like(?, '', ?)", pattern, escape ?? "x"); // it throws if the pattern or the escape is too long
+    lastLike = { pattern, escape, fits: likeOf(asText(pattern), escape === undefined ? "" : asText(escape)) };
+  }
+  return lastLike.fits(asText(text)) ? 1n : 0n;
+}
+
+/** An argument as SQLite gives it to a function that takes text. */
+function asText(argument: Value): string {
+  const text = typeof argument === "string" ? argument : String(original("cast(? as text)", argument));
+  const end = text.indexOf("\0");
+  return end < 0 ? text : text.slice(0, end);
 }
 
 /** With ICU, upper(), lower() and LIKE know more letters than those of ASCII. So it is a part of the version. */
 export function sqliteVersion(): string {
-  const hasIcu = original("sqlite_compileoption_used('ENABLE_ICU')");
-  return `${hasIcu ? "ICU, " : ""}SQLite ${String(original("sqlite_version()"))}`;
+  return `${hasIcu() ? "ICU, " : ""}SQLite ${String(original("sqlite_version()"))}`;
 }
 
 function entry(): Entry {

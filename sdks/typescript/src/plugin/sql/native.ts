@@ -17,12 +17,19 @@ export interface NativeStatement {
   columns(): { name: string }[];
 }
 
+interface FunctionOptions {
+  readonly useBigIntArguments: true;
+  readonly varargs?: true;
+  readonly deterministic?: true;
+}
+
 export interface NativeDatabase {
   readonly isTransaction: boolean;
   readonly limits: { length: number; exprDepth: number; variableNumber: number };
   exec(sql: string): void;
   prepare(sql: string): NativeStatement;
-  function(name: string, options: { varargs: true; useBigIntArguments: true }, run: (...args: Value[]) => Value): void;
+  /** Without `varargs`, it replaces only the function with as many arguments as `run` has. */
+  function(name: string, options: FunctionOptions, run: (...args: Value[]) => Value): void;
   setAuthorizer(authorize: (action: number, ...names: (string | null)[]) => number): void;
   close(): void;
 }
