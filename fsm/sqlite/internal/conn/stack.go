@@ -12,7 +12,7 @@ import (
 // The driver's SQLite is translated from WebAssembly, and keeps its C stack in the connection's memory. That stack has
 // 64 KiB. But SQLite's limits on recursion, such as 1,000 levels of JSON or of a JSON path, are made for a native one.
 // A client's text could overflow it, and that would lose the machine on every replica. The deepest recursion that the
-// limits allow takes a small part of this size. It must, because nothing detects an overflow of the new stack.
+// limits allow takes about 130 KiB. A test keeps that margin, because nothing detects an overflow of the new stack.
 const StackBytes = 4 << 20
 
 // A module is the part of the driver's instance of SQLite that growStack needs.
