@@ -132,6 +132,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 		Dir: env.dir, Views: env.views, Others: env.others, Change: n.catalogue.change, Log: env.log,
 	}}
 	peers.Leads = n.router.currentLeader
+	peers.NameOf = func(id engine.NodeID) string { return env.views.Get().NodeName(id) }
 	return n
 }
 

@@ -27,7 +27,7 @@ func (n *Node) Accept(ctx context.Context, group string) error {
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			_, err := p.Bulk.AcceptState(ctx, &peerpb.AcceptRequest{Group: t.info.ID[:]})
-			return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
+			return struct{}{}, p.CallError(err, true, sent.Load())
 		})
 	return n.router.clientError(err)
 }
@@ -40,7 +40,7 @@ func (co *coordinator) accept(ctx context.Context, group engine.UUID, g *replica
 	}
 	for _, id := range others {
 		if failed := co.rebuild(ctx, group, g, id); failed != nil {
-			err = errors.Join(err, fmt.Errorf("node %s: %w", id, failed))
+			err = errors.Join(err, fmt.Errorf("node %s: %w", co.views.Get().NodeName(id), failed))
 		}
 	}
 	if err != nil {

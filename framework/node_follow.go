@@ -83,7 +83,7 @@ func (n *Node) waitAfter(ctx context.Context, t target, after service.Token) (re
 			return nil
 		}
 		if _, err := p.WaitIndex(ctx, &peerpb.WaitRequest{Group: t.info.ID[:], After: after.Number}); err != nil {
-			return peer.CallError(p.Node, err, false, false)
+			return p.CallError(err, false, false)
 		}
 		// The answer names no history, so ask for the replica's state again.
 		then, err := n.others.ReplicaState(ctx, p.Node, t.info.ID)

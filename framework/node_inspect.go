@@ -64,7 +64,7 @@ func (n *Node) inspect(ctx context.Context, group string, q inspection) (finding
 			query, _ := json.Marshal(q) // a time beyond the year 9999 gives no bytes, which the leader refuses
 			reply, err := p.Inspect(ctx, &peerpb.InspectRequest{Group: t.info.ID[:], Query: query})
 			if err != nil {
-				return found, peer.CallError(p.Node, err, false, false)
+				return found, p.CallError(err, false, false)
 			}
 			err = json.Unmarshal(reply.GetReport(), &found)
 			return found, err

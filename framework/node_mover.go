@@ -264,7 +264,7 @@ func (mv *mover) changeOnce(ctx context.Context, t target, c engine.Change, base
 			ask := func(ctx context.Context) (*peerpb.Empty, error) {
 				ctx, sent := peer.WatchSent(ctx)
 				_, err := p.Member(ctx, q)
-				return nil, peer.CallError(p.Node, err, true, sent.Load())
+				return nil, p.CallError(err, true, sent.Load())
 			}
 			if c.Op == 0 { // a successful transfer ends with another leader, which AskLeader would treat as an error
 				return ask(ctx)
@@ -295,7 +295,7 @@ func (mv *mover) replaceIn(ctx context.Context, t target, oldNode, newNode strin
 		var away error // the move must not wait for this node, because its name may pass to another
 		_, err = mv.move(ctx, t, force, func(g plan.Group) (*catalogue.Move, error) {
 			if old == fresh && g.Move == nil && !health.Of(g.Status, old).Reachable {
-				away = peer.Unreachable(old, "its replica cannot be replaced before the node answers")
+				away = peer.Unreachable(engine.NodeID(g.State.NameOf(old)), "its replica cannot be replaced before the node answers")
 				return nil, nil
 			}
 			return g.Replace(old, fresh)

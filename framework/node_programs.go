@@ -210,7 +210,7 @@ func (d *depot) offer(ctx context.Context, nodes []engine.NodeID, q *peerpb.Prog
 			}
 			answers <- answer{id, d.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) error {
 				_, err := p.TakeProgram(ctx, q)
-				return peer.CallError(id, err, false, false)
+				return p.CallError(err, false, false)
 			})}
 		}()
 	}
@@ -409,13 +409,13 @@ func (d *depot) with(ctx context.Context, id engine.NodeID, ref programs.Ref, us
 		defer cancel()
 		stream, err := p.Bulk.Program(ctx, &peerpb.ProgramRequest{Group: ref.Group, Machine: ref.Machine})
 		if err != nil {
-			return peer.CallError(id, err, false, false)
+			return p.CallError(err, false, false)
 		}
 		b, err := programs.ReadMachine(&peer.ChunkReader{Next: func() (*peerpb.Chunk, error) {
 			defer time.AfterFunc(transferStall, cancel).Stop()
 			c, err := stream.Recv()
 			if err != nil && !peer.IsEnd(err) {
-				err = peer.CallError(id, err, false, false)
+				err = p.CallError(err, false, false)
 			}
 			return c, err
 		}}, ref.Machine)

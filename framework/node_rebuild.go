@@ -25,7 +25,7 @@ func (n *Node) Rebuild(ctx context.Context, group, node string) error {
 		},
 		func(p *peer.Peer) (struct{}, error) {
 			_, err := p.Bulk.Rebuild(ctx, &peerpb.RebuildRequest{Group: t.info.ID[:], Node: string(id)})
-			return struct{}{}, peer.CallError(p.Node, err, false, false)
+			return struct{}{}, p.CallError(err, false, false)
 		})
 	return err
 }
@@ -39,7 +39,7 @@ func (co *coordinator) rebuild(ctx context.Context, group engine.UUID, g *replic
 			return err
 		}
 		_, err = p.Bulk.TakeState(ctx, &peerpb.TakeStateRequest{Group: group[:]})
-		return peer.CallError(id, err, false, false)
+		return p.CallError(err, false, false)
 	})
 }
 

@@ -125,7 +125,7 @@ func askLeader[A any](ctx context.Context, n *Node, group string, changes bool,
 		return peer.AskLeader(ctx, n.others.Peers, t.info.ID, p.Node, true, func(ctx context.Context) (A, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			a, err := remote(ctx, p, t.info.ID)
-			return a, peer.CallError(p.Node, err, changes, sent.Load())
+			return a, p.CallError(err, changes, sent.Load())
 		})
 	})
 }

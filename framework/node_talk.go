@@ -60,7 +60,7 @@ func (n *Node) AwaitCalls(ctx context.Context, group string, c service.Calls) ([
 		},
 		func(ctx context.Context, p *peer.Peer) ([]service.CallEnd, error) {
 			r, err := p.AwaitCalls(ctx, peer.CallsToWire(t.info.ID, c))
-			return known(peer.CallEndsFromWire(r), peer.CallError(p.Node, err, false, false))
+			return known(peer.CallEndsFromWire(r), p.CallError(err, false, false))
 		})
 	switch {
 	case errors.Is(err, engine.ErrCompacted):

@@ -217,7 +217,7 @@ func (n *Node) ResolveDropping(ctx context.Context, group string, r service.Reso
 			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{
 				Group: t.info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields, AcceptLoss: r.AcceptLoss,
 			})
-			return struct{}{}, peer.CallError(p.Node, err, true, sent.Load())
+			return struct{}{}, p.CallError(err, true, sent.Load())
 		})
 	return n.router.clientError(err)
 }

@@ -37,39 +37,39 @@ func (c *ArchiveWriter) BrokeOff(err error) error {
 // FetchBackup asks the peer, which leads the group, for the group's archive, and writes the
 // archive to w.
 func (p *Peer) FetchBackup(ctx context.Context, q *peerpb.BackupRequest, w *ArchiveWriter) (rep service.SnapshotReport, err error) {
-	err = fetch(ctx, p.Node, p.Bulk.Backup, q, w, &rep)
+	err = fetch(ctx, p, p.Bulk.Backup, q, w, &rep)
 	return rep, err
 }
 
 // FetchExport is like FetchBackup, for the group's export.
 func (p *Peer) FetchExport(ctx context.Context, q *peerpb.BackupRequest, w *ArchiveWriter) (rep service.SnapshotReport, err error) {
-	err = fetch(ctx, p.Node, p.Bulk.Export, q, w, &rep)
+	err = fetch(ctx, p, p.Bulk.Export, q, w, &rep)
 	return rep, err
 }
 
 // FetchLoan asks the peer, which follows this node's replica, for its state. It decodes the description into "loan".
 func (p *Peer) FetchLoan(ctx context.Context, q *peerpb.LendRequest, w io.Writer, loan any) error {
-	return fetch(ctx, p.Node, p.Bulk.Lend, q, &ArchiveWriter{W: w}, loan)
+	return fetch(ctx, p, p.Bulk.Lend, q, &ArchiveWriter{W: w}, loan)
 }
 
 type fetchCall[Q any] func(context.Context, Q, ...grpc.CallOption) (grpc.ServerStreamingClient[peerpb.Chunk], error)
 
 // fetch copies a stream's bytes to a writer, and decodes the report at its end.
-func fetch[Q any](ctx context.Context, from engine.NodeID, call fetchCall[Q], q Q, w *ArchiveWriter, report any) error {
+func fetch[Q any](ctx context.Context, from *Peer, call fetchCall[Q], q Q, w *ArchiveWriter, report any) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	stream, err := call(ctx, q)
 	if err != nil {
-		return CallError(from, err, false, false)
+		return from.CallError(err, false, false)
 	}
 	for {
 		c, err := stream.Recv()
 		if err != nil {
-			return w.BrokeOff(CallError(from, err, false, false))
+			return w.BrokeOff(from.CallError(err, false, false))
 		}
 		if len(c.Report) > 0 {
 			if err := json.Unmarshal(c.Report, report); err != nil {
-				return fmt.Errorf("the report of node %s: %w", from, err)
+				return fmt.Errorf("the report of node %s: %w", from.Name(), err)
 			}
 			return nil
 		}
@@ -94,7 +94,7 @@ func (p *Peer) SendRestore(ctx context.Context, group engine.UUID, r io.Reader, 
 	defer cancel()
 	stream, err := p.Bulk.Restore(ctx)
 	if err != nil {
-		return rep, CallError(p.Node, err, true, sent.Load())
+		return rep, p.CallError(err, true, sent.Load())
 	}
 	if err := stream.Send(&peerpb.Chunk{Group: group[:], OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion}); err == nil {
 		_, err = io.CopyBuffer(OnlyWriter{ChunkWriter(stream.Send)}, onlyReader{r}, make([]byte, ChunkBytes))
@@ -104,7 +104,7 @@ func (p *Peer) SendRestore(ctx context.Context, group engine.UUID, r io.Reader, 
 	}
 	reply, err := stream.CloseAndRecv()
 	if err != nil {
-		return rep, CallError(p.Node, err, true, true)
+		return rep, p.CallError(err, true, true)
 	}
 	if err := json.Unmarshal(reply.Report, &rep); err != nil {
 		return rep, engine.ErrMaybe.Because("the leader's report cannot be read: %s", err)
@@ -122,12 +122,12 @@ func (p *Peer) TailGroup(ctx context.Context, group engine.UUID, from uint64, ea
 	defer cancel()
 	stream, err := p.Tail(ctx, &peerpb.TailRequest{Group: group[:], From: from})
 	if err != nil {
-		return CallError(p.Node, err, false, false)
+		return p.CallError(err, false, false)
 	}
 	for {
 		m, err := stream.Recv()
 		if err != nil {
-			return CallError(p.Node, err, false, false)
+			return p.CallError(err, false, false)
 		}
 		for _, e := range m.Entries {
 			if err := each(service.TailEntry{Number: e.Number, Time: time.Unix(0, e.TimeNs), Data: e.Data}); err != nil {
@@ -153,7 +153,7 @@ func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine 
 	ctx, sent := WatchSent(ctx)
 	reply, err := call(ctx, &peerpb.MachineRequest{Group: group[:], Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom})
 	if err != nil {
-		return rep, CallError(p.Node, err, !o.DryRun, sent.Load())
+		return rep, p.CallError(err, !o.DryRun, sent.Load())
 	}
 	if err := json.Unmarshal(reply.Report, &rep); err != nil {
 		return rep, engine.ErrMaybe.Because("the leader's report cannot be read: %s", err)

@@ -77,6 +77,24 @@ func CallError(to engine.NodeID, err error, changes, sent bool) error {
 	return Unreachable(to, st.Message())
 }
 
+// CallError is the function of that name for a call to this node. Its text has the node's name.
+func (p *Peer) CallError(err error, changes, sent bool) error {
+	if err == nil {
+		return nil
+	}
+	return CallError(p.Name(), err, changes, sent)
+}
+
+// Name is what an error calls the node: its name if that is known, and otherwise its id.
+func (p *Peer) Name() engine.NodeID { return p.pool.name(p.Node) }
+
+func (ps *Pool) name(id engine.NodeID) engine.NodeID {
+	if ps == nil || ps.NameOf == nil {
+		return id
+	}
+	return engine.NodeID(ps.NameOf(id))
+}
+
 // unreachableError: the node could not be reached, so it has not executed the request.
 type unreachableError struct{ as *engine.Error }
 

@@ -43,7 +43,7 @@ func newLane(ps *Pool, p *Peer) *lane {
 	l.link = link[laneOp, service.Receipt, peerpb.Ops, peerpb.Outcomes]{
 		ps: ps, node: p.Node, open: p.Propose, pack: l.pack, unpack: l.unpack,
 		lost: func(error) error {
-			return engine.ErrMaybe.Because("the connection to node %s was lost before its answer: the command may have happened", p.Node)
+			return engine.ErrMaybe.Because("the connection to node %s was lost before its answer: the command may have happened", p.Name())
 		},
 	}
 	l.start(pipeline.Config[laneOp]{
@@ -51,7 +51,7 @@ func newLane(ps *Pool, p *Peer) *lane {
 		Size: func(c *laneOp) int { return len(c.Data) },
 		Expired: func(error) pipeline.Errors {
 			return pipeline.Errors{
-				Sent:   engine.ErrMaybe.Because("no answer from node %s in time: the command may have happened, or may yet", p.Node),
+				Sent:   engine.ErrMaybe.Because("no answer from node %s in time: the command may have happened, or may yet", p.Name()),
 				Unsent: engine.ErrDeadline,
 			}
 		},

@@ -182,9 +182,13 @@ func TestLaneReportsNoForUnsentCommands(t *testing.T) {
 	r.mu.Lock()
 	r.refused = true
 	r.mu.Unlock()
+	r.peers.NameOf = func(engine.NodeID) string { return "east-1" }
 	t.Cleanup(func() { close(r.conns) })
 	out := r.submit(context.Background(), command("a"))
 	got := <-out
+	if !strings.Contains(got.err.Error(), "node east-1 cannot be reached") {
+		t.Errorf("the node has no name in %q", got.err)
+	}
 	if engine.HappenedOf(got.err) != engine.No || !IsUnreachable(got.err) || !strings.Contains(got.err.Error(), "nobody is there") {
 		t.Fatalf("%+v", got)
 	}

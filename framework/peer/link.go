@@ -54,7 +54,7 @@ func (l *link[Q, A, Out, In]) send() {
 			return
 		}
 		if err := l.connect(); err != nil {
-			l.mux.Fail(pipeline.Errors{Sent: l.lost(err), Unsent: CallError(l.node, err, false, false)}, nil)
+			l.mux.Fail(pipeline.Errors{Sent: l.lost(err), Unsent: CallError(l.ps.name(l.node), err, false, false)}, nil)
 			return
 		}
 	}

@@ -120,7 +120,9 @@ type Pool struct {
 	streams engine.Streams
 	limits  Limits
 	// Leads returns the group's leader as far as this node knows, or "". Leads may be nil.
-	Leads  func(group engine.UUID) engine.NodeID
+	Leads func(group engine.UUID) engine.NodeID
+	// NameOf returns a node's name, for errors. Without it they have the node's id.
+	NameOf func(engine.NodeID) string
 	ctx    context.Context
 	cancel context.CancelFunc
 	wg     sync.WaitGroup
@@ -138,6 +140,7 @@ func NewPool(streams engine.Streams, limits Limits) *Pool {
 // Peer is one other node.
 type Peer struct {
 	Node engine.NodeID
+	pool *Pool
 	conn *grpc.ClientConn
 	peerpb.PeerClient
 	// Bulk uses a separate connection, so that a backup does not delay other calls.
@@ -166,7 +169,7 @@ func (ps *Pool) Get(id engine.NodeID) (*Peer, error) {
 		_ = conn.Close()
 		return nil, err
 	}
-	p := &Peer{Node: id, conn: conn, PeerClient: peerpb.NewPeerClient(conn), bulkConn: bulk, Bulk: peerpb.NewPeerClient(bulk)}
+	p := &Peer{Node: id, pool: ps, conn: conn, PeerClient: peerpb.NewPeerClient(conn), bulkConn: bulk, Bulk: peerpb.NewPeerClient(bulk)}
 	p.Lane, p.reads = newLane(ps, p), newReadStream(ps, p)
 	ps.byNode[id] = p
 	return p, nil

@@ -52,7 +52,7 @@ func newReadStream(ps *Pool, p *Peer) *readStream {
 		Size:   func(q **peerpb.QueryRequest) int { return len((*q).Data) },
 		Cancel: func(ref uint64) { s.batch = append(s.batch, &peerpb.QueryRequest{Ref: ref, Cancel: true}) },
 		Expired: func(error) pipeline.Errors {
-			err := engine.ErrDeadline.Because("node %s did not answer in time", p.Node)
+			err := engine.ErrDeadline.Because("node %s did not answer in time", p.Name())
 			return pipeline.Errors{Sent: err, Unsent: err}
 		},
 	})
@@ -109,7 +109,7 @@ func (s *readStream) lost(why error) error {
 		s.retryAt.Store(new(time.Now().Add(retryStreamAfter)))
 		return errOwnCall
 	}
-	return CallError(s.node, why, false, false)
+	return CallError(s.ps.name(s.node), why, false, false)
 }
 
 // QueryGroup forwards a read. A failed read has changed nothing.
@@ -121,7 +121,7 @@ func (p *Peer) QueryGroup(ctx context.Context, group engine.UUID, q service.Read
 	reply, err := p.reads.ask(ctx, m)
 	if errors.Is(err, errOwnCall) {
 		if reply, err = p.Query(ctx, m); err != nil {
-			err = CallError(p.Node, err, false, false)
+			err = p.CallError(err, false, false)
 		}
 	}
 	if err != nil {

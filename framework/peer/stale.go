@@ -33,8 +33,8 @@ func (l *lane) watch(after time.Duration) {
 func (l *lane) failStale() {
 	gone := map[engine.UUID]bool{}
 	l.mux.Fail(pipeline.Errors{
-		Sent:   engine.ErrMaybe.Because("node %s does not lead any more and has not answered: the command may have happened", l.node),
-		Unsent: engine.ErrNotLeader.Because("node %s does not lead any more", l.node),
+		Sent:   engine.ErrMaybe.Because("node %s does not lead any more and has not answered: the command may have happened", l.ps.name(l.node)),
+		Unsent: engine.ErrNotLeader.Because("node %s does not lead any more", l.ps.name(l.node)),
 	}, func(op *laneOp, _ bool) bool {
 		if time.Since(op.since) < staleAfter {
 			return false
@@ -63,7 +63,7 @@ func AskLeader[T any](ctx context.Context, ps *Pool, group engine.UUID, node eng
 	defer end()
 	out, err := ask(waiting)
 	if err != nil && errors.Is(context.Cause(waiting), ErrStale) && (twice || engine.HappenedOf(err) == engine.No) {
-		err = engine.ErrNotLeader.Because("node %s does not lead any more", node)
+		err = engine.ErrNotLeader.Because("node %s does not lead any more", ps.name(node))
 	}
 	return out, err
 }

@@ -15,7 +15,7 @@ import (
 func (p *Peer) NextEvents(ctx context.Context, group engine.UUID, q service.EventQuery) (page service.EventPage, err error) {
 	r, err := p.Events(ctx, &peerpb.EventsRequest{Group: group[:], Topic: []byte(q.Topic), Prefix: q.Prefix, After: q.After.String(), First: q.First})
 	if err != nil {
-		return page, CallError(p.Node, err, false, false)
+		return page, p.CallError(err, false, false)
 	}
 	for _, e := range r.Events {
 		at, err := service.ParseEventPosition(e.Position)

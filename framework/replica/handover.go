@@ -206,9 +206,9 @@ func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
 		return nil
 	case to == "":
 	case !ok:
-		return engine.ErrNoSuchNode.Because("node %s is no member of this group", to)
+		return engine.ErrNoSuchNode.Because("node %s is no member of this group", g.cfg.NameOf(to))
 	case m.Suffrage != engine.Voter:
-		return engine.ErrInvalid.Because("node %s is a learner: promote it first", to)
+		return engine.ErrInvalid.Because("node %s is a learner: promote it first", g.cfg.NameOf(to))
 	}
 	to, err := l.awaitSuccessor(ctx, to)
 	if err != nil {

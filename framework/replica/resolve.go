@@ -35,7 +35,7 @@ func (o *office) checkHalted() error {
 	}
 	v := o.group.survey()
 	if to, ok := v.betterLeader(h.PassedBy); ok {
-		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), to)
+		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), o.cfg.NameOf(to))
 	}
 	name, otherWay := o.cfg.Identity.Name, ""
 	if h.Restore {

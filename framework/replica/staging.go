@@ -198,7 +198,7 @@ func (s *shared) openOrFetch(hash [32]byte) (*storage.Stream, error) {
 		if err := s.fetch(id, hash); err != nil {
 			_, damaged := errors.AsType[*codec.DamagedError](err)
 			isGone = isGone && (damaged || errors.Is(err, engine.ErrInvalid))
-			errs = append(errs, fmt.Errorf("fetch from %s: %w", id, err))
+			errs = append(errs, fmt.Errorf("fetch from node %s: %w", s.cfg.NameOf(id), err))
 			continue
 		}
 		return s.staged.Open(hash)

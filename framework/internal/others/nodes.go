@@ -37,7 +37,7 @@ func Call[Q, R any](ctx context.Context, o *Nodes, id engine.NodeID, method func
 		return r, err
 	}
 	r, err = method(p, ctx, q)
-	return r, peer.CallError(id, err, false, false)
+	return r, p.CallError(err, false, false)
 }
 
 // Await runs a call that may wait for long. It cuts the call short when gossip counts the node as gone, and
@@ -50,7 +50,7 @@ func (o *Nodes) Await(ctx context.Context, id engine.NodeID, call func(context.C
 	waiting, end := peer.WaitUnless(ctx, func() bool { return o.Gossip.Gone(id) })
 	defer end()
 	if err = call(waiting, p); err != nil && errors.Is(context.Cause(waiting), peer.ErrStale) {
-		return peer.Unreachable(id, "gossip counts it as gone")
+		return peer.Unreachable(p.Name(), "gossip counts it as gone")
 	}
 	return err
 }
@@ -156,13 +156,13 @@ func (o *Nodes) FetchPayload(ctx context.Context, group engine.UUID, from engine
 	stream, err := p.Bulk.Payload(ctx, &peerpb.PayloadRequest{Group: group[:], Hash: hash[:]})
 	if err != nil {
 		cancel()
-		return nil, peer.CallError(from, err, false, false)
+		return nil, p.CallError(err, false, false)
 	}
 	return &payloadFetch{
 		ChunkReader: peer.ChunkReader{Next: func() (*peerpb.Chunk, error) {
 			c, err := stream.Recv()
 			if err != nil && !peer.IsEnd(err) {
-				err = peer.CallError(from, err, false, false)
+				err = p.CallError(err, false, false)
 			}
 			return c, err
 		}},
