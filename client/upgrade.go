@@ -26,3 +26,15 @@ func (g *Group) UpgradeWith(ctx context.Context, machine string, o UpgradeOption
 	}
 	return unary(ctx, g.c, true, &pb.UpgradeRequest{Group: g.name, Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom}, call)
 }
+
+// Revert returns the group to the machine and the state from before its last upgrade. That discards all commands
+// since, and ends the group's sessions, as a restore does. The error has CodeConflict if no member has that state,
+// which is also so after a revert.
+func (g *Group) Revert(ctx context.Context) (*pb.RevertResponse, error) {
+	return unary(ctx, g.c, false, &pb.RevertRequest{Group: g.name}, pb.DiarchyClient.Revert)
+}
+
+// TryRevert says what [Group.Revert] would do, and changes nothing.
+func (g *Group) TryRevert(ctx context.Context) (*pb.RevertResponse, error) {
+	return read(ctx, g.c, &pb.RevertRequest{Group: g.name, DryRun: true}, pb.DiarchyClient.Revert)
+}

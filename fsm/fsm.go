@@ -176,6 +176,9 @@ type Capabilities struct {
 	// SQL: the state is a SQLite database. The machine has Opened.Select, heeds [WantsPages], and restores both
 	// kinds of its snapshots.
 	SQL bool
+	// KeepsValues: the machine has SQL, and an upgrade to it is refused if its migrations lose values that the operator
+	// has not named. Without it, the host only warns.
+	KeepsValues bool
 	// CanonicalSnapshots: replicas that run the same program and interpreter, and have executed the same commands, write
 	// the same bytes in a snapshot. That holds however the commands were divided into batches, and whichever of the
 	// replicas were restored on the way. The host then compares hashes of snapshots, and may quarantine a replica

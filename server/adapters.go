@@ -33,6 +33,7 @@ type adapters struct {
 	quotas        optional[service.Quotas]
 	rebalancer    optional[service.Rebalancer]
 	releaseStatus optional[service.Releases]
+	reverter      optional[service.Reverter]
 	selector      optional[service.Selector]
 	switcher      optional[service.Switcher]
 
@@ -64,6 +65,7 @@ func adapt(s service.Service) adapters {
 		quotas:        orRefuse[service.Quotas](s, "this node cannot set quotas"),
 		rebalancer:    orRefuse[service.Rebalancer](s, "this node cannot rebalance"),
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),
+		reverter:      orRefuse[service.Reverter](s, "this node cannot revert an upgrade"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),
 		switcher:      orRefuse[service.Switcher](s, "this node cannot switch engines"),
 

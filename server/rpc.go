@@ -36,6 +36,7 @@ var procedures = map[string]need{
 	pb.DiarchyTransferProcedure:         {admin, groupData},
 	pb.DiarchyTryUpgradeProcedure:       {admin, groupData},
 	pb.DiarchyUpgradeProcedure:          {admin, groupData},
+	pb.DiarchyRevertProcedure:           {admin, groupData},
 	pb.DiarchyRebuildProcedure:          {admin, groupData},
 	pb.DiarchyAcceptProcedure:           {admin, groupData},
 	pb.DiarchyResolveProcedure:          {admin, groupData},
@@ -112,7 +113,7 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 		pb.DiarchyVersionProcedure, pb.DiarchyListAccessProcedure: // and these never wait
 		return ctx, func() {}
 	case pb.DiarchyRebuildProcedure, pb.DiarchyAcceptProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
-		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure: // these need no limit unless the client has set one
+		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure, pb.DiarchyRevertProcedure: // no limit unless the client has set one
 		limit = 0
 	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,
 		pb.DiarchyTransferProcedure, pb.DiarchyTakeSnapshotProcedure, pb.DiarchyUpgradeProcedure, pb.DiarchyTryUpgradeProcedure,

@@ -26,6 +26,10 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 		out.Trial = &pb.TrialReport{
 			FieldsCompared: t.FieldsCompared, InvariantChecked: t.InvariantChecked, Migrated: t.Migrated, Faults: t.Faults,
 			Commands: uint32(t.Commands), Differing: uint32(t.Differing), Differences: t.Differences, FirstDiffering: t.FirstDiffering,
+			NewSteps: uint32(t.NewSteps), Reloaded: t.Reloaded, Warnings: t.Warnings,
+		}
+		if p := t.Pause; p != nil {
+			out.Trial.Pause = &pb.UpgradePause{Copy: int64(p.Copy), Steps: int64(p.Steps), Invariant: int64(p.Invariant)}
 		}
 	}
 	return out, nil
@@ -34,4 +38,34 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (*pb.ResolveResponse, error) {
 	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade, AcceptLoss: m.AcceptLoss}
 	return &pb.ResolveResponse{}, toConnect(p.opt.upgrader.ResolveDropping(ctx, m.Group, r, m.DropFields))
+}
+
+func (p *rpc) Revert(ctx context.Context, m *pb.RevertRequest) (*pb.RevertResponse, error) {
+	reverter, err := p.opt.reverter.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	rep, err := reverter.Revert(ctx, m.Group, m.DryRun)
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	out := &pb.RevertResponse{FromMachine: rep.From, ToMachine: rep.To, Number: rep.Number, Saved: unixNano(rep.Saved), Discarded: rep.Discarded}
+	if !m.DryRun {
+		out.Begins = tokenPB(rep.Begins)
+	}
+	return out, nil
+}
+
+func trialPB(t *service.TrialStatus) *pb.TrialStatus {
+	if t == nil {
+		return nil
+	}
+	return &pb.TrialStatus{Machine: service.ValidText(t.Machine), Stage: t.Stage, Bytes: t.Bytes}
+}
+
+func keptPB(k *service.KeptStatus) *pb.KeptStatus {
+	if k == nil {
+		return nil
+	}
+	return &pb.KeptStatus{File: service.ValidText(k.File), Error: service.ValidText(k.Err)}
 }

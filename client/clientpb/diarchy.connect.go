@@ -78,6 +78,8 @@ const (
 	DiarchyUpgradeProcedure = "/diarchy.v1.Diarchy/Upgrade"
 	// DiarchyTryUpgradeProcedure is the fully-qualified name of the Diarchy's TryUpgrade RPC.
 	DiarchyTryUpgradeProcedure = "/diarchy.v1.Diarchy/TryUpgrade"
+	// DiarchyRevertProcedure is the fully-qualified name of the Diarchy's Revert RPC.
+	DiarchyRevertProcedure = "/diarchy.v1.Diarchy/Revert"
 	// DiarchyRebuildProcedure is the fully-qualified name of the Diarchy's Rebuild RPC.
 	DiarchyRebuildProcedure = "/diarchy.v1.Diarchy/Rebuild"
 	// DiarchyAcceptProcedure is the fully-qualified name of the Diarchy's Accept RPC.
@@ -191,6 +193,9 @@ type DiarchyClient interface {
 	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	// TryUpgrade is its dry run: it changes nothing, and reports on the new version.
 	TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
+	// Revert returns a group to the machine and the state from before its last upgrade. That
+	// discards all commands since.
+	Revert(context.Context, *RevertRequest) (*RevertResponse, error)
 	// Rebuild replaces a node's replica by the leader's state and ends its quarantine.
 	Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error)
 	// Accept ends the problems of a group whose log another build has executed again. If the results have
@@ -398,6 +403,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			httpClient,
 			baseURL+DiarchyTryUpgradeProcedure,
 			connect.WithSchema(diarchyMethods.ByName("TryUpgrade")),
+			connect.WithClientOptions(opts...),
+		),
+		revert: connect.NewClient[RevertRequest, RevertResponse](
+			httpClient,
+			baseURL+DiarchyRevertProcedure,
+			connect.WithSchema(diarchyMethods.ByName("Revert")),
 			connect.WithClientOptions(opts...),
 		),
 		rebuild: connect.NewClient[RebuildRequest, RebuildResponse](
@@ -618,6 +629,7 @@ type diarchyClient struct {
 	transfer         *connect.Client[TransferRequest, TransferResponse]
 	upgrade          *connect.Client[UpgradeRequest, UpgradeResponse]
 	tryUpgrade       *connect.Client[UpgradeRequest, UpgradeResponse]
+	revert           *connect.Client[RevertRequest, RevertResponse]
 	rebuild          *connect.Client[RebuildRequest, RebuildResponse]
 	accept           *connect.Client[AcceptRequest, AcceptResponse]
 	resolve          *connect.Client[ResolveRequest, ResolveResponse]
@@ -819,6 +831,15 @@ func (c *diarchyClient) Upgrade(ctx context.Context, req *UpgradeRequest) (*Upgr
 // TryUpgrade calls diarchy.v1.Diarchy.TryUpgrade.
 func (c *diarchyClient) TryUpgrade(ctx context.Context, req *UpgradeRequest) (*UpgradeResponse, error) {
 	response, err := c.tryUpgrade.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// Revert calls diarchy.v1.Diarchy.Revert.
+func (c *diarchyClient) Revert(ctx context.Context, req *RevertRequest) (*RevertResponse, error) {
+	response, err := c.revert.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1148,6 +1169,9 @@ type DiarchyHandler interface {
 	Upgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
 	// TryUpgrade is its dry run: it changes nothing, and reports on the new version.
 	TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error)
+	// Revert returns a group to the machine and the state from before its last upgrade. That
+	// discards all commands since.
+	Revert(context.Context, *RevertRequest) (*RevertResponse, error)
 	// Rebuild replaces a node's replica by the leader's state and ends its quarantine.
 	Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error)
 	// Accept ends the problems of a group whose log another build has executed again. If the results have
@@ -1351,6 +1375,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyTryUpgradeProcedure,
 		svc.TryUpgrade,
 		connect.WithSchema(diarchyMethods.ByName("TryUpgrade")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyRevertHandler := connect.NewUnaryHandlerSimple(
+		DiarchyRevertProcedure,
+		svc.Revert,
+		connect.WithSchema(diarchyMethods.ByName("Revert")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyRebuildHandler := connect.NewUnaryHandlerSimple(
@@ -1589,6 +1619,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyUpgradeHandler.ServeHTTP(w, r)
 		case DiarchyTryUpgradeProcedure:
 			diarchyTryUpgradeHandler.ServeHTTP(w, r)
+		case DiarchyRevertProcedure:
+			diarchyRevertHandler.ServeHTTP(w, r)
 		case DiarchyRebuildProcedure:
 			diarchyRebuildHandler.ServeHTTP(w, r)
 		case DiarchyAcceptProcedure:
@@ -1744,6 +1776,10 @@ func (UnimplementedDiarchyHandler) Upgrade(context.Context, *UpgradeRequest) (*U
 
 func (UnimplementedDiarchyHandler) TryUpgrade(context.Context, *UpgradeRequest) (*UpgradeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.TryUpgrade is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) Revert(context.Context, *RevertRequest) (*RevertResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Revert is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Rebuild(context.Context, *RebuildRequest) (*RebuildResponse, error) {

@@ -3154,6 +3154,10 @@ type MachineStatus struct {
 	// upgrade is the version that is to replace it, until the group has decided.
 	Runs    string `protobuf:"bytes,14,opt,name=runs,proto3" json:"runs,omitempty"`
 	Upgrade string `protobuf:"bytes,15,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	// Set while another version is tried on this replica.
+	Trial *TrialStatus `protobuf:"bytes,24,opt,name=trial,proto3" json:"trial,omitempty"`
+	// Set if this replica has switched its machine since it was opened.
+	Kept *KeptStatus `protobuf:"bytes,25,opt,name=kept,proto3" json:"kept,omitempty"`
 	// Set while the machine cannot write its state.
 	SnapshotFailure *SnapshotFailure `protobuf:"bytes,16,opt,name=snapshot_failure,json=snapshotFailure,proto3" json:"snapshot_failure,omitempty"`
 	// Set while timers fail or are overdue.
@@ -3295,6 +3299,20 @@ func (x *MachineStatus) GetUpgrade() string {
 		return x.Upgrade
 	}
 	return ""
+}
+
+func (x *MachineStatus) GetTrial() *TrialStatus {
+	if x != nil {
+		return x.Trial
+	}
+	return nil
+}
+
+func (x *MachineStatus) GetKept() *KeptStatus {
+	if x != nil {
+		return x.Kept
+	}
+	return nil
 }
 
 func (x *MachineStatus) GetSnapshotFailure() *SnapshotFailure {
@@ -6057,7 +6075,8 @@ type UpgradeRequest struct {
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// As in GroupSpec.
 	Machine string `protobuf:"bytes,2,opt,name=machine,proto3" json:"machine,omitempty"`
-	// The fields of a JSON snapshot that the new version is meant to lose, or "*" for any.
+	// The fields of a JSON snapshot, or the tables and columns of a database, that the new version
+	// is meant to lose, or "*" for any.
 	DropFields []string `protobuf:"bytes,3,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
 	// The last resort if the group's machine cannot write its state: the new version starts
 	// from the last snapshot, and executes the log since.
@@ -6242,8 +6261,15 @@ type TrialReport struct {
 	// With replay, those figures are of the log since the last snapshot, and this is the
 	// earliest command whose answer differs; 0 if none does.
 	FirstDiffering uint64 `protobuf:"varint,7,opt,name=first_differing,json=firstDiffering,proto3" json:"first_differing,omitempty"`
-	// The new version is a database. Its migrations say what it drops, so no fields are compared.
-	Migrated      bool `protobuf:"varint,8,opt,name=migrated,proto3" json:"migrated,omitempty"`
+	// The new version is a database, and has run new_steps migrations. If there were any, the values
+	// of each column were compared (fields_compared), and it has loaded a snapshot of its own (reloaded).
+	Migrated bool   `protobuf:"varint,8,opt,name=migrated,proto3" json:"migrated,omitempty"`
+	NewSteps uint32 `protobuf:"varint,9,opt,name=new_steps,json=newSteps,proto3" json:"new_steps,omitempty"`
+	Reloaded bool   `protobuf:"varint,10,opt,name=reloaded,proto3" json:"reloaded,omitempty"`
+	// How long commands will wait at the switch. Absent with replay, and from earlier releases.
+	Pause *UpgradePause `protobuf:"bytes,11,opt,name=pause,proto3" json:"pause,omitempty"`
+	// These do not stop the upgrade.
+	Warnings      []string `protobuf:"bytes,12,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6334,6 +6360,356 @@ func (x *TrialReport) GetMigrated() bool {
 	return false
 }
 
+func (x *TrialReport) GetNewSteps() uint32 {
+	if x != nil {
+		return x.NewSteps
+	}
+	return 0
+}
+
+func (x *TrialReport) GetReloaded() bool {
+	if x != nil {
+		return x.Reloaded
+	}
+	return false
+}
+
+func (x *TrialReport) GetPause() *UpgradePause {
+	if x != nil {
+		return x.Pause
+	}
+	return nil
+}
+
+func (x *TrialReport) GetWarnings() []string {
+	if x != nil {
+		return x.Warnings
+	}
+	return nil
+}
+
+// UpgradePause has the parts of the time for which commands wait at an upgrade, in nanoseconds.
+type UpgradePause struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// For starting the new version and giving it the state.
+	Copy int64 `protobuf:"varint,1,opt,name=copy,proto3" json:"copy,omitempty"`
+	// For a database's new migrations.
+	Steps         int64 `protobuf:"varint,2,opt,name=steps,proto3" json:"steps,omitempty"`
+	Invariant     int64 `protobuf:"varint,3,opt,name=invariant,proto3" json:"invariant,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpgradePause) Reset() {
+	*x = UpgradePause{}
+	mi := &file_diarchy_proto_msgTypes[90]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpgradePause) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpgradePause) ProtoMessage() {}
+
+func (x *UpgradePause) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[90]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpgradePause.ProtoReflect.Descriptor instead.
+func (*UpgradePause) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
+}
+
+func (x *UpgradePause) GetCopy() int64 {
+	if x != nil {
+		return x.Copy
+	}
+	return 0
+}
+
+func (x *UpgradePause) GetSteps() int64 {
+	if x != nil {
+		return x.Steps
+	}
+	return 0
+}
+
+func (x *UpgradePause) GetInvariant() int64 {
+	if x != nil {
+		return x.Invariant
+	}
+	return 0
+}
+
+// TrialStatus says how far a replica has come with the trial of another version.
+type TrialStatus struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Machine string                 `protobuf:"bytes,1,opt,name=machine,proto3" json:"machine,omitempty"`
+	// In words, such as "running the new steps".
+	Stage string `protobuf:"bytes,2,opt,name=stage,proto3" json:"stage,omitempty"`
+	// Copied in this stage.
+	Bytes         int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrialStatus) Reset() {
+	*x = TrialStatus{}
+	mi := &file_diarchy_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrialStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrialStatus) ProtoMessage() {}
+
+func (x *TrialStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrialStatus.ProtoReflect.Descriptor instead.
+func (*TrialStatus) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *TrialStatus) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *TrialStatus) GetStage() string {
+	if x != nil {
+		return x.Stage
+	}
+	return ""
+}
+
+func (x *TrialStatus) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+// KeptStatus describes a replica's backup of the state from before an upgrade. While it is being
+// written, both fields are empty.
+type KeptStatus struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	File  string                 `protobuf:"bytes,1,opt,name=file,proto3" json:"file,omitempty"`
+	// Why there is none.
+	Error         string `protobuf:"bytes,2,opt,name=error,proto3" json:"error,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *KeptStatus) Reset() {
+	*x = KeptStatus{}
+	mi := &file_diarchy_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *KeptStatus) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*KeptStatus) ProtoMessage() {}
+
+func (x *KeptStatus) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use KeptStatus.ProtoReflect.Descriptor instead.
+func (*KeptStatus) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *KeptStatus) GetFile() string {
+	if x != nil {
+		return x.File
+	}
+	return ""
+}
+
+func (x *KeptStatus) GetError() string {
+	if x != nil {
+		return x.Error
+	}
+	return ""
+}
+
+type RevertRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Only report what would happen.
+	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevertRequest) Reset() {
+	*x = RevertRequest{}
+	mi := &file_diarchy_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevertRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevertRequest) ProtoMessage() {}
+
+func (x *RevertRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
+func (*RevertRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *RevertRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *RevertRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type RevertResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// As in GroupSpec.
+	FromMachine string `protobuf:"bytes,1,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
+	ToMachine   string `protobuf:"bytes,2,opt,name=to_machine,json=toMachine,proto3" json:"to_machine,omitempty"`
+	// The last command before the upgrade, and when that state was written (Unix nanoseconds).
+	Number uint64 `protobuf:"varint,3,opt,name=number,proto3" json:"number,omitempty"`
+	Saved  int64  `protobuf:"varint,4,opt,name=saved,proto3" json:"saved,omitempty"`
+	// How many commands have come since; -1 after a restore or a recovery, where the numbers jump.
+	Discarded int64 `protobuf:"varint,5,opt,name=discarded,proto3" json:"discarded,omitempty"`
+	// The state with which the new history begins. Absent in a dry run.
+	Begins        *Token `protobuf:"bytes,6,opt,name=begins,proto3" json:"begins,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevertResponse) Reset() {
+	*x = RevertResponse{}
+	mi := &file_diarchy_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevertResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevertResponse) ProtoMessage() {}
+
+func (x *RevertResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevertResponse.ProtoReflect.Descriptor instead.
+func (*RevertResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
+}
+
+func (x *RevertResponse) GetFromMachine() string {
+	if x != nil {
+		return x.FromMachine
+	}
+	return ""
+}
+
+func (x *RevertResponse) GetToMachine() string {
+	if x != nil {
+		return x.ToMachine
+	}
+	return ""
+}
+
+func (x *RevertResponse) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *RevertResponse) GetSaved() int64 {
+	if x != nil {
+		return x.Saved
+	}
+	return 0
+}
+
+func (x *RevertResponse) GetDiscarded() int64 {
+	if x != nil {
+		return x.Discarded
+	}
+	return 0
+}
+
+func (x *RevertResponse) GetBegins() *Token {
+	if x != nil {
+		return x.Begins
+	}
+	return nil
+}
+
 type RebuildRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -6344,7 +6720,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6356,7 +6732,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6369,7 +6745,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -6394,7 +6770,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6406,7 +6782,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6419,7 +6795,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 type AcceptRequest struct {
@@ -6431,7 +6807,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6443,7 +6819,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6456,7 +6832,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *AcceptRequest) GetGroup() string {
@@ -6474,7 +6850,7 @@ type AcceptResponse struct {
 
 func (x *AcceptResponse) Reset() {
 	*x = AcceptResponse{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6486,7 +6862,7 @@ func (x *AcceptResponse) String() string {
 func (*AcceptResponse) ProtoMessage() {}
 
 func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6499,7 +6875,7 @@ func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptResponse.ProtoReflect.Descriptor instead.
 func (*AcceptResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 type ResolveRequest struct {
@@ -6523,7 +6899,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6535,7 +6911,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6548,7 +6924,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -6601,7 +6977,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6613,7 +6989,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6626,7 +7002,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 type TakeSnapshotRequest struct {
@@ -6638,7 +7014,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6650,7 +7026,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6663,7 +7039,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -6693,7 +7069,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6705,7 +7081,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6718,7 +7094,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -6800,7 +7176,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6812,7 +7188,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6825,7 +7201,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -6872,7 +7248,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6884,7 +7260,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6897,7 +7273,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -6930,7 +7306,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6942,7 +7318,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6955,7 +7331,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -6977,7 +7353,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6989,7 +7365,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7002,7 +7378,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -7041,7 +7417,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7053,7 +7429,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7066,7 +7442,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -7115,7 +7491,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7127,7 +7503,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7140,7 +7516,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -7207,7 +7583,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7219,7 +7595,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7232,7 +7608,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *StateCut) GetPath() string {
@@ -7282,7 +7658,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7294,7 +7670,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7307,7 +7683,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -7346,7 +7722,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7358,7 +7734,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7371,7 +7747,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -7417,7 +7793,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7429,7 +7805,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7442,7 +7818,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -7492,7 +7868,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7504,7 +7880,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7517,7 +7893,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -7543,7 +7919,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7555,7 +7931,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7568,7 +7944,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -7589,7 +7965,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7601,7 +7977,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7614,7 +7990,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -7650,7 +8026,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7662,7 +8038,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7675,7 +8051,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -7733,7 +8109,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7745,7 +8121,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7758,7 +8134,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -7846,7 +8222,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7858,7 +8234,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7871,7 +8247,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 type ListNodesResponse struct {
@@ -7883,7 +8259,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7895,7 +8271,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7908,7 +8284,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -7940,7 +8316,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7952,7 +8328,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7965,7 +8341,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *PoolMember) GetName() string {
@@ -8041,7 +8417,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8053,7 +8429,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8066,7 +8442,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -8105,7 +8481,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8117,7 +8493,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8130,7 +8506,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 type MembersResponse struct {
@@ -8142,7 +8518,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8154,7 +8530,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8167,7 +8543,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -8186,7 +8562,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8198,7 +8574,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8211,7 +8587,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -8231,7 +8607,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8243,7 +8619,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8256,7 +8632,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -8274,7 +8650,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8286,7 +8662,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8299,7 +8675,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 type LeaveResponse struct {
@@ -8310,7 +8686,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8322,7 +8698,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8335,7 +8711,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 type ForceLeaveRequest struct {
@@ -8347,7 +8723,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8359,7 +8735,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8372,7 +8748,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -8390,7 +8766,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8402,7 +8778,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8415,7 +8791,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 type Plugin struct {
@@ -8435,7 +8811,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8447,7 +8823,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8460,7 +8836,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *Plugin) GetName() string {
@@ -8529,7 +8905,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8541,7 +8917,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8554,7 +8930,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -8607,7 +8983,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8619,7 +8995,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8632,7 +9008,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 type ListPluginsResponse struct {
@@ -8644,7 +9020,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8656,7 +9032,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8669,7 +9045,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -8688,7 +9064,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8700,7 +9076,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8713,7 +9089,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -8732,7 +9108,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8744,7 +9120,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8757,7 +9133,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -8775,7 +9151,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8787,7 +9163,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8800,7 +9176,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 type StatusResponse struct {
@@ -8818,7 +9194,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8830,7 +9206,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8843,7 +9219,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -8889,7 +9265,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8901,7 +9277,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8914,7 +9290,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 type VersionResponse struct {
@@ -8930,7 +9306,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8942,7 +9318,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8955,7 +9331,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -9000,7 +9376,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9012,7 +9388,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9025,7 +9401,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -9067,7 +9443,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9079,7 +9455,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9092,7 +9468,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Access) GetName() string {
@@ -9138,7 +9514,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9150,7 +9526,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9163,7 +9539,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 type ListAccessResponse struct {
@@ -9175,7 +9551,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9187,7 +9563,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9200,7 +9576,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -9222,7 +9598,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9234,7 +9610,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9247,7 +9623,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -9272,7 +9648,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9284,7 +9660,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9297,7 +9673,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{145}
 }
 
 type RemoveAccessRequest struct {
@@ -9309,7 +9685,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9321,7 +9697,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9334,7 +9710,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -9352,7 +9728,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9364,7 +9740,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9377,7 +9753,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{142}
+	return file_diarchy_proto_rawDescGZIP(), []int{147}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -9619,7 +9995,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"Membership\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.diarchy.v1.MemberR\amembers\x12\x1c\n" +
-	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\x80\x04\n" +
+	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\xdb\x04\n" +
 	"\rMachineStatus\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -9636,7 +10012,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04lost\x18\f \x01(\tR\x04lost\x12\x17\n" +
 	"\alost_at\x18\r \x01(\x03R\x06lostAt\x12\x12\n" +
 	"\x04runs\x18\x0e \x01(\tR\x04runs\x12\x18\n" +
-	"\aupgrade\x18\x0f \x01(\tR\aupgrade\x12F\n" +
+	"\aupgrade\x18\x0f \x01(\tR\aupgrade\x12-\n" +
+	"\x05trial\x18\x18 \x01(\v2\x17.diarchy.v1.TrialStatusR\x05trial\x12*\n" +
+	"\x04kept\x18\x19 \x01(\v2\x16.diarchy.v1.KeptStatusR\x04kept\x12F\n" +
 	"\x10snapshot_failure\x18\x10 \x01(\v2\x1b.diarchy.v1.SnapshotFailureR\x0fsnapshotFailure\x12/\n" +
 	"\x06timers\x18\x12 \x01(\v2\x17.diarchy.v1.TimerStatusR\x06timers\"S\n" +
 	"\vTimerStatus\x12\x18\n" +
@@ -9838,7 +10216,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x18\n" +
 	"\auntried\x18\x04 \x03(\tR\auntried\x12-\n" +
 	"\x05trial\x18\x05 \x01(\v2\x17.diarchy.v1.TrialReportR\x05trial\x12\x12\n" +
-	"\x04kept\x18\x06 \x01(\tR\x04kept\"\x9c\x02\n" +
+	"\x04kept\x18\x06 \x01(\tR\x04kept\"\xa1\x03\n" +
 	"\vTrialReport\x12'\n" +
 	"\x0ffields_compared\x18\x01 \x01(\bR\x0efieldsCompared\x12+\n" +
 	"\x11invariant_checked\x18\x02 \x01(\bR\x10invariantChecked\x12\x16\n" +
@@ -9847,7 +10225,35 @@ const file_diarchy_proto_rawDesc = "" +
 	"\tdiffering\x18\x05 \x01(\rR\tdiffering\x12 \n" +
 	"\vdifferences\x18\x06 \x03(\tR\vdifferences\x12'\n" +
 	"\x0ffirst_differing\x18\a \x01(\x04R\x0efirstDiffering\x12\x1a\n" +
-	"\bmigrated\x18\b \x01(\bR\bmigrated\":\n" +
+	"\bmigrated\x18\b \x01(\bR\bmigrated\x12\x1b\n" +
+	"\tnew_steps\x18\t \x01(\rR\bnewSteps\x12\x1a\n" +
+	"\breloaded\x18\n" +
+	" \x01(\bR\breloaded\x12.\n" +
+	"\x05pause\x18\v \x01(\v2\x18.diarchy.v1.UpgradePauseR\x05pause\x12\x1a\n" +
+	"\bwarnings\x18\f \x03(\tR\bwarnings\"V\n" +
+	"\fUpgradePause\x12\x12\n" +
+	"\x04copy\x18\x01 \x01(\x03R\x04copy\x12\x14\n" +
+	"\x05steps\x18\x02 \x01(\x03R\x05steps\x12\x1c\n" +
+	"\tinvariant\x18\x03 \x01(\x03R\tinvariant\"S\n" +
+	"\vTrialStatus\x12\x18\n" +
+	"\amachine\x18\x01 \x01(\tR\amachine\x12\x14\n" +
+	"\x05stage\x18\x02 \x01(\tR\x05stage\x12\x14\n" +
+	"\x05bytes\x18\x03 \x01(\x03R\x05bytes\"6\n" +
+	"\n" +
+	"KeptStatus\x12\x12\n" +
+	"\x04file\x18\x01 \x01(\tR\x04file\x12\x14\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\">\n" +
+	"\rRevertRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xc9\x01\n" +
+	"\x0eRevertResponse\x12!\n" +
+	"\ffrom_machine\x18\x01 \x01(\tR\vfromMachine\x12\x1d\n" +
+	"\n" +
+	"to_machine\x18\x02 \x01(\tR\ttoMachine\x12\x16\n" +
+	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05saved\x18\x04 \x01(\x03R\x05saved\x12\x1c\n" +
+	"\tdiscarded\x18\x05 \x01(\x03R\tdiscarded\x12)\n" +
+	"\x06begins\x18\x06 \x01(\v2\x11.diarchy.v1.TokenR\x06begins\":\n" +
 	"\x0eRebuildRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"\x11\n" +
@@ -10070,7 +10476,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\xda\x1e\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\x9b\x1f\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -10095,7 +10501,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\bTransfer\x12\x1b.diarchy.v1.TransferRequest\x1a\x1c.diarchy.v1.TransferResponse\x12B\n" +
 	"\aUpgrade\x12\x1a.diarchy.v1.UpgradeRequest\x1a\x1b.diarchy.v1.UpgradeResponse\x12E\n" +
 	"\n" +
-	"TryUpgrade\x12\x1a.diarchy.v1.UpgradeRequest\x1a\x1b.diarchy.v1.UpgradeResponse\x12B\n" +
+	"TryUpgrade\x12\x1a.diarchy.v1.UpgradeRequest\x1a\x1b.diarchy.v1.UpgradeResponse\x12?\n" +
+	"\x06Revert\x12\x19.diarchy.v1.RevertRequest\x1a\x1a.diarchy.v1.RevertResponse\x12B\n" +
 	"\aRebuild\x12\x1a.diarchy.v1.RebuildRequest\x1a\x1b.diarchy.v1.RebuildResponse\x12?\n" +
 	"\x06Accept\x12\x19.diarchy.v1.AcceptRequest\x1a\x1a.diarchy.v1.AcceptResponse\x12B\n" +
 	"\aResolve\x12\x1a.diarchy.v1.ResolveRequest\x1a\x1b.diarchy.v1.ResolveResponse\x12K\n" +
@@ -10146,7 +10553,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 145)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -10242,61 +10649,66 @@ var file_diarchy_proto_goTypes = []any{
 	(*UpgradeRequest)(nil),           // 91: diarchy.v1.UpgradeRequest
 	(*UpgradeResponse)(nil),          // 92: diarchy.v1.UpgradeResponse
 	(*TrialReport)(nil),              // 93: diarchy.v1.TrialReport
-	(*RebuildRequest)(nil),           // 94: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 95: diarchy.v1.RebuildResponse
-	(*AcceptRequest)(nil),            // 96: diarchy.v1.AcceptRequest
-	(*AcceptResponse)(nil),           // 97: diarchy.v1.AcceptResponse
-	(*ResolveRequest)(nil),           // 98: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 99: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 100: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 101: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 102: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 103: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 104: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 105: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),         // 106: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),        // 107: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                 // 108: diarchy.v1.StateCut
-	(*SelectRequest)(nil),            // 109: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),           // 110: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),              // 111: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),      // 112: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 113: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 114: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 115: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 116: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 117: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 118: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 119: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 120: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 121: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 122: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 123: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 124: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 125: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 126: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 127: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 128: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 129: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 130: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 131: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 132: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 133: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 134: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 135: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 136: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 137: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 138: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 139: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 140: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 141: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 142: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 143: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 144: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 145: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 146: diarchy.v1.RemoveAccessResponse
-	nil,                              // 147: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 148: diarchy.v1.EngineSettings.OptionsEntry
+	(*UpgradePause)(nil),             // 94: diarchy.v1.UpgradePause
+	(*TrialStatus)(nil),              // 95: diarchy.v1.TrialStatus
+	(*KeptStatus)(nil),               // 96: diarchy.v1.KeptStatus
+	(*RevertRequest)(nil),            // 97: diarchy.v1.RevertRequest
+	(*RevertResponse)(nil),           // 98: diarchy.v1.RevertResponse
+	(*RebuildRequest)(nil),           // 99: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 100: diarchy.v1.RebuildResponse
+	(*AcceptRequest)(nil),            // 101: diarchy.v1.AcceptRequest
+	(*AcceptResponse)(nil),           // 102: diarchy.v1.AcceptResponse
+	(*ResolveRequest)(nil),           // 103: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 104: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 105: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 106: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 107: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 108: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 109: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 110: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),         // 111: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),        // 112: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                 // 113: diarchy.v1.StateCut
+	(*SelectRequest)(nil),            // 114: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),           // 115: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),              // 116: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),      // 117: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 118: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 119: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 120: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 121: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 122: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 123: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 124: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 125: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 126: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 127: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 128: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 129: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 130: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 131: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 132: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 133: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 134: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 135: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 136: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 137: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 138: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 139: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 140: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 141: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 142: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 143: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 144: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 145: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 146: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 147: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 148: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 149: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 150: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 151: diarchy.v1.RemoveAccessResponse
+	nil,                              // 152: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 153: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -10320,162 +10732,168 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	147, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	152, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	148, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	153, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	48,  // 29: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
-	47,  // 30: diarchy.v1.MachineStatus.timers:type_name -> diarchy.v1.TimerStatus
-	46,  // 31: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
-	43,  // 32: diarchy.v1.ReplicaStatus.era:type_name -> diarchy.v1.ReplicaEra
-	40,  // 33: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
-	40,  // 34: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
-	45,  // 35: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
-	50,  // 36: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	56,  // 37: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
-	55,  // 38: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
-	57,  // 39: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
-	39,  // 40: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
-	40,  // 41: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
-	3,   // 42: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
-	66,  // 43: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
-	71,  // 44: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
-	72,  // 45: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
-	41,  // 46: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
-	41,  // 47: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
-	41,  // 48: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	93,  // 49: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	103, // 50: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	102, // 51: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	108, // 52: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	111, // 53: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	101, // 54: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	116, // 55: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	120, // 56: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	119, // 57: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	130, // 58: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	129, // 59: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	129, // 60: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	116, // 61: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	50,  // 62: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	139, // 63: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	140, // 64: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	140, // 65: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 66: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 67: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 68: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 69: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 70: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 71: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 72: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 73: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 74: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 75: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 76: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 77: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	51,  // 78: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	53,  // 79: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	58,  // 80: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	60,  // 81: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	62,  // 82: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	87,  // 83: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	89,  // 84: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	91,  // 85: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	91,  // 86: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	94,  // 87: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	96,  // 88: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	98,  // 89: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	100, // 90: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	104, // 91: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	106, // 92: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	109, // 93: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	112, // 94: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	113, // 95: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	115, // 96: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	117, // 97: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	121, // 98: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	123, // 99: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	125, // 100: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	127, // 101: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	131, // 102: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	133, // 103: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	135, // 104: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	137, // 105: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	64,  // 106: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	67,  // 107: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	85,  // 108: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	69,  // 109: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	73,  // 110: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	75,  // 111: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	77,  // 112: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	79,  // 113: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	81,  // 114: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	83,  // 115: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	141, // 116: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	143, // 117: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	145, // 118: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 119: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 120: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 121: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 122: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 123: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 124: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 125: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 126: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 127: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 128: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 129: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 130: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 131: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 132: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	59,  // 133: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	61,  // 134: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	63,  // 135: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	88,  // 136: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	90,  // 137: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	92,  // 138: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	92,  // 139: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	95,  // 140: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	97,  // 141: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	99,  // 142: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	101, // 143: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	105, // 144: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	107, // 145: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	110, // 146: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	114, // 147: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	114, // 148: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	101, // 149: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	118, // 150: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	122, // 151: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	124, // 152: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	126, // 153: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	128, // 154: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	132, // 155: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	134, // 156: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	136, // 157: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	138, // 158: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	65,  // 159: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	68,  // 160: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	86,  // 161: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	70,  // 162: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	74,  // 163: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	76,  // 164: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	78,  // 165: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	80,  // 166: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	82,  // 167: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	84,  // 168: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	142, // 169: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	144, // 170: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	146, // 171: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	119, // [119:172] is the sub-list for method output_type
-	66,  // [66:119] is the sub-list for method input_type
-	66,  // [66:66] is the sub-list for extension type_name
-	66,  // [66:66] is the sub-list for extension extendee
-	0,   // [0:66] is the sub-list for field type_name
+	95,  // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
+	96,  // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
+	48,  // 31: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
+	47,  // 32: diarchy.v1.MachineStatus.timers:type_name -> diarchy.v1.TimerStatus
+	46,  // 33: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
+	43,  // 34: diarchy.v1.ReplicaStatus.era:type_name -> diarchy.v1.ReplicaEra
+	40,  // 35: diarchy.v1.ListGroupsResponse.groups:type_name -> diarchy.v1.GroupInfo
+	40,  // 36: diarchy.v1.GroupStatusResponse.info:type_name -> diarchy.v1.GroupInfo
+	45,  // 37: diarchy.v1.GroupStatusResponse.membership:type_name -> diarchy.v1.Membership
+	50,  // 38: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	56,  // 39: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
+	55,  // 40: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
+	57,  // 41: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
+	39,  // 42: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
+	40,  // 43: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
+	3,   // 44: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
+	66,  // 45: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
+	71,  // 46: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
+	72,  // 47: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
+	41,  // 48: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 49: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 50: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	93,  // 51: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	94,  // 52: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
+	5,   // 53: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
+	108, // 54: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	107, // 55: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	113, // 56: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	116, // 57: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	106, // 58: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	121, // 59: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	125, // 60: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	124, // 61: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	135, // 62: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	134, // 63: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	134, // 64: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	121, // 65: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 66: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	144, // 67: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	145, // 68: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	145, // 69: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 70: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 71: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 72: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 73: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 74: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 75: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 76: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 77: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 78: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 79: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 80: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 81: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 82: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 83: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 84: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	60,  // 85: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	62,  // 86: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	87,  // 87: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	89,  // 88: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	91,  // 89: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	91,  // 90: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	97,  // 91: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	99,  // 92: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	101, // 93: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	103, // 94: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	105, // 95: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	109, // 96: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	111, // 97: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	114, // 98: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	117, // 99: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	118, // 100: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	120, // 101: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	122, // 102: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	126, // 103: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	128, // 104: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	130, // 105: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	132, // 106: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	136, // 107: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	138, // 108: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	140, // 109: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	142, // 110: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	64,  // 111: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	67,  // 112: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	85,  // 113: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	69,  // 114: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	73,  // 115: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	75,  // 116: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	77,  // 117: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	79,  // 118: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	81,  // 119: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	83,  // 120: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	146, // 121: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	148, // 122: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	150, // 123: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 124: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 125: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 126: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 127: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 128: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 129: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 130: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 131: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 132: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 133: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 134: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 135: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 136: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 137: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	59,  // 138: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	61,  // 139: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	63,  // 140: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	88,  // 141: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	90,  // 142: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	92,  // 143: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	92,  // 144: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	98,  // 145: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	100, // 146: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	102, // 147: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	104, // 148: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	106, // 149: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	110, // 150: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	112, // 151: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	115, // 152: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	119, // 153: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	119, // 154: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	106, // 155: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	123, // 156: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	127, // 157: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	129, // 158: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	131, // 159: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	133, // 160: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	137, // 161: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	139, // 162: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	141, // 163: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	143, // 164: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	65,  // 165: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	68,  // 166: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	86,  // 167: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	70,  // 168: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	74,  // 169: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	76,  // 170: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	78,  // 171: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	80,  // 172: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	82,  // 173: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	84,  // 174: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	147, // 175: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	149, // 176: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	151, // 177: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	124, // [124:178] is the sub-list for method output_type
+	70,  // [70:124] is the sub-list for method input_type
+	70,  // [70:70] is the sub-list for extension type_name
+	70,  // [70:70] is the sub-list for extension extendee
+	0,   // [0:70] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -10483,14 +10901,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[136].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[141].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   145,
+			NumMessages:   150,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

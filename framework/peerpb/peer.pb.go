@@ -2805,17 +2805,71 @@ func (x *PayloadRequest) GetHash() []byte {
 	return nil
 }
 
-type StageRequest struct {
+type RevertRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Hash          []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RevertRequest) Reset() {
+	*x = RevertRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RevertRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RevertRequest) ProtoMessage() {}
+
+func (x *RevertRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
+func (*RevertRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *RevertRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *RevertRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+type StageRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Hash  []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	// For a revert: the machine that must load the payload, in place of the group's.
+	Machine       string `protobuf:"bytes,3,opt,name=machine,proto3" json:"machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2827,7 +2881,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2840,7 +2894,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -2857,18 +2911,27 @@ func (x *StageRequest) GetHash() []byte {
 	return nil
 }
 
+func (x *StageRequest) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
 type BackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// For a replica to go on from, not to be kept.
-	State         bool `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
+	State bool `protobuf:"varint,2,opt,name=state,proto3" json:"state,omitempty"`
+	// For a revert: any member sends the backup that it has kept at the upgrade with this position.
+	KeptAt        uint64 `protobuf:"varint,8,opt,name=kept_at,json=keptAt,proto3" json:"kept_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2943,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2956,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -2910,6 +2973,13 @@ func (x *BackupRequest) GetState() bool {
 	return false
 }
 
+func (x *BackupRequest) GetKeptAt() uint64 {
+	if x != nil {
+		return x.KeptAt
+	}
+	return 0
+}
+
 // As replica.LoanRequest.
 type LendRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
@@ -2923,7 +2993,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2935,7 +3005,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2948,7 +3018,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -2995,7 +3065,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3007,7 +3077,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3020,7 +3090,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3068,7 +3138,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3080,7 +3150,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3093,7 +3163,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -3305,13 +3375,18 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"acceptLoss\":\n" +
 	"\x0ePayloadRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\fR\x04hash\"8\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\">\n" +
+	"\rRevertRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x12\x17\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"R\n" +
 	"\fStageRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\fR\x04hash\";\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x18\n" +
+	"\amachine\x18\x03 \x01(\tR\amachine\"T\n" +
 	"\rBackupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
-	"\x05state\x18\x02 \x01(\bR\x05state\"g\n" +
+	"\x05state\x18\x02 \x01(\bR\x05state\x12\x17\n" +
+	"\akept_at\x18\b \x01(\x04R\x06keptAt\"g\n" +
 	"\vLendRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x10\n" +
@@ -3326,7 +3401,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xdc\x13\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xa4\x14\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3344,7 +3419,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x06Member\x12\x1e.diarchy.peer.v1.MemberRequest\x1a\x16.diarchy.peer.v1.Empty\x12H\n" +
 	"\aUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12K\n" +
 	"\n" +
-	"TryUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
+	"TryUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12F\n" +
+	"\x06Revert\x12\x1e.diarchy.peer.v1.RevertRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12L\n" +
 	"\n" +
 	"TryMachine\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12O\n" +
 	"\rExpectUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12H\n" +
@@ -3380,7 +3456,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 50)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*ProgramRequest)(nil),      // 0: diarchy.peer.v1.ProgramRequest
 	(*Stamp)(nil),               // 1: diarchy.peer.v1.Stamp
@@ -3427,11 +3503,12 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*TakeStateRequest)(nil),    // 42: diarchy.peer.v1.TakeStateRequest
 	(*ResolveRequest)(nil),      // 43: diarchy.peer.v1.ResolveRequest
 	(*PayloadRequest)(nil),      // 44: diarchy.peer.v1.PayloadRequest
-	(*StageRequest)(nil),        // 45: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 46: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 47: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 48: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 49: diarchy.peer.v1.ReportReply
+	(*RevertRequest)(nil),       // 45: diarchy.peer.v1.RevertRequest
+	(*StageRequest)(nil),        // 46: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 47: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 48: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 49: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 50: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	5,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
@@ -3461,65 +3538,67 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	37, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
 	38, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
 	38, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	38, // 27: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	38, // 28: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	29, // 29: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
-	40, // 30: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	41, // 31: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	42, // 32: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	43, // 33: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	44, // 34: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	45, // 35: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	46, // 36: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	46, // 37: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	47, // 38: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	48, // 39: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	8,  // 40: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	9,  // 41: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	6,  // 42: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	1,  // 43: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	2,  // 44: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	3,  // 45: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	0,  // 46: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 47: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	13, // 48: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	18, // 49: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	17, // 50: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	9,  // 51: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	27, // 52: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	31, // 53: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	21, // 54: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	24, // 55: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	24, // 56: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	9,  // 57: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	33, // 58: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	36, // 59: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	9,  // 60: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	49, // 61: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	49, // 62: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	39, // 63: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	39, // 64: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	49, // 65: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	9,  // 66: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	9,  // 67: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	9,  // 68: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	9,  // 69: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	48, // 70: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	9,  // 71: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	48, // 72: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	48, // 73: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	48, // 74: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	49, // 75: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	9,  // 76: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	9,  // 77: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	6,  // 78: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	1,  // 79: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	9,  // 80: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	4,  // 81: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	48, // 82: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	9,  // 83: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	48, // [48:84] is the sub-list for method output_type
-	12, // [12:48] is the sub-list for method input_type
+	45, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
+	38, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	38, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	29, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	40, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	41, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	42, // 33: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	43, // 34: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	44, // 35: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	46, // 36: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	47, // 37: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	47, // 38: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	48, // 39: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	49, // 40: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	8,  // 41: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	9,  // 42: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	6,  // 43: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	1,  // 44: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	2,  // 45: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	3,  // 46: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	0,  // 47: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 48: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	13, // 49: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	18, // 50: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	17, // 51: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	9,  // 52: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	27, // 53: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	31, // 54: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	21, // 55: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	24, // 56: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	24, // 57: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	9,  // 58: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	33, // 59: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	36, // 60: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	9,  // 61: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	50, // 62: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	50, // 63: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	50, // 64: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	39, // 65: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	39, // 66: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	50, // 67: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	9,  // 68: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	9,  // 69: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	9,  // 70: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	9,  // 71: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	49, // 72: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	9,  // 73: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	49, // 74: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	49, // 75: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	49, // 76: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	50, // 77: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	9,  // 78: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	9,  // 79: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	6,  // 80: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	1,  // 81: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	9,  // 82: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	4,  // 83: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	49, // 84: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	9,  // 85: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	49, // [49:86] is the sub-list for method output_type
+	12, // [12:49] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -3536,7 +3615,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   50,
+			NumMessages:   51,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

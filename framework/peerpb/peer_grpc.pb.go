@@ -40,6 +40,7 @@ const (
 	Peer_Member_FullMethodName        = "/diarchy.peer.v1.Peer/Member"
 	Peer_Upgrade_FullMethodName       = "/diarchy.peer.v1.Peer/Upgrade"
 	Peer_TryUpgrade_FullMethodName    = "/diarchy.peer.v1.Peer/TryUpgrade"
+	Peer_Revert_FullMethodName        = "/diarchy.peer.v1.Peer/Revert"
 	Peer_TryMachine_FullMethodName    = "/diarchy.peer.v1.Peer/TryMachine"
 	Peer_ExpectUpgrade_FullMethodName = "/diarchy.peer.v1.Peer/ExpectUpgrade"
 	Peer_Inspect_FullMethodName       = "/diarchy.peer.v1.Peer/Inspect"
@@ -100,6 +101,8 @@ type PeerClient interface {
 	Upgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TryUpgrade is its dry run. An earlier release would ignore a field that said so.
 	TryUpgrade(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*ReportReply, error)
+	// Revert returns a group to the machine and the state from before its last upgrade, on the leader.
+	Revert(ctx context.Context, in *RevertRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(ctx context.Context, in *MachineRequest, opts ...grpc.CallOption) (*MachineReply, error)
 	// ExpectUpgrade lets this node's replica start a machine to which the group is about to change.
@@ -318,6 +321,16 @@ func (c *peerClient) TryUpgrade(ctx context.Context, in *MachineRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(ReportReply)
 	err := c.cc.Invoke(ctx, Peer_TryUpgrade_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) Revert(ctx context.Context, in *RevertRequest, opts ...grpc.CallOption) (*ReportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportReply)
+	err := c.cc.Invoke(ctx, Peer_Revert_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -619,6 +632,8 @@ type PeerServer interface {
 	Upgrade(context.Context, *MachineRequest) (*ReportReply, error)
 	// TryUpgrade is its dry run. An earlier release would ignore a field that said so.
 	TryUpgrade(context.Context, *MachineRequest) (*ReportReply, error)
+	// Revert returns a group to the machine and the state from before its last upgrade, on the leader.
+	Revert(context.Context, *RevertRequest) (*ReportReply, error)
 	// TryMachine finds out whether this node's replica can change to a machine.
 	TryMachine(context.Context, *MachineRequest) (*MachineReply, error)
 	// ExpectUpgrade lets this node's replica start a machine to which the group is about to change.
@@ -722,6 +737,9 @@ func (UnimplementedPeerServer) Upgrade(context.Context, *MachineRequest) (*Repor
 }
 func (UnimplementedPeerServer) TryUpgrade(context.Context, *MachineRequest) (*ReportReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TryUpgrade not implemented")
+}
+func (UnimplementedPeerServer) Revert(context.Context, *RevertRequest) (*ReportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Revert not implemented")
 }
 func (UnimplementedPeerServer) TryMachine(context.Context, *MachineRequest) (*MachineReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method TryMachine not implemented")
@@ -1044,6 +1062,24 @@ func _Peer_TryUpgrade_Handler(srv interface{}, ctx context.Context, dec func(int
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PeerServer).TryUpgrade(ctx, req.(*MachineRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_Revert_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(RevertRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Revert(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Revert_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Revert(ctx, req.(*RevertRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1434,6 +1470,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TryUpgrade",
 			Handler:    _Peer_TryUpgrade_Handler,
+		},
+		{
+			MethodName: "Revert",
+			Handler:    _Peer_Revert_Handler,
 		},
 		{
 			MethodName: "TryMachine",

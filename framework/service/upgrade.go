@@ -1,6 +1,9 @@
 package service
 
-import "context"
+import (
+	"context"
+	"time"
+)
 
 // Upgrader is an optional interface of a Service. *Node implements it.
 type Upgrader interface {
@@ -14,6 +17,7 @@ type Upgrader interface {
 type UpgradeOptions struct {
 	// DropFields are the fields of a JSON snapshot that the new version is meant to lose, each as its
 	// name or as the end of its path, or "*" for any. The loss of another field stops the upgrade.
+	// In a database, they are tables, columns, or TABLE.COLUMN.
 	DropFields []string
 	// DryRun only tries the new version, and compares its answers with those of the old one.
 	DryRun bool
@@ -29,8 +33,15 @@ type TrialReport struct {
 	// FieldsCompared: both versions write JSON snapshots. InvariantChecked: the new one has an invariant.
 	FieldsCompared   bool `json:"fields_compared"`
 	InvariantChecked bool `json:"invariant_checked"`
-	// Migrated: the new version is a database. Its migrations say what it drops, so no fields are compared.
+	// Migrated: the new version is a database, and has run NewSteps migrations. If there were any, the values of each
+	// column were compared (FieldsCompared), and it has loaded a snapshot of its own (Reloaded).
 	Migrated bool `json:"migrated,omitempty"`
+	NewSteps int  `json:"new_steps,omitempty"`
+	Reloaded bool `json:"reloaded,omitempty"`
+	// Pause is how long commands will wait at the switch, by the trial. It is nil with UpgradeOptions.Replay.
+	Pause *UpgradePause `json:"pause,omitempty"`
+	// Warnings do not stop the upgrade.
+	Warnings []string `json:"warnings,omitempty"`
 
 	// The other fields are for a dry run. Faults are lost fields, a broken invariant, or a crash.
 	Faults []string `json:"faults,omitempty"`
@@ -41,4 +52,49 @@ type TrialReport struct {
 	// With UpgradeOptions.Replay, those three are of the log since the last snapshot, also without a dry run.
 	// FirstDiffering is then the earliest command whose answer differs, or 0.
 	FirstDiffering uint64 `json:"first_differing,omitempty"`
+}
+
+// An UpgradePause has the parts of the time for which commands wait at an upgrade.
+type UpgradePause struct {
+	// Copy is for starting the new version and giving it the state. Steps is for a database's new migrations.
+	Copy      time.Duration `json:"copy"`
+	Steps     time.Duration `json:"steps"`
+	Invariant time.Duration `json:"invariant"`
+}
+
+// TrialStatus says how far a replica has come with the trial of another version of its machine.
+type TrialStatus struct {
+	Machine string `json:"machine"`
+	// Stage is in words, such as "running the new steps". Bytes have been copied in it.
+	Stage string `json:"stage"`
+	Bytes int64  `json:"bytes,omitempty"`
+}
+
+// KeptStatus describes a replica's backup of the state from before an upgrade. While it is being written,
+// both fields are empty.
+type KeptStatus struct {
+	// File is on the disk. Err says why there is none.
+	File string `json:"file,omitempty"`
+	Err  string `json:"error,omitempty"`
+}
+
+// Reverter is an optional interface of a Service. *Node implements it.
+type Reverter interface {
+	// Revert returns a group to the machine and the state from before its last upgrade, which discards all commands
+	// since. Otherwise it is like a restore. A dry run only reports. It returns ErrConflict if no member has that state.
+	Revert(ctx context.Context, group string, dryRun bool) (RevertReport, error)
+}
+
+// A RevertReport describes a return to the time before an upgrade.
+type RevertReport struct {
+	// The group changes From one machine To another, each as in GroupSpec.
+	From string `json:"from"`
+	To   string `json:"to"`
+	// Number is the last command before the upgrade. Saved is when that state was written.
+	Number uint64    `json:"number"`
+	Saved  time.Time `json:"saved"`
+	// Discarded is the number of commands since. It is -1 after a restore or a recovery, where the numbers jump.
+	Discarded int64 `json:"discarded"`
+	// Begins is the state with which the new history begins. It is zero in a dry run.
+	Begins Token `json:"begins,omitzero"`
 }

@@ -120,7 +120,7 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 		FailingTimers: func() fsm.FailingTimers { return m.timers.failing },
 		Capabilities: fsm.Capabilities{
 			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
-			Ticks: c.Timer != nil, LateTimers: c.Timer != nil,
+			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true,
 		},
 	}
 	if c.Invariant != nil {

@@ -99,6 +99,8 @@ const (
 	SkipsRestores = 6
 	// HandoverNotes: a leader of a group that skips writes to the log which commands it has left unanswered.
 	HandoverNotes = 6
+	// Reverts: a log entry returns a group to the machine and the state from before its last upgrade.
+	Reverts = 6
 	// Lineage: nodes show each other their pasts, in handshakes and calls, and so notice a copy of a data directory.
 	Lineage = 6
 	// ArchiveForks: a leader that finds another past of its group in the continuous backup begins a second line there.

@@ -426,6 +426,9 @@ type Capabilities struct {
 	// sql: the state is a SQLite database. The machine has Select, writes pages when
 	// SnapshotRequest asks for them, and restores pages as well as rows.
 	Sql bool `protobuf:"varint,12,opt,name=sql,proto3" json:"sql,omitempty"`
+	// keeps_values: the machine has sql, and an upgrade to it is refused if its migrations lose
+	// values that the operator has not named. Without it, the host only warns.
+	KeepsValues bool `protobuf:"varint,22,opt,name=keeps_values,json=keepsValues,proto3" json:"keeps_values,omitempty"`
 	// waiting: the machine is durable, has callers, and reports OpenReply.waiting.
 	Waiting bool `protobuf:"varint,13,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// canonical_snapshots: replicas with the same program, interpreter and commands write the
@@ -551,6 +554,13 @@ func (x *Capabilities) GetNext() bool {
 func (x *Capabilities) GetSql() bool {
 	if x != nil {
 		return x.Sql
+	}
+	return false
+}
+
+func (x *Capabilities) GetKeepsValues() bool {
+	if x != nil {
+		return x.KeepsValues
 	}
 	return false
 }
@@ -2788,7 +2798,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\xf0\x03\n" +
+	"\x06IMPORT\x10\x04\"\x93\x04\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2802,7 +2812,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\tinvariant\x18\n" +
 	" \x01(\bR\tinvariant\x12\x12\n" +
 	"\x04next\x18\v \x01(\bR\x04next\x12\x10\n" +
-	"\x03sql\x18\f \x01(\bR\x03sql\x12\x18\n" +
+	"\x03sql\x18\f \x01(\bR\x03sql\x12!\n" +
+	"\fkeeps_values\x18\x16 \x01(\bR\vkeepsValues\x12\x18\n" +
 	"\awaiting\x18\r \x01(\bR\awaiting\x12/\n" +
 	"\x13canonical_snapshots\x18\x0e \x01(\bR\x12canonicalSnapshots\x12\x1d\n" +
 	"\n" +

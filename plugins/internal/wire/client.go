@@ -159,6 +159,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 			Waiting: r.GetCapabilities().GetWaiting(),
 			SQL:     r.GetCapabilities().GetSql(),
 
+			KeepsValues:        r.GetCapabilities().GetKeepsValues(),
 			LateTimers:         r.GetCapabilities().GetLateTimers(),
 			QueriesIgnoreTime:  r.GetCapabilities().GetQueriesIgnoreTime(),
 			CanonicalSnapshots: r.GetCapabilities().GetCanonicalSnapshots(),

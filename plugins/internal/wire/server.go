@@ -84,7 +84,8 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
 			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers, Invariant: o.Invariant != nil, Next: o.Next != nil,
 			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil, QueriesIgnoreTime: o.Capabilities.QueriesIgnoreTime,
-			Waiting: o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers, TakeOver: o.TakeOver != nil,
+			KeepsValues: o.Capabilities.KeepsValues,
+			Waiting:     o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers, TakeOver: o.TakeOver != nil,
 			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil,
 		},
 	}, nil

@@ -64,6 +64,7 @@ export class Service {
       events: true,
       callers: true,
       sql: sql !== undefined,
+      keepsValues: sql !== undefined,
       waiting: sql !== undefined,
       lateTimers: sql !== undefined && this.#runner.hasTimers,
     };

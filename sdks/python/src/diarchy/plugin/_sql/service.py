@@ -34,6 +34,7 @@ class SqlService(Service):
         reply.readers = True
         reply.capabilities.sql = reply.capabilities.waiting = True
         reply.capabilities.late_timers = reply.capabilities.ticks
+        reply.capabilities.keeps_values = True
         reply.waiting.extend(waiting_calls(self._machine._store.database.writer))
         reply.interpreter += f", SQLite {sqlite3.sqlite_version}"
         return reply
