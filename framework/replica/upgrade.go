@@ -311,29 +311,43 @@ var errNeedsRows = errors.New("the new machine is no database, and cannot take p
 
 // startSuccessor starts a machine and restores a captured state into it. After an
 // error the machine is closed.
-func (s *shared) startSuccessor(ctx context.Context, to codec.Successor, dir string, w *statefile.PayloadWriter) (m fsm.Machine, opened fsm.Opened, err error) {
-	name := to.Machine
-	if m, err = s.newMachine(ctx, name); err != nil {
-		return nil, opened, fmt.Errorf("start machine %s: %w", name, err)
+func (s *shared) startSuccessor(ctx context.Context, to codec.Successor, dir string, w *statefile.PayloadWriter) (fsm.Machine, fsm.Opened, error) {
+	m, opened, err := s.openSuccessor(ctx, to.Machine, dir, w.Info.MachineName)
+	if err != nil {
+		return nil, opened, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, m.Close())
-			m = nil
-		}
-	}()
-	if opened, err = m.Open(s.machineDirs.give(ctx, dir)); err != nil {
-		return m, opened, fmt.Errorf("open machine %s: %w", name, err)
+	if err := loadSuccessor(ctx, to, w, m, opened.Capabilities); err != nil {
+		return nil, opened, errors.Join(err, m.Close())
 	}
+	return m, opened, nil
+}
+
+// openSuccessor starts a machine, which must call itself ownName. After an error the machine is closed.
+func (s *shared) openSuccessor(ctx context.Context, name, dir, ownName string) (fsm.Machine, fsm.Opened, error) {
+	m, err := s.newMachine(ctx, name)
+	if err != nil {
+		return nil, fsm.Opened{}, fmt.Errorf("start machine %s: %w", name, err)
+	}
+	opened, err := m.Open(s.machineDirs.give(ctx, dir))
 	switch {
-	case opened.Name != w.Info.MachineName:
-		return m, opened, engine.ErrInvalid.Because("%s is the machine %q, the group's machine is %q", name, opened.Name, w.Info.MachineName)
+	case err != nil:
+		err = fmt.Errorf("open machine %s: %w", name, err)
+	case opened.Name != ownName:
+		err = engine.ErrInvalid.Because("%s is the machine %q, the group's machine is %q", name, opened.Name, ownName)
 	case opened.Capabilities.Durable && s.home.outside(dir) == "":
-		return m, opened, engine.ErrUnsupported.Because("%s keeps its state on disk, and this replica has no directory for it", name)
-	case w.Pages && !opened.Capabilities.SQL:
-		return m, opened, errNeedsRows
+		err = engine.ErrUnsupported.Because("%s keeps its state on disk, and this replica has no directory for it", name)
+	default:
+		return m, opened, nil
 	}
-	return m, opened, copyState(fsm.WithHandover(ctx, fsm.Handover{DropFields: to.DropFields}), w, m, opened.Capabilities.Durable)
+	return nil, opened, errors.Join(err, m.Close())
+}
+
+// loadSuccessor restores a captured state into a machine that openSuccessor has returned.
+func loadSuccessor(ctx context.Context, to codec.Successor, w *statefile.PayloadWriter, m fsm.Machine, can fsm.Capabilities) error {
+	if w.Pages && !can.SQL {
+		return errNeedsRows
+	}
+	return copyState(fsm.WithHandover(ctx, fsm.Handover{DropFields: to.DropFields}), w, m, can.Durable)
 }
 
 // copyState restores a captured state into another machine.
