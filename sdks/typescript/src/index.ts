@@ -12,6 +12,7 @@ export type { EventOptions, Group, Progress, SessionOptions, TopicEvent } from "
 export type { DeleteOptions, KV, ListOptions, PutOptions, WatchOptions } from "./client/kv.js";
 export type { Lock, LockOptions } from "./client/lock.js";
 export type { Session } from "./client/session.js";
+export type { Typed } from "./client/typed.js";
 export type { ClientOptions, Consistency, ProposeOptions, ReadOptions, RequestOptions, Result, Token } from "./client/values.js";
 export type { Change } from "./client/watch.js";
 export { AbortError, Conflict, DiarchyError, type Happened, Refused } from "./errors.js";

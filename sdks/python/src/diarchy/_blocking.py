@@ -11,8 +11,9 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iter
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from . import aio
+from ._environment import read_environment
 from ._kv import If, Outcome
-from ._values import TLS
+from ._values import TLS, Consistency, Token
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -164,6 +165,21 @@ class Group:
     events = _iterating(aio.Group.events)
     session = _wrapping(aio.Group.session, Session)
 
+    def typed(
+        self,
+        method: Callable[Concatenate[Any, P], T],
+        *,
+        session: Session | None = None,
+        timeout: float | None = None,
+        wait: float | None = None,
+        consistency: Consistency = "linearizable",
+        after: Token | None = None,
+    ) -> Callable[P, T]:
+        """A function that calls a method of the machine's own class, such as Store.add. See `diarchy.aio.Group.typed`."""
+        in_session = session._aio if session else None
+        call = self._aio.typed(method, session=in_session, timeout=timeout, wait=wait, consistency=consistency, after=after)
+        return lambda *args, **kwargs: _Job(lambda: call(*args, **kwargs)).result()
+
 
 class Lock(_Context):
     __doc__ = aio.Lock.__doc__
@@ -224,6 +240,12 @@ class Client:
         dead_after: float = 1,
     ) -> None:
         self._aio = aio.Client(*addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
+
+    @classmethod
+    def from_env(cls, *, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1) -> Self:
+        """A client with the command line's variables, such as DIARCHY_ADDR. The arguments that are given come first."""
+        addresses, token, tls = read_environment(token, tls)
+        return cls(addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
 
     def __enter__(self) -> Self:
         return self

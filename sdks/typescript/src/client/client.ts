@@ -3,6 +3,7 @@
 import { inspect } from "node:util";
 
 import { Cluster } from "./cluster.js";
+import { readEnvironment } from "./environment.js";
 import { Group } from "./group.js";
 import { KV } from "./kv.js";
 import type { Session } from "./session.js";
@@ -18,6 +19,12 @@ export class Client implements AsyncDisposable {
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
     if (typeof options !== "object") throw new TypeError("expected options: several addresses go into one array");
     this.#cluster = new Cluster(addresses, options);
+  }
+
+  /** A client with the command line's variables, such as DIARCHY_ADDR. The options that are given come first. */
+  static fromEnv({ token, tls, ...options }: ClientOptions = {}): Client {
+    const found = readEnvironment(process.env, { token, tls });
+    return new Client(found.addresses, { ...options, ...found.options });
   }
 
   /** The group with this name. Nothing is sent yet. */

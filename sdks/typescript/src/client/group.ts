@@ -6,6 +6,7 @@ import { DiarchyError, queryRefusal } from "../errors.js";
 import * as pb from "../gen/diarchy_pb.js";
 import { Attempts, type Route } from "./retry.js";
 import { Session } from "./session.js";
+import { typed, type Typed } from "./typed.js";
 import { Payload, Result, toBytes, toDate, toText, toToken } from "./values.js";
 import type { ProposeOptions, ReadOptions, RequestOptions, Token } from "./values.js";
 
@@ -94,6 +95,18 @@ export class Group {
     } catch (error) {
       throw queryRefusal(error) ?? error;
     }
+  }
+
+  /**
+   * The commands and queries of the machine's own class, as methods that return its answers. They are sent as by
+   * `propose` and `query`, and commands in the given session if there is one. It makes one instance of the class.
+   */
+  typed<M extends object>(machine: new () => M, session?: Session): Typed<M> {
+    if (session && session.route !== this.route) throw new TypeError("the session belongs to another group or client");
+    return typed(machine, {
+      command: (command, options) => (session ?? this).propose(command, options),
+      query: (query, options) => this.query(query, options),
+    });
   }
 
   /** Yields a topic's events in order, without gaps or repeats when nodes fail. */

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable
 from typing import Self
 
+from .._environment import read_environment
 from .._values import TLS
 from ._cluster import Cluster
 from ._group import Group
@@ -30,6 +31,12 @@ class Client:
         self._cluster = Cluster(addresses, token, tls, timeout, dead_after)
         self._groups: dict[str, Group] = {}
         self._unclosed: set[Session] = set()
+
+    @classmethod
+    def from_env(cls, *, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1) -> Self:
+        """A client with the command line's variables, such as DIARCHY_ADDR. The arguments that are given come first."""
+        addresses, token, tls = read_environment(token, tls)
+        return cls(addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
 
     async def __aenter__(self) -> Self:
         return self

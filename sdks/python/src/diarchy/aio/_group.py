@@ -1,7 +1,7 @@
 """Commands, queries and events of any machine."""
 
-from collections.abc import AsyncGenerator
-from typing import Any
+from collections.abc import AsyncGenerator, Callable, Coroutine
+from typing import Any, Concatenate, ParamSpec, TypeVar
 
 from .._errors import Error, Happened, query_refusal
 from .._pb import diarchy_pb2 as pb
@@ -9,6 +9,9 @@ from .._values import Consistency, Event, Result, Token, to_bytes, to_datetime, 
 from ._link import Link
 from ._retry import Attempts, Route
 from ._session import Session
+
+P = ParamSpec("P")
+T = TypeVar("T")
 
 
 class Group:
@@ -55,6 +58,42 @@ class Group:
                 raise refusal from None
             raise
         return Result(answer.value, Token(answer.token.history, answer.token.number))
+
+    def typed(
+        self,
+        method: Callable[Concatenate[Any, P], T],
+        *,
+        session: Session | None = None,
+        timeout: float | None = None,
+        wait: float | None = None,
+        consistency: Consistency = "linearizable",
+        after: Token | None = None,
+    ) -> Callable[P, Coroutine[Any, Any, T]]:
+        """A function that calls a method of the machine's own class, such as Store.add, and has its arguments and its answer.
+
+        A command is sent as by `propose`, in the given session if there is one, and a query as by `query`.
+        """
+        from ..plugin._signature import signature_of  # the class has imported that package, which other clients do without
+
+        signature = signature_of(method)
+        if session and session._route is not self._route:
+            raise ValueError("the session belongs to another group or client")
+
+        async def call(*args: P.args, **kwargs: P.kwargs) -> T:
+            data = signature.write(args, kwargs)
+            if signature.kind == "query":
+                result = await self.query(data, consistency=consistency, after=after, timeout=timeout)
+            else:
+                result = await (session or self).propose(data, timeout=timeout, wait=wait)
+            try:
+                answer: T = signature.read(result.value)
+            except ValueError as misfit:
+                message = f"the answer to {signature.name} is not of the type that this class declares: {misfit}"
+                happened = Happened.NO if signature.kind == "query" else Happened.YES
+                raise Error(message, "invalid", happened, result.token.number) from None
+            return answer
+
+        return call
 
     def events(
         self, topic: str, *, prefix: bool = False, after: str | Token | None = None, progress: bool = False

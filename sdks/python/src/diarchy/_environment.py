@@ -1,0 +1,35 @@
+"""The variables by which the command line finds a cluster: see docs/clients.md."""
+
+import codecs
+import os
+import re
+from pathlib import Path
+
+from ._values import TLS
+
+
+def read_environment(token: str | None, tls: TLS | None) -> tuple[list[str], str | None, TLS | None]:
+    """The addresses, the token and the TLS of a client. It reads no file for what the program has given itself."""
+    given = [address.strip() for address in (os.environ.get("DIARCHY_ADDR") or "127.0.0.1:7960").split(",")]
+    tls = tls or _tls() or (TLS() if any(address.startswith("https://") for address in given) else None)
+    if tls and any(address.startswith("http://") for address in given):
+        raise ValueError("DIARCHY_ADDR has http://, but https:// or DIARCHY_CA_FILE turns TLS on: leave one of them out")
+    return [re.sub(r"^https?://|/$", "", address) for address in given], _token() if token is None else token, tls
+
+
+def _token() -> str | None:
+    token, file = os.environ.get("DIARCHY_TOKEN", "").strip(), os.environ.get("DIARCHY_TOKEN_FILE")
+    if token or not file:
+        return token or None
+    data = Path(file).read_bytes()
+    text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
+    return next((line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")), None)
+
+
+def _tls() -> TLS | None:
+    ca, cert, key = (os.environ.get(f"DIARCHY_{name}_FILE") or None for name in ("CA", "CERT", "KEY"))
+    if (cert is None) != (key is None):
+        raise ValueError("set both DIARCHY_CERT_FILE and DIARCHY_KEY_FILE, or neither")
+    if cert and not ca:
+        raise ValueError("TLS needs DIARCHY_CA_FILE, the authority that signed the nodes' certificates")
+    return TLS(ca, cert, key) if ca else None

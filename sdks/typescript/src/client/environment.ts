@@ -1,0 +1,37 @@
+// The variables by which the command line finds a cluster: see docs/clients.md.
+
+import { readFileSync } from "node:fs";
+
+import type { ClientOptions } from "./values.js";
+
+/** It reads no file for what the program has given itself. */
+export function readEnvironment(env: NodeJS.ProcessEnv, own: ClientOptions): { addresses: string[]; options: ClientOptions } {
+  const given = (env.DIARCHY_ADDR || "127.0.0.1:7960").split(",").map((address) => address.trim());
+  const hasScheme = (scheme: string): boolean => given.some((address) => address.startsWith(scheme));
+  const tls = own.tls ?? tlsOf(env) ?? hasScheme("https://");
+  if (tls && hasScheme("http://")) {
+    throw new TypeError("DIARCHY_ADDR has http://, but https:// or DIARCHY_CA_FILE turns TLS on: leave one of them out");
+  }
+  const addresses = given.map((address) => address.replace(/^https?:\/\/|\/$/g, ""));
+  return { addresses, options: { token: own.token ?? tokenOf(env), tls } };
+}
+
+function tokenOf({ DIARCHY_TOKEN: token, DIARCHY_TOKEN_FILE: file }: NodeJS.ProcessEnv): string | undefined {
+  if (token?.trim() || !file) return token?.trim() || undefined;
+  const lines = readText(file).split(/[\r\n]/);
+  return lines.map((line) => line.trim()).find((line) => line !== "" && !line.startsWith("#"));
+}
+
+function tlsOf(env: NodeJS.ProcessEnv): { ca: string; cert: string | undefined; key: string | undefined } | undefined {
+  const [ca, cert, key] = [env.DIARCHY_CA_FILE, env.DIARCHY_CERT_FILE, env.DIARCHY_KEY_FILE];
+  if (!cert !== !key) throw new TypeError("set both DIARCHY_CERT_FILE and DIARCHY_KEY_FILE, or neither");
+  if (cert && !ca) throw new TypeError("TLS needs DIARCHY_CA_FILE, the authority that signed the nodes' certificates");
+  return ca ? { ca: readText(ca), cert: cert ? readText(cert) : undefined, key: key ? readText(key) : undefined } : undefined;
+}
+
+/** Windows writes UTF-16, or a byte order mark. */
+function readText(path: string): string {
+  const bytes = readFileSync(path);
+  const encoding = { fffe: "utf-16le", feff: "utf-16be" }[bytes.toString("hex", 0, 2)];
+  return new TextDecoder(encoding).decode(bytes);
+}
