@@ -86,7 +86,8 @@ type Config[C, R any] struct {
 // reverseKey is set by 'diarchy plugin verify' in one of its processes.
 const reverseKey = "DIARCHY_VERIFY_REVERSE"
 
-// A Machine is an [fsm.Machine] on SQLite. Embed it to add an optional interface, such as [fsm.RoomFreer].
+// A Machine is an [fsm.Machine] on SQLite. Embed it to add an optional interface, such as [fsm.RoomFreer]. A type that
+// also replaces Snapshot must clear [fsm.Capabilities].CanonicalSnapshots in its Open, unless it keeps that promise.
 type Machine[C, R any] struct {
 	config  Config[C, R]
 	store   *store.Store
@@ -116,11 +117,11 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 	}
 	o = fsm.Opened{
 		Name: c.Name, Version: c.Version, Commands: c.Commands, Queries: c.Queries,
-		Size: func() int64 { return m.size }, Select: m.store.Select,
+		Size: func() int64 { return m.size }, Select: m.store.Select, CheckFile: m.store.CheckFile,
 		FailingTimers: func() fsm.FailingTimers { return m.timers.failing },
 		Capabilities: fsm.Capabilities{
 			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
-			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true,
+			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true, CanonicalSnapshots: true,
 		},
 	}
 	if c.Invariant != nil {

@@ -32,6 +32,19 @@ func TestManyTimers_typescript(t *testing.T)         { inTypeScript.manyTimers(t
 func TestEdgesOfTheProtocol_python(t *testing.T)     { inPython.edges(t, "use self.entry") }
 func TestEdgesOfTheProtocol_typescript(t *testing.T) { inTypeScript.edges(t, "use this.entry") }
 
+func TestSnapshotsInMemoryAreCanonical_python(t *testing.T)        { inPython.promises(t, true) }
+func TestSnapshotsInMemoryAreNotCanonical_typescript(t *testing.T) { inTypeScript.promises(t, false) }
+
+// promises checks what a machine in memory says of its snapshots. The ledger has snapshots of its own.
+func (l language) promises(t *testing.T, byDefault bool) {
+	t.Parallel()
+	for project, want := range map[string]bool{l.queue: byDefault, l.ledger: false} {
+		if _, o := open(t, factory(t, l.packed(t, project))); o.Capabilities.CanonicalSnapshots != want || o.CheckFile != nil {
+			t.Errorf("%s has the capabilities %+v", project, o.Capabilities)
+		}
+	}
+}
+
 func (l language) packed(t testing.TB, project string) string {
 	program, err := l.pack(t, project)
 	check(t, err)

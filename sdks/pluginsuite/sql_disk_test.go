@@ -48,15 +48,6 @@ func isLostByItsDisk(t *testing.T, path probeProgram) {
 // keepsTheWALShort writes 150 MB while a snapshot holds the WAL, which must then shrink.
 func keepsTheWALShort(t *testing.T, path probeProgram) {
 	p := path.start(t, all{"create table big (v); insert into big values (1)"})
-	wal := func() (bytes int64) {
-		files, _ := filepath.Glob(filepath.Join(p.dir, "*-wal"))
-		for _, file := range files {
-			if info, err := os.Stat(file); err == nil {
-				bytes += info.Size()
-			}
-		}
-		return bytes
-	}
 	p.run("", numbers(20)+"insert into big select zeroblob(1000000) from n") // more than the buffers on a snapshot's way hold
 	held := p.capture(t.Context())
 	for i := range 10 {
@@ -65,8 +56,18 @@ func keepsTheWALShort(t *testing.T, path probeProgram) {
 	held.Release()
 	eventually.True(t, "the WAL is short", func() bool {
 		p.run("", "replace into t values (1, random())")
-		return wal() < 64<<20
+		return p.walBytes() < 64<<20
 	})
 	p.kill()
 	p.ask("15000009", "select length(v) from big where rowid = 1")
+}
+
+func (p *probe) walBytes() (bytes int64) {
+	files, _ := filepath.Glob(filepath.Join(p.dir, "*-wal"))
+	for _, file := range files {
+		if info, err := os.Stat(file); err == nil {
+			bytes += info.Size()
+		}
+	}
+	return bytes
 }

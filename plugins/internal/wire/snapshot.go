@@ -39,7 +39,7 @@ func (c *Client) capture(ctx context.Context, end context.CancelFunc, q *fsmpb.S
 	case err != nil:
 		return nil, c.failed(ctx, "snapshot", err)
 	case m.GetFailure() != nil && m.GetIntact():
-		return nil, unsavable(m.GetFailure().GetMessage())
+		return nil, unsavable{errorOf(&fsmpb.Failure{Message: m.GetFailure().GetMessage(), Damaged: m.GetFailure().GetDamaged()})}
 	case m.GetFailure() != nil:
 		return nil, errorOf(m.GetFailure())
 	case !m.GetCaptured():
@@ -48,11 +48,10 @@ func (c *Client) capture(ctx context.Context, end context.CancelFunc, q *fsmpb.S
 	return &snapshot{c: c, ctx: ctx, stream: stream, end: end}, nil
 }
 
-// unsavable is an ErrUnsavable with the machine's own text.
-type unsavable string
+// unsavable is an ErrUnsavable with the machine's own text. It may be an ErrDamaged too.
+type unsavable struct{ error }
 
-func (e unsavable) Error() string { return string(e) }
-func (e unsavable) Unwrap() error { return fsm.ErrUnsavable }
+func (e unsavable) Unwrap() []error { return []error{fsm.ErrUnsavable, e.error} }
 
 // snapshot is a captured state. The plugin sends it while WriteTo reads it.
 type snapshot struct {

@@ -34,6 +34,11 @@ type Fault struct {
 func (f *Fault) Error() string { return f.Err.Error() }
 func (f *Fault) Unwrap() error { return f.Err }
 
+// Is matches [fsm.ErrDamaged] if SQLite has met damage in the file.
+func (f *Fault) Is(target error) bool {
+	return target == fsm.ErrDamaged && (errors.Is(f.Err, sqlite3.CORRUPT) || errors.Is(f.Err, sqlite3.NOTADB))
+}
+
 // ErrClosed is the fault of a connection after Close.
 var ErrClosed = &Fault{Err: errors.New("the machine is closed")}
 

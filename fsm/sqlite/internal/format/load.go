@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"strings"
 
 	"github.com/ncruces/go-sqlite3"
@@ -22,14 +23,36 @@ func Load(c *conn.Conn, r *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
-	if err := c.Script("pragma foreign_keys = off; pragma ignore_check_constraints = on; begin;" + hostTable +
-		"; create temp table diarchy_sequence (name, seq)"); err != nil {
+	var tables, others []string
+	loosened := map[string]string{}
+	for _, sql := range definitions {
+		if !strings.HasPrefix(sql, createTable) {
+			others = append(others, sql)
+			continue
+		}
+		name, loose, err := loosen(c, sql)
+		if err != nil {
+			return fmt.Errorf("the snapshot's %.100s: %w", sql, err)
+		}
+		if tables = append(tables, loose); loose != sql {
+			loosened[name] = sql
+		}
+	}
+	err = c.Do(func(raw *sqlite3.Conn) error {
+		raw.Limit(sqlite3.LIMIT_LENGTH, math.MaxInt32) // with the defaults of added columns, a row can be longer than any that was written
+		return raw.Exec("pragma foreign_keys = off; pragma ignore_check_constraints = on; begin;" + hostTable +
+			"; create temp table diarchy_sequence (name, seq)")
+	})
+	if err != nil {
 		return err
 	}
-	if err := l.define(definitions, true); err != nil {
+	if err := l.define(tables); err != nil {
 		return err
 	}
 	if err := l.until(end, l.table); err != nil {
+		return err
+	}
+	if err := tighten(c, loosened); err != nil {
 		return err
 	}
 	// The inserts have counted in sqlite_sequence, so its own rows have waited.
@@ -40,7 +63,7 @@ func Load(c *conn.Conn, r *bufio.Reader) error {
 	if err != nil {
 		return err
 	}
-	if err := l.define(definitions, false); err != nil {
+	if err := l.define(others); err != nil {
 		return err
 	}
 	return c.Script("commit")
@@ -95,13 +118,10 @@ func (l *loader) definitions() (all []string, err error) {
 	return all, err
 }
 
-// define creates either the tables, or all else.
-func (l *loader) define(definitions []string, tables bool) error {
+func (l *loader) define(definitions []string) error {
 	for _, sql := range definitions {
-		if strings.HasPrefix(sql, "CREATE TABLE ") == tables {
-			if err := l.c.Exec(sql); err != nil {
-				return fmt.Errorf("the snapshot's %.100s: %w", sql, err)
-			}
+		if err := l.c.Exec(sql); err != nil {
+			return fmt.Errorf("the snapshot's %.100s: %w", sql, err)
 		}
 	}
 	return nil

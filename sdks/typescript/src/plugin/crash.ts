@@ -11,6 +11,7 @@ import * as pb from "../gen/fsm_pb.js";
 const BAD_ARGUMENT = ["EINVAL", "EDOM", "ERANGE", "EOVERFLOW", "EILSEQ", "ENAMETOOLONG", "EISDIR", "ENOTDIR"] as const;
 const SQLITE_NOMEM = 7;
 const SQLITE_DISK = [3, 5, 8, 10, 11, 13, 14, 15, 26]; // PERM, BUSY, READONLY, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL, NOTADB
+const SQLITE_DAMAGE = [11, 26]; // CORRUPT, NOTADB
 const TEXT_MAX = 4096;
 const CAUSES_MAX = 64; // they may form a circle
 
@@ -38,6 +39,11 @@ function systemNumber(error: Error): number {
 export function sqliteCode(error: unknown): number {
   const { code, errcode } = Object(error) as { code?: unknown; errcode?: unknown };
   return code === "ERR_SQLITE_ERROR" && typeof errcode === "number" ? errcode & 0xff : 0;
+}
+
+/** Whether SQLite has met damage in its file. */
+export function isDamage(error: unknown): boolean {
+  return SQLITE_DAMAGE.includes(sqliteCode(error));
 }
 
 /** Looks at the errors behind it too, because libraries wrap them in their own. But a refusal is the author's decision. */

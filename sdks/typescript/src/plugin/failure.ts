@@ -3,12 +3,13 @@
 import { basename, dirname } from "node:path";
 
 import { Refused } from "../errors.js";
+import { isDamage } from "./crash.js";
 import { reason } from "./machine.js";
 
-/** The message of a Failure. An error other than Refused also goes into the node's log, with its stack. */
-export function failure(error: unknown): { message: string } {
+/** The content of a Failure. An error other than Refused also goes into the node's log, with its stack. */
+export function failure(error: unknown): { message: string; damaged: boolean } {
   if (error instanceof Error && !(error instanceof Refused)) log(String(error), error.stack);
-  return { message: described(error) };
+  return { message: described(error), damaged: isDamage(error) };
 }
 
 /** Writes an error into the node's log. */

@@ -44,6 +44,8 @@ export interface SqlFeatures {
   /** Captures the state. Its parts are made while later commands run, and end early with the signal. */
   capture(pages: boolean, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>>;
   select(request: pb.SelectRequest, signal: AbortSignal): Promise<Pick<pb.SelectReply, "columns" | "rows" | "more">>;
+  /** Returns what SQLite finds wrong with the file, while commands go on. */
+  checkFile(signal: AbortSignal): Promise<string[]>;
 }
 
 /** Executes entries on a machine, for a node and for tests alike. */

@@ -111,6 +111,7 @@ function methods(service: Service): Partial<ServiceImpl<typeof pb.Machine>> {
       return service.query(request);
     },
     select: (request, { signal }) => unary(() => service.select(request, signal)),
+    checkFile: (_, { signal }) => unary(() => service.checkFile(signal)),
     snapshot: (request, { signal }) => stream(service.snapshot(request, signal)),
     restore: (requests) => unary(() => service.restore(requests)),
     digest: () => unary(() => service.digest()),

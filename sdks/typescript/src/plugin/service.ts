@@ -66,6 +66,10 @@ export class Service {
       sql: sql !== undefined,
       keepsValues: sql !== undefined,
       waiting: sql !== undefined,
+      // A state in memory is saved with the identity of its objects. A constant of the module that is in it twice is one object,
+      // or two if a restore came between. So sound replicas can write different bytes.
+      canonicalSnapshots: sql !== undefined,
+      checkFile: sql !== undefined,
       lateTimers: sql !== undefined && this.#runner.hasTimers,
     };
     return {
@@ -170,13 +174,19 @@ export class Service {
       return create(pb.QueryReplySchema, { id, value });
     } catch (error) {
       const prefix = error instanceof Refused ? "" : `${FAILED} in this query: `; // or clients would take it for a refusal
-      return create(pb.QueryReplySchema, { id, failure: { message: prefix + failure(error).message } });
+      const { message, damaged } = failure(error);
+      return create(pb.QueryReplySchema, { id, failure: { message: prefix + message, damaged } });
     }
   }
 
   async select(request: pb.SelectRequest, signal: AbortSignal): Promise<MessageInitShape<typeof pb.SelectReplySchema>> {
     this.#checkAlive();
     return (await this.#runner.sql?.select(request, signal)) ?? { failure: { unsupported: true } };
+  }
+
+  async checkFile(signal: AbortSignal): Promise<MessageInitShape<typeof pb.CheckFileReplySchema>> {
+    const { sql } = this.#runner;
+    return sql ? { findings: await sql.checkFile(signal) } : { failure: { unsupported: true } };
   }
 
   async *snapshot(

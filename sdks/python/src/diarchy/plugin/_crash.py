@@ -16,6 +16,7 @@ _SQLITE_NOMEM = 7
 _SQLITE_DISK = frozenset(
     {3, 5, 8, 10, 11, 13, 14, 15, 26}
 )  # PERM, BUSY, READONLY, IOERR, CORRUPT, FULL, CANTOPEN, PROTOCOL, NOTADB
+_SQLITE_DAMAGE = frozenset({11, 26})  # CORRUPT, NOTADB
 _TEXT_MAX = 4096
 
 
@@ -29,6 +30,17 @@ def is_ordinary(error: Exception) -> bool:
     return _cause(error) == pb.Crash.EXCEPTION and not isinstance(error, RecursionError)
 
 
+def is_damage(error: BaseException) -> bool:
+    """Whether SQLite has met damage in its file."""
+    return _sqlite_code(error) in _SQLITE_DAMAGE
+
+
+def _sqlite_code(error: BaseException) -> int:
+    """SQLite's primary result code, or 0 for any other error."""
+    code = getattr(error, "sqlite_errorcode", None)
+    return code & 0xFF if isinstance(code, int) else 0
+
+
 def _cause(error: BaseException) -> Any:
     """Looks at the exceptions behind it too, because libraries wrap them in their own. But a refusal is the author's decision."""
     behind: list[BaseException | None] = [error]
@@ -38,8 +50,7 @@ def _cause(error: BaseException) -> Any:
         if each is None or id(each) in seen or isinstance(each, Refused) or _is_unknown_zone(each):
             continue
         seen.add(id(each))
-        code = getattr(each, "sqlite_errorcode", None)
-        sqlite = code & 0xFF if isinstance(code, int) else 0
+        sqlite = _sqlite_code(each)
         number = each.errno if isinstance(each, OSError) and isinstance(each.errno, int) else 0
         if isinstance(each, MemoryError) or number == errno.ENOMEM or sqlite == _SQLITE_NOMEM:
             return pb.Crash.MEMORY

@@ -109,7 +109,7 @@ def _handler(method: Any, run: Callable[..., Any], inherit: Callable[[], None]) 
     def unary(message: Any, context: Any) -> Any:
         inherit()  # newer versions of grpcio give each call an empty context
         try:
-            return run(message, context.is_active) if method.name == "Select" else run(message)
+            return run(message, context.is_active) if method.name in ("Select", "CheckFile") else run(message)
         except Exception as error:
             why = failure(error)
             return reply() if method.name == "FreesRoom" else reply(failure=why)

@@ -15,7 +15,7 @@ from .._pb import fsm_pb2 as pb
 from .._values import to_bytes, to_text
 from . import _handover
 from ._calls import Notice
-from ._crash import crash
+from ._crash import crash, is_damage
 from ._entry import Entry
 from ._machine import Machine, Output, Step, open_machine, reason
 from ._runner import Runner
@@ -57,6 +57,8 @@ class Service:
             queries_ignore_time=machine.queries_ignore_time,
             events=True,
             callers=True,
+            # The fields are written by their types, and an object that is there twice is refused. So no restore shows.
+            canonical_snapshots=not (has("snapshot") or has("restore") or has("on_commit")),
         )
         return pb.OpenReply(
             name=machine.name, version=machine.version, capabilities=capabilities, host=host,
@@ -255,7 +257,7 @@ def _result_part(step: Step) -> _Part:
 def failure(error: Exception, thrown: Any = None) -> Any:
     if not isinstance(error, Refused):
         traceback.print_exception(error)  # into the node's log
-    return pb.Failure(message=described(error), crash=thrown)
+    return pb.Failure(message=described(error), crash=thrown, damaged=is_damage(error))
 
 
 def described(error: Exception) -> str:

@@ -2,6 +2,7 @@
 
 import { Refused } from "../../errors.js";
 import { damaged, END, isRawText, MIDDLE, readRow } from "./format.js";
+import { CREATE_TABLE, loosen, tighten, type Definition } from "./loose.js";
 import { runOn, type NativeDatabase, type NativeStatement, type Value } from "./native.js";
 import { HOST, quoted } from "./schema.js";
 
@@ -39,15 +40,16 @@ export class Loader {
 /** Indexes and triggers come last, so no trigger fires. */
 function* readDocument(db: NativeDatabase): Reader {
   const run = runOn(db);
-  db.exec(`pragma foreign_keys = off; pragma ignore_check_constraints = on; begin; ${HOST}`);
   yield; // the head
-  const last = [];
+  const [tables, last] = [[] as Definition[], [] as string[]];
   for (let line; (line = yield) !== MIDDLE;) {
     const sql: unknown = JSON.parse(line.replace(/,$/, ""));
     if (typeof sql !== "string" || !sql.startsWith("CREATE ")) throw damaged(line);
-    if (sql.startsWith("CREATE TABLE ")) run(sql);
+    if (sql.startsWith(CREATE_TABLE)) tables.push(loosen(run, sql));
     else last.push(sql);
   }
+  db.exec(`pragma foreign_keys = off; pragma ignore_check_constraints = on; begin; ${HOST}`);
+  for (const { loose } of tables) run(loose);
   const sequence: Value[][] = [];
   for (let head; (head = yield) !== END;) {
     const [table] = Object.entries(JSON.parse(`{${head}]}}`) as Record<string, { columns: string[] }>);
@@ -61,6 +63,7 @@ function* readDocument(db: NativeDatabase): Reader {
       else sequence.push(row as Value[]);
     }
   }
+  tighten(db, tables);
   if (run("select 1 from sqlite_master where name = 'sqlite_sequence'").length > 0) {
     run("delete from sqlite_sequence"); // the inserts have counted there
     for (const row of sequence) run("insert into sqlite_sequence values (?, ?)", ...row);

@@ -31,6 +31,7 @@ export interface NativeDatabase {
   /** Without `varargs`, it replaces only the function with as many arguments as `run` has. */
   function(name: string, options: FunctionOptions, run: (...args: Value[]) => Value): void;
   setAuthorizer(authorize: (action: number, ...names: (string | null)[]) => number): void;
+  enableDefensive(isOn: boolean): void;
   close(): void;
 }
 

@@ -13,6 +13,7 @@ import { Runner, type Receiver, type Role, type SqlFeatures } from "../runner.js
 import { readFields } from "../state.js";
 import { isProgress } from "../timers.js";
 import { addCall, dropCalls, isLater, Later, SqlCalls, waitingCalls } from "./calls.js";
+import { checkFile } from "./check.js";
 import { Statement } from "./database.js";
 import { sqliteVersion } from "./functions.js";
 import { select } from "./select.js";
@@ -44,6 +45,7 @@ export class SqlRunner extends Runner<Hooks> {
     openReader: (directory) => this.#store.openReader(directory),
     capture: (pages, signal) => this.#store.state.capture(pages, signal),
     select: (request, signal) => select(this.#store.state.path, request, signal),
+    checkFile: (signal) => checkFile(() => this.#store.state.path, signal),
   };
   readonly #store: Store;
   readonly #isTest: boolean;

@@ -40,7 +40,10 @@ export async function select(path: string, request: pb.SelectRequest, signal: Ab
   const [selector = new Selector(dirname(path))] = idle;
   running++;
   const report = await selector.run({ path, statement, rowsMax, bytesMax }, signal).finally(() => running--);
-  if ("message" in report) throw new Refused(report.message + (ADVICE[report.errcode ?? 0] ?? ""));
+  if ("message" in report) {
+    const { message, errcode = 0 } = report; // the code tells damage from a mistake
+    throw Object.assign(new Refused(message + (ADVICE[errcode] ?? "")), { code: "ERR_SQLITE_ERROR", errcode });
+  }
   const { columns, more } = report;
   if (columns.length === 0) throw new Refused(ONLY_READING);
   const rows = [];

@@ -8,7 +8,7 @@ import sqlite3
 from collections.abc import Iterator
 from typing import IO, Any
 
-from . import schema
+from . import loose, schema
 from .schema import quoted
 
 HEAD = b'{"sqlite":1,"schema":[\n'
@@ -105,14 +105,14 @@ def load(db: sqlite3.Connection, snapshot: IO[bytes]) -> None:
     """Reads what follows HEAD into an empty database. Indexes and triggers come last, so no trigger fires."""
     db.execute("pragma foreign_keys = off")
     db.execute("pragma ignore_check_constraints = on")
-    db.execute("begin")
-    db.execute(schema.HOST)
     definitions = [json.loads(line.rstrip(b",\n")) for line in _until(snapshot, _MIDDLE)]
     for sql in definitions:
         if not sql.startswith("CREATE "):
             raise ValueError(f"the snapshot's schema has a statement that creates nothing: {sql:.100}")
-        if sql.startswith("CREATE TABLE "):
-            db.execute(sql)
+    tables = [loose.loosen(db, sql) for sql in definitions if sql.startswith(loose.CREATE_TABLE)]
+    db.execute("begin")
+    for sql in (schema.HOST, *(each.loose for each in tables)):
+        db.execute(sql)
     sequence: list[Any] = []
     for head in _until(snapshot, _END):
         ((name, table),) = json.loads(b"{" + head + b"]}}").items()
@@ -121,11 +121,12 @@ def load(db: sqlite3.Connection, snapshot: IO[bytes]) -> None:
                 sequence += rows
             else:
                 _insert(db, name, table["columns"], rows, has_raw_text)
+    loose.tighten(db, tables)
     if db.execute("select 1 from sqlite_master where name = 'sqlite_sequence'").fetchall():
         db.execute("delete from sqlite_sequence")  # the inserts have counted there
         db.executemany("insert into sqlite_sequence values (?, ?)", sequence)
     for sql in definitions:
-        if not sql.startswith("CREATE TABLE "):
+        if not sql.startswith(loose.CREATE_TABLE):
             db.execute(sql)
     db.execute("commit")
 

@@ -19,6 +19,14 @@ _RUNNING_MAX = 4  # each takes one of the threads that all other calls need too
 _CHECK_SECONDS = 0.005  # a sort that is canceled for its size goes on writing meanwhile
 
 
+class _Failed(Refused):
+    """It keeps SQLite's code, which tells damage from a mistake."""
+
+    def __init__(self, message: str, code: int) -> None:
+        super().__init__(message)
+        self.sqlite_errorcode = code
+
+
 class Selects:
     """Safe for several threads."""
 
@@ -36,8 +44,8 @@ class Selects:
             report = self._ask(path, (f"{path.absolute().as_uri()}?mode=ro", statement, rows_max, room), is_wanted)
         finally:
             self._running.release()
-        if isinstance(report, str):
-            raise Refused(report)
+        if isinstance(report[0], str):
+            raise _Failed(*report)
         columns, found, more = report
         lines: list[bytes] = []
         for row in found:

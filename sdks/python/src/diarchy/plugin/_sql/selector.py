@@ -49,14 +49,15 @@ def _select(uri: str, statement: str, rows_max: int, room: int) -> tuple[list[st
 
 
 def _answer(job: Any) -> None:
-    """A text says why it has failed."""
+    """A text and SQLite's code say why it has failed."""
     report: object
     try:
         report = _select(*job)
     except MemoryError:
-        report = f"out of memory{_SHORTER}"
+        report = f"out of memory{_SHORTER}", sqlite3.SQLITE_NOMEM
     except Exception as error:
-        report = f"{error!s:.4000}{_ADVICE.get(getattr(error, 'sqlite_errorcode', 0), '')}"
+        code = getattr(error, "sqlite_errorcode", 0)
+        report = f"{error!s:.4000}{_ADVICE.get(code, '')}", code
     pickle.dump(report, sys.stdout.buffer)
     sys.stdout.buffer.flush()
 

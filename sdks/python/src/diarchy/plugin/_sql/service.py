@@ -10,6 +10,7 @@ from ..._pb import fsm_pb2 as pb
 from .._crash import crash, is_ordinary
 from .._entry import Entry
 from .._service import Service, whole_snapshot
+from .check import check_file
 from .machine import SqlMachine
 from .reader import open_reader
 from .runner import SqlRunner
@@ -33,6 +34,7 @@ class SqlService(Service):
         reply = super().Open(request)
         reply.readers = True
         reply.capabilities.sql = reply.capabilities.waiting = True
+        reply.capabilities.canonical_snapshots = reply.capabilities.check_file = True
         reply.capabilities.late_timers = reply.capabilities.ticks
         reply.capabilities.keeps_values = True
         reply.waiting.extend(waiting_calls(self._machine._store.database.writer))
@@ -64,6 +66,9 @@ class SqlService(Service):
         path = self._machine._store.database.path
         columns, rows, more = self._selects.run(path, request.statement, request.rows_max, request.bytes_max, is_wanted)
         return pb.SelectReply(columns=columns, rows=rows, more=more)
+
+    def CheckFile(self, _: Any, is_wanted: Callable[[], bool]) -> Any:
+        return pb.CheckFileReply(findings=check_file(lambda: self._machine._store.database.path, self._lock, is_wanted))
 
 
 class _Stream(io.RawIOBase):
