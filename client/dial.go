@@ -6,7 +6,6 @@ import (
 	"context"
 	"crypto/tls"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -14,10 +13,6 @@ import (
 	"net/http"
 	"sync/atomic"
 	"time"
-
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-	"google.golang.org/grpc/keepalive"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/protocol/frames"
@@ -165,75 +160,4 @@ func (c *heardConn) Read(p []byte) (int, error) {
 		c.heard.Add(1)
 	}
 	return n, err
-}
-
-var streamDesc = grpc.StreamDesc{StreamName: "Stream", ServerStreams: true, ClientStreams: true}
-
-// messageBytesMax limits one message of answers. It is a thousand times the server's
-// usual message, for groups with very large results.
-const messageBytesMax = 1 << 30
-
-// transport carries the messages of the data path. If SendMsg returns io.EOF, the connection has
-// ended, and RecvMsg returns the reason.
-type transport interface {
-	SendMsg(m any) error
-	RecvMsg(m any) error
-	Close() error
-}
-
-type grpcTransport struct {
-	grpc.ClientStream
-	cc *grpc.ClientConn
-}
-
-func (t grpcTransport) Close() error { return t.cc.Close() }
-
-type framesTransport struct {
-	*frames.Pipe
-	io.Closer
-}
-
-func (t framesTransport) SendMsg(m any) error { return t.Send(m.(*pb.StreamRequest)) }
-
-func (t framesTransport) RecvMsg(m any) error {
-	why := new(pb.Error)
-	err := t.Receive(m.(*pb.StreamResponse), why)
-	if errors.Is(err, frames.ErrLast) {
-		return errorFrom(why)
-	}
-	return err
-}
-
-// openGRPC runs grpc-go over one existing connection and opens the data path's stream
-// on it.
-func openGRPC(ctx, life context.Context, conn net.Conn) (transport, error) {
-	var used atomic.Bool
-	cc, err := grpc.NewClient("passthrough:///node",
-		grpc.WithTransportCredentials(insecure.NewCredentials()), // conn is already encrypted if TLS is set
-		grpc.WithContextDialer(func(context.Context, string) (net.Conn, error) {
-			if used.Swap(true) {
-				return nil, errors.New("the connection is lost")
-			}
-			return conn, nil
-		}),
-		grpc.WithInitialWindowSize(4<<20), grpc.WithInitialConnWindowSize(8<<20),
-		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(messageBytesMax), grpc.MaxCallSendMsgSize(messageBytesMax)),
-		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 20 * time.Second, Timeout: 10 * time.Second}),
-		grpc.WithIdleTimeout(0), grpc.WithDisableServiceConfig(), grpc.WithDisableRetry(),
-	)
-	if err != nil {
-		conn.Close()
-		return nil, err
-	}
-	stop := context.AfterFunc(ctx, func() { conn.Close() })
-	defer stop()
-	s, err := cc.NewStream(life, &streamDesc, pb.DiarchyStreamProcedure)
-	if err != nil {
-		cc.Close()
-		if !used.Load() {
-			conn.Close()
-		}
-		return nil, err
-	}
-	return grpcTransport{s, cc}, nil
 }

@@ -7,8 +7,6 @@ import (
 	"net"
 
 	"connectrpc.com/connect"
-	"google.golang.org/grpc/codes"
-	"google.golang.org/grpc/status"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
@@ -187,7 +185,7 @@ func errorFrom(m *pb.Error) *Error {
 	return &Error{Code: m.Code, Happened: h, Message: m.Message, Leader: m.Leader, LeaderAddr: m.LeaderAddr, Index: m.Index}
 }
 
-// fromConnect converts the error of a unary call.
+// fromConnect converts the error of a call, or that which has ended a stream.
 func fromConnect(err error) *Error {
 	if own, ok := errors.AsType[*Error](err); ok {
 		return own
@@ -208,23 +206,6 @@ func fromConnect(err error) *Error {
 		return unavailable(err)
 	}
 	return byCode(c.Code(), c.Message(), err)
-}
-
-// fromStatus converts the error that ended a stream.
-func fromStatus(err error) *Error {
-	if own, ok := errors.AsType[*Error](err); ok {
-		return own
-	}
-	st, ok := status.FromError(err)
-	if !ok || st.Code() == codes.OK {
-		return lost(err)
-	}
-	for _, d := range st.Details() {
-		if m, ok := d.(*pb.Error); ok {
-			return errorFrom(m)
-		}
-	}
-	return byCode(connect.Code(st.Code()), st.Message(), err)
 }
 
 // byCode converts an error that has no pb.Error in its details. Such an error comes from a proxy,

@@ -85,7 +85,7 @@ func openStream(ctx context.Context, n *node) (*stream, *Error) {
 	if conn.frames {
 		s.start(framesTransport{frames.New(heard, messageBytesMax), conn}, bufferBytes)
 	} else {
-		t, err := openGRPC(ctx, life, heard)
+		t, err := openGRPC(life, heard)
 		if err != nil {
 			cancel()
 			return nil, unavailable(err)
@@ -159,22 +159,22 @@ func (s *stream) send() {
 	if len(s.batch) == 0 && !ping {
 		return
 	}
-	err := s.t.SendMsg(encode(s.batch))
+	err := s.t.Send(encode(s.batch))
 	clear(s.batch)
 	if s.batch, s.arena = s.batch[:0], s.arena[:0]; cap(s.arena) > 2*messageBytes {
 		s.arena = nil
 	}
 	s.failed = err != nil
-	if s.failed && !errors.Is(err, io.EOF) { // after io.EOF, RecvMsg returns the real reason
+	if s.failed && !errors.Is(err, io.EOF) { // after io.EOF, Receive returns the real reason
 		s.end(lost(err))
 	}
 }
 
 func (s *stream) receive() {
 	for {
-		m := new(pb.StreamResponse)
-		if err := s.t.RecvMsg(m); err != nil {
-			s.end(fromStatus(err))
+		m, err := s.t.Receive()
+		if err != nil {
+			s.end(fromConnect(err))
 			return
 		}
 		s.n.markAnswering()
