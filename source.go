@@ -12,6 +12,7 @@ import "embed"
 //go:embed framework/internal/*/*.go
 //go:embed framework/nodetest/*.go framework/peer/*.go framework/peerpb/*.go framework/plan/*.go framework/programs/*.go framework/service/*.go framework/streamnet/*.go
 //go:embed framework/replica/*.go framework/replica/internal/*/*.go
+//go:embed client/*.go client/clientpb/*.go fsm/kv/*.go internal/protocol/*/*.go
 //go:embed plugins/fsmpb/*.go plugins/internal/wire/*.go plugins/plugintest/*.go plugins/sdk/*.go
 //go:embed storage/*.go storage/internal/optional/*.go storage/journal/*.go storage/memfs/*.go
 //go:embed raftengine/*.go raftengine/internal/*/*.go vsrengine/*.go vsrengine/journal/*.go vsrengine/journal/memfs/*.go vsrengine/vsr/*.go vsrengine/wire/*.go

@@ -80,6 +80,7 @@ func checkCopyOfDiarchy(t *testing.T, sql bool) {
 	}
 	// All packages must be found, and Diarchy's packages must come from the copy.
 	packages := runGo(t, dir, "list", "-deps", "-test", "-f", "{{with .Module}}{{.Path}} {{.Dir}}{{end}}", ".")
+	runGo(t, dir, "list", "-deps", diarchy+"/client") // for the project's back end
 	if !strings.Contains(packages, diarchy+" "+filepath.Join(dir, copyDir)+"\n") {
 		t.Errorf("Diarchy does not come from the project:\n%s", packages)
 	}
