@@ -58,7 +58,7 @@ func TestLinkedModulesAreTheDocumentedOnes(t *testing.T) {
 	}
 	_, table, _ := strings.Cut(textOf(t, "docs/dependencies.md"), "## What an embedding program links\n")
 	table, _, _ = strings.Cut(table, "\n## ")
-	for _, tag := range []string{"", "diarchy_nowal"} {
+	for _, tag := range []string{"", "diarchy_nowal", "diarchy_nooldstores"} {
 		documented := []string{"diarchy/diarchy"}
 		for _, row := range regexp.MustCompile(`(?m)^\| (.*) \| (.*) \|$`).FindAllStringSubmatch(table, -1)[1:] {
 			if tag == "" || !strings.Contains(row[1], tag) {
@@ -97,5 +97,19 @@ func TestProgramWithoutWAL_long(t *testing.T) {
 	out := goTool(t, "run", "-tags=diarchy_nowal", "./testdata/nowal", t.TempDir())
 	if want := "journal works\nboltdb works\nwal is refused\n"; out != want {
 		t.Errorf("the program printed\n%s\nexpected\n%s", out, want)
+	}
+	out = goTool(t, "run", "-tags=diarchy_nooldstores", "./testdata/nowal", t.TempDir())
+	if want := "journal works\nboltdb is refused\nwal is refused\n"; out != want {
+		t.Errorf("without both stores, the program printed\n%s\nexpected\n%s", out, want)
+	}
+}
+
+func TestTheClientLinksFewModules(t *testing.T) {
+	linked := strings.Fields(goTool(t, "list", "-deps", "-f", "{{with .Module}}{{.Path}}{{end}}", "./client"))
+	slices.Sort(linked)
+	const want = "connectrpc.com/connect github.com/cespare/xxhash/v2 github.com/diarchy/diarchy github.com/google/btree " +
+		"google.golang.org/protobuf"
+	if got := strings.Join(slices.Compact(linked), " "); got != want {
+		t.Errorf("the client links %s: see docs/dependencies.md", got)
 	}
 }

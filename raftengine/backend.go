@@ -16,7 +16,6 @@ import (
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/hashicorp/raft"
-	"github.com/hashicorp/raft-wal/metrics"
 )
 
 // backend is the store of raft's log.
@@ -96,7 +95,7 @@ type logSource struct {
 	conf     *engine.Config
 	dir      directory
 	log      *slog.Logger
-	counters metrics.Collector
+	counters oldstore.Collector
 	onLost   func() // called for damage found while the log is in use; may be nil
 	// fileBytes is the size of raft-wal's files and of the journal's first files; 0 for the default.
 	fileBytes int
@@ -169,7 +168,7 @@ func (e *replica) logWrites() (bytes, syncs uint64, known bool) {
 			return changed + appends*uint64(os.Getpagesize()), 2 * appends, true
 		}
 		const frame = 8 // raft-wal's header for an entry and for a commit
-		c := e.wal.Summary().Counters
+		c := e.wal.Values()
 		return c["log_entry_bytes_written"] + frame*(c["log_entries_written"]+c["log_appends"]), appends, true
 	}
 	return 0, 0, false

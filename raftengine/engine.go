@@ -18,7 +18,6 @@ import (
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/hashicorp/raft"
-	"github.com/hashicorp/raft-wal/metrics"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -49,7 +48,7 @@ type replica struct {
 	answered answered
 	reads    reads
 	reach    reach
-	wal      *metrics.AtomicCollector
+	wal      oldstore.Counters
 
 	committed *commitNote
 

@@ -11,8 +11,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/diarchy/diarchy/storage"
-	"github.com/hashicorp/raft-wal/metrics"
 )
 
 // Values of Options["log_store"].
@@ -178,7 +178,7 @@ func settingsOf(c *engine.Config) (settings, error) {
 }
 
 // logSource determines which log store the replica uses.
-func (s *settings) logSource(c *engine.Config, dir directory, counters metrics.Collector) (*logSource, error) {
+func (s *settings) logSource(c *engine.Config, dir directory, counters oldstore.Collector) (*logSource, error) {
 	if _, simulated := dir.fs.(interface{ SimulatedLogFileBytes() int64 }); simulated && s.stock {
 		s.logStore = storeJournal // bbolt needs real files, and clustersim is to run the rest of option stock
 	}

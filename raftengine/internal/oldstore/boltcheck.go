@@ -1,3 +1,5 @@
+//go:build !diarchy_nooldstores
+
 package oldstore
 
 import (

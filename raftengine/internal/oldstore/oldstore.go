@@ -12,13 +12,9 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"time"
 
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/storage"
-	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
-	"github.com/hashicorp/raft-wal/metrics"
-	"go.etcd.io/bbolt"
 )
 
 // The names of the stores' files in the replica's directory.
@@ -40,23 +36,24 @@ func OpenBolt(dir string, defaults bool) (*Log, error) {
 type WALConfig struct {
 	FileBytes int // the size of its files; 0 for the default
 	Log       *slog.Logger
-	Counters  metrics.Collector
+	Counters  Collector
+}
+
+// A Collector gets the metrics of raft-wal. It is that module's interface, which a program need not link.
+type Collector interface {
+	IncrementCounter(name string, delta uint64)
+	SetGauge(name string, value uint64)
+}
+
+// Counters is a Collector that can be read, beside its use.
+type Counters interface {
+	Collector
+	Values() map[string]uint64
 }
 
 // OpenWAL opens or creates a log on raft-wal in a replica's directory.
 func OpenWAL(dir string, c WALConfig) (*Log, error) {
 	return openSummed(dir, func() (logstore.Backend, error) { return openWAL(filepath.Join(dir, WALDir), c) })
-}
-
-// BoltBytes returns the size of the pages that bbolt has changed so far. It returns false if the log
-// is on raft-wal.
-func (l *Log) BoltBytes() (bytes uint64, isBolt bool) {
-	bolt, ok := l.Backend.(*raftboltdb.BoltStore)
-	if !ok {
-		return 0, false
-	}
-	stats := bolt.Stats()
-	return uint64(stats.TxStats.GetPageAlloc()), true
 }
 
 // forgetCached drops files from the page cache, so that they are read from the disk. After a
@@ -79,46 +76,4 @@ func forgetCached(paths ...string) error {
 		}
 	}
 	return nil
-}
-
-func openBolt(path string, defaults bool) (logstore.Backend, error) {
-	if err := createBolt(path); err != nil {
-		return nil, fmt.Errorf("create log store %s: %w", path, err)
-	}
-	if err := forgetCached(path); err != nil {
-		return nil, err
-	}
-	if err := checkBolt(path); err != nil {
-		return nil, err
-	}
-	options := *bbolt.DefaultOptions
-	options.Timeout = time.Second
-	if !defaults { // the list of free pages is rebuilt at start instead of being written at each commit
-		options.NoFreelistSync, options.FreelistType = true, bbolt.FreelistMapType
-	}
-	b, err := raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &options})
-	if err != nil {
-		return nil, fmt.Errorf("open log store %s: %w", path, err)
-	}
-	return b, nil
-}
-
-// createBolt creates an empty bbolt file if there is none. The file gets its name when it is complete.
-// Otherwise a power cut could leave a part of it, and every later start would call that damage.
-func createBolt(path string) error {
-	if _, err := os.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	tmp := path + unfinished
-	if err := os.RemoveAll(tmp); err != nil {
-		return err
-	}
-	db, err := bbolt.Open(tmp, 0o600, nil) // syncs the file
-	if err != nil {
-		return err
-	}
-	if err := db.Close(); err != nil {
-		return err
-	}
-	return os.Rename(tmp, path)
 }

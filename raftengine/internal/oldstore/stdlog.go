@@ -1,4 +1,4 @@
-//go:build !diarchy_nowal
+//go:build !diarchy_nowal && !diarchy_nooldstores
 
 package oldstore
 

@@ -1,4 +1,4 @@
-//go:build !diarchy_nowal
+//go:build !diarchy_nowal && !diarchy_nooldstores
 
 package oldstore
 
@@ -57,9 +57,13 @@ func openWAL(path string, c WALConfig) (logstore.Backend, error) {
 }
 
 // NewWALCounters collects raft-wal's metrics, which otherwise go to a process-wide sink.
-func NewWALCounters() *metrics.AtomicCollector {
-	return metrics.NewAtomicCollector(wal.MetricDefinitions)
+func NewWALCounters() Counters {
+	return walCounters{metrics.NewAtomicCollector(wal.MetricDefinitions)}
 }
+
+type walCounters struct{ *metrics.AtomicCollector }
+
+func (c walCounters) Values() map[string]uint64 { return c.Summary().Counters }
 
 // walFiles opens raft-wal's files, and works around a fault of its recovery.
 //

@@ -1,4 +1,4 @@
-//go:build diarchy_nowal
+//go:build diarchy_nowal || diarchy_nooldstores
 
 package oldstore
 
@@ -6,17 +6,21 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
-	"github.com/hashicorp/raft-wal/metrics"
 )
 
-// With the build tag diarchy_nowal, a program does without the log store wal. It then does not
-// link the five modules that only this store needs, among them etcd.
+// With these build tags, a program does without the log store wal. It then does not
+// link the modules that only this store needs, among them etcd.
 
 func openWAL(path string, _ WALConfig) (logstore.Backend, error) {
-	return nil, fmt.Errorf("the log %s needs the store wal, which this program lacks: build it without the tag diarchy_nowal", path)
+	return nil, fmt.Errorf("the log %s needs the store wal, which this program lacks: "+
+		"build it without the tag diarchy_nowal, and without diarchy_nooldstores", path)
 }
 
 // NewWALCounters returns a collector without counters.
-func NewWALCounters() *metrics.AtomicCollector {
-	return metrics.NewAtomicCollector(metrics.Definitions{})
-}
+func NewWALCounters() Counters { return noCounters{} }
+
+type noCounters struct{}
+
+func (noCounters) IncrementCounter(string, uint64) {}
+func (noCounters) SetGauge(string, uint64)         {}
+func (noCounters) Values() map[string]uint64       { return nil }
