@@ -10,7 +10,7 @@ import grpc
 import diarchy
 from diarchy import aio
 from diarchy._pb import diarchy_pb2 as pb
-from diarchy.aio import _stream
+from diarchy.aio import _retry, _stream
 
 
 class Node:
@@ -20,6 +20,7 @@ class Node:
         self.alone, self.messages = [], []
         self.streams = self.opened = 0
         self.refuses = False
+        self.failures = []  # for the next calls on a stream; the last one stays
 
     async def start(self):
         def empty(answer):
@@ -58,7 +59,11 @@ class Node:
                     await context.abort(
                         grpc.StatusCode.RESOURCE_EXHAUSTED, "of a single call, this means that it has not happened"
                     )
-                if calls or not message.runs:
+                if calls and self.failures:
+                    failure = self.failures.pop(0) if len(self.failures) > 1 else self.failures[0]
+                    outcomes = [{"id": c.id, "failure": {**failure, "happened": pb.HAPPENED_NO}} for c in calls]
+                    yield pb.StreamResponse(runs=[{"outcomes": outcomes}]).SerializeToString()
+                elif calls or not message.runs:
                     yield pb.StreamResponse(
                         runs=[{"outcomes": [{"id": c.id, "value": c.data} for c in calls]}]
                     ).SerializeToString()
@@ -140,6 +145,32 @@ class StreamTest(unittest.IsolatedAsyncioTestCase):
             answer.cancel()  # the node still has them
         await self.group.propose(held)
         self.assertEqual(self.node.alone, [long, held])
+
+    async def test_cancelled_query_ends_its_stream_after_the_other_calls(self):
+        for others in (0, 1):
+            stream = await self.open()
+            query = asyncio.create_task(self.group.query("hold"))
+            await until(lambda stream=stream: any(call.request is None for call in stream._calls.values()))
+            answers = [self.take(stream, b"other") for _ in range(others)]
+            query.cancel()
+            self.assertEqual([(await answer).value for answer in answers], [b"other"] * others)
+            await until(lambda: self.node.streams == 0)
+
+    async def test_redirect_does_not_hide_why_the_time_ran_out(self):
+        await self.open()
+        redirect = {"code": "not_leader", "leader": "n2"}
+        for said, code in ((["deadline"], "deadline"), (["busy", "deadline"], "busy")):
+            self.node.failures = [
+                redirect,
+                *({"code": each} for each in said),
+                redirect if code == "deadline" else {"code": "deadline"},
+            ]
+            attempts = _retry.Attempts(self.group._route, 60)
+            query = asyncio.create_task(attempts.ask("Query", pb.QueryRequest(group="g", data=b"slow")))
+            sent = len(self.node.messages) + len(self.node.failures)
+            await until(lambda sent=sent: len(self.node.messages) > sent)
+            attempts._deadline = 0
+            self.assertEqual(await self.fate(query), (code, "no"))
 
     async def test_call_that_is_given_up_in_the_queue_is_not_sent(self):
         stream = await self.open()

@@ -12,7 +12,8 @@ import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 
 import { DiarchyError } from "diarchy";
 
-import { Link } from "../src/client/link.js";
+import { Link, NodeError } from "../src/client/link.js";
+import { tellsMore } from "../src/client/retry.js";
 import { Frames } from "../src/frames.js";
 import * as pb from "../src/gen/diarchy_pb.js";
 
@@ -255,4 +256,13 @@ test("a node that answers neither requests nor pings is left", async (t) => {
   const { link, send } = await start(t);
   void send("a");
   await assert.rejects(link.attend(40), /has not answered a ping/);
+});
+
+test("a redirect does not hide why the time ran out", () => {
+  const said = (code: string, leader = "") => new NodeError(create(pb.ErrorSchema, { code, leader }));
+  const [redirect, deadline, busy] = [said("not_leader", "n2"), said("deadline"), said("busy")];
+  const cause = (...errors: DiarchyError[]) => errors.reduce((earlier, error) => (tellsMore(error, earlier) ? error : earlier));
+  assert.equal(cause(redirect, deadline, redirect), deadline);
+  assert.equal(cause(redirect, busy, deadline), busy);
+  assert.equal(cause(busy, new DiarchyError("away", "unavailable")), busy);
 });

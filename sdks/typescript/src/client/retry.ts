@@ -24,6 +24,17 @@ const BRIEFLY_FOR_MS = 2000;
 const REDIRECTS_MAX = 3; // without a pause
 const ATTEMPT_MAX_MS = 600_000;
 
+/** What a node has said tells more than that another is away. A deadline tells more only than a redirect. */
+export function tellsMore(error: DiarchyError, earlier: DiarchyError): boolean {
+  if (!(error instanceof NodeError)) return false;
+  if (error.code === "deadline") return isRedirect(earlier);
+  return !(isRedirect(error) && earlier instanceof NodeError && earlier.code === "deadline");
+}
+
+function isRedirect(error: DiarchyError): boolean {
+  return error.code === "not_leader" && error instanceof NodeError && error.leader !== undefined;
+}
+
 /** The way to a group: its requests begin at the node that has answered last. */
 export interface Route {
   readonly cluster: Cluster;
@@ -134,8 +145,7 @@ export class Attempts {
     const lost = error.happened === "maybe" && code !== "session_expired";
     if (lost && this.#traits.writes) this.maybe = true;
     if (error.happened !== "yes") this.#limit.throwIfAborted(this.maybe ? "maybe" : "no");
-    // What a node has said tells more than that another is away.
-    if (!this.#cause || (error instanceof NodeError && code !== "deadline")) this.#cause = error;
+    if (!this.#cause || tellsMore(error, this.#cause)) this.#cause = error;
 
     if (code === "not_leader" && error instanceof NodeError && error.leader !== undefined && !this.#forward) {
       this.#cluster.learn(error.leader);

@@ -55,6 +55,8 @@ class Carrier(Protocol):
 
     def take(self, request: Any, timeout: float) -> asyncio.Future[Any] | None: ...
 
+    def abandon(self) -> None: ...
+
 
 class Link:
     """A link is never mended: after a failure the cluster makes a new one, and asks again who is at its end."""

@@ -27,6 +27,19 @@ _REDIRECTS_MAX = 3  # without a pause
 _ATTEMPT_MAX = 600.0
 
 
+def tells_more(error: Error, earlier: Error) -> bool:
+    """What a node has said tells more than that another is away. A deadline tells more only than a redirect."""
+    if not isinstance(error, NodeError):
+        return False
+    if error.code == "deadline":
+        return _is_redirect(earlier)
+    return not (_is_redirect(error) and isinstance(earlier, NodeError) and earlier.code == "deadline")
+
+
+def _is_redirect(error: Error) -> bool:
+    return error.code == "not_leader" and isinstance(error, NodeError) and error.has_leader
+
+
 @dataclass
 class Route:
     """The way to a group: its requests begin at the node that has answered last."""
@@ -77,6 +90,8 @@ class Attempts:
                     answer = await (queued or link.ask(method, request, timeout))
                 except asyncio.CancelledError:
                     self.maybe = self._writes
+                    if stream and queued and method == "Query":
+                        stream.abandon()
                     raise
             except Error as error:
                 if time.monotonic() - self.sent > limit / 2:
@@ -117,8 +132,8 @@ class Attempts:
         # An expired session has refused this attempt, and says nothing about earlier ones.
         lost = error.happened is Happened.MAYBE and error.code != "session_expired"
         self.maybe |= lost and self._writes
-        if self._failures == 1 or (isinstance(error, NodeError) and error.code != "deadline"):
-            self._cause = error  # what a node has said tells more than that another is away
+        if self._failures == 1 or tells_more(error, self._cause):
+            self._cause = error
         if error.code == "not_leader" and isinstance(error, NodeError) and error.has_leader and not self._forward:
             self._cluster.learn(error.leader)
             if error.leader != self._address and self._cluster.usable(error.leader):

@@ -55,7 +55,7 @@ class Stream:
         self._unsent: dict[int, list[int]] = {}  # ids, by the step of their deadlines
         self._wake = asyncio.Event()
         self._last_id = self._bytes = 0
-        self._open = self._heard = False
+        self._open = self._heard = self._abandoned = False
         self._timer: asyncio.TimerHandle | None = None
         self._due = math.inf  # of the timer
         self._task = cluster.spawn(self._run())
@@ -80,6 +80,17 @@ class Stream:
         self._unsent.setdefault(int(deadline / _DEADLINE_STEP), []).append(self._last_id)
         self._wake.set()
         return answer
+
+    def abandon(self) -> None:
+        """Only the end of its stream makes a node drop a query. So that comes as soon as the other calls are over."""
+        self._abandoned = True
+        self._retire()
+        self._end_if_abandoned()
+
+    def _end_if_abandoned(self) -> None:
+        if self._abandoned and not self.has_callers:
+            self._watching.cancel()
+            self._task.cancel()
 
     async def _run(self) -> None:
         """Returns when the stream has ended, and each of its calls has."""
@@ -147,6 +158,7 @@ class Stream:
                     answer.set_exception(NodeError(outcome.failure))
                 else:
                     answer.set_result(Answer(outcome.value, Token(history, outcome.number), outcome.error))
+        self._end_if_abandoned()
 
     def _remove(self, id: int) -> _Call:
         if (call := self._calls.pop(id, None)) is None:
