@@ -25,6 +25,8 @@ type survey struct {
 	deploy   atomic.Pointer[service.DeployStatus] // set by the depot; never modified
 	replicas *replicaSet
 	files    fileCount
+
+	unloadable atomic.Pointer[[]service.UnloadableBackup] // never modified
 }
 
 // self describes this node.
@@ -42,6 +44,9 @@ func (sv *survey) self() service.NodeInfo {
 		info.DyingLinks = s.DyingLinks()
 	}
 	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
+	if groups := sv.unloadable.Load(); groups != nil {
+		info.Unloadable = *groups
+	}
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.byName {

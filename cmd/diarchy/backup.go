@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -212,14 +213,15 @@ func printFiles(cmd *cobra.Command, s backup.Store) error {
 		if !f.Complete {
 			complete = "no"
 		}
-		rows = append(rows, []string{files[i].Name, f.Taken.Format(time.RFC3339), f.Cluster, bytesText(f.Size), complete})
+		loaded := cmp.Or(map[backup.Load]string{backup.Loaded: "yes", backup.Unloadable: "no"}[f.Load], "not tried")
+		rows = append(rows, []string{files[i].Name, f.Taken.Format(time.RFC3339), f.Cluster, bytesText(f.Size), complete, loaded})
 	}
 	if dir, ok := s.(backup.Dir); ok {
 		for _, other := range dir.Others() {
 			fmt.Fprintln(cmd.ErrOrStderr(), "not listed:", other)
 		}
 	}
-	return table(cmd, append([]backup.File{}, files...), []string{"FILE", "TAKEN", "CLUSTER", "SIZE", "COMPLETE"}, rows)
+	return table(cmd, append([]backup.File{}, files...), []string{"FILE", "TAKEN", "CLUSTER", "SIZE", "COMPLETE", "LOADED"}, rows)
 }
 
 // identityFlag adds the flag for private keys. The returned function reads them.
@@ -295,6 +297,10 @@ func backupInspectCommand(stdio) *cobra.Command {
 				problem = "destroyed while the backup was taken"
 			} else if problem == "" && r.NoProgram != "" {
 				problem = "without its program: " + r.NoProgram
+			} else if problem == "" && r.Unloadable != "" {
+				problem = "cannot be loaded: " + r.Unloadable
+			} else if r.NotTried != "" {
+				problem = "not tried: " + r.NotTried
 			}
 			rows = append(rows, []string{r.Name, g.Engine, g.Machine, fmt.Sprint(r.Number), bytesText(r.Bytes), orDash(problem)})
 		}

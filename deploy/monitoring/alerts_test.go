@@ -91,6 +91,19 @@ func TestTimerAlerts_monitoring(t *testing.T) {
 	s.awaitAlert("TimersLag", `group="overdue"`)
 }
 
+func TestUnloadableBackupAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	t.Parallel()
+	block := plantedGroups(t)("spoilt", planted.Sound) + fmt.Sprintf("backup {\n schedule = \"@every 2s\"\n to = %q\n}\n", t.TempDir())
+	cl := start(t, func(int) string { return block }, "spoilt")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	_, err := f.connect().Group("spoilt").Propose(t.Context(), []byte("put "+planted.Unloadable+" yes"))
+	f.do(err)
+	f.awaitAlert("BackupUnloadable", `group="spoilt"`)
+}
+
 // faultyMachines configures two groups whose machines run in this test program. The returned
 // function gives a node's configuration. In the group "crashing", a certain command crashes all
 // machines. In the group "differing", only the machine on the third node returns other results.

@@ -239,6 +239,13 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupFails", alertstate="firing", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_backup_unloadable{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 15m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupUnloadable", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_archive_lag_seconds{job="diarchy",group="orders",instance="n1"}', values: '0+60x20'}
       - {series: 'diarchy_archive_lag_seconds{job="diarchy",group="stock",instance="n1"}', values: '8+0x20'}
     promql_expr_test:

@@ -273,6 +273,14 @@ groups:
           summary: 'Backups fail'
           description: '{{ $value | humanize }} scheduled backups have failed within 6 hours, or lack a group.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-backup-is-missing
+      - alert: DiarchyBackupUnloadable
+        expr: 'max by (job, group) (diarchy_backup_unloadable) > 0'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The backup of group {{ $labels.group }} cannot be loaded'
+          description: 'A spare machine has failed to load the scheduled backup. No backup is deleted until a new one is loaded.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-backup-cannot-be-loaded
       - alert: DiarchyArchiveLags
         expr: 'max by (job, group) (diarchy_archive_lag_seconds) > 60'
         for: 5m

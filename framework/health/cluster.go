@@ -63,6 +63,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 			ID: n.ID, Name: n.Name, Zone: n.Zone, Version: cmp.Or(a.Info.Version, n.Version), Reachable: a.Reached, Draining: n.Draining, NeededBy: []string{},
 		}
 		problems = append(problems, nodeProblems(n, &a)...)
+		problems = append(problems, backupProblems(s, &a)...)
 		problems = append(problems, networkProblems(s, n, sv)...)
 		if !a.Reached {
 			away = append(away, n.ID)
@@ -157,7 +158,7 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 }
 
 // ofOneMachine are the problems that quote a group's machine. Their text is not true of another group.
-var ofOneMachine = []string{"skipped", "snapshots-fail", keyRemoved}
+var ofOneMachine = []string{"skipped", "snapshots-fail", backupUnloadable, keyRemoved}
 
 // merge makes one problem of all with the same cause, and puts the worst first.
 func merge(all []service.Problem) []service.Problem {

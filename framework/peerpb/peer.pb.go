@@ -99,6 +99,111 @@ func (x *ProgramRequest) GetConfirm() bool {
 	return false
 }
 
+type TrialChunk struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Size          int64                  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
+	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrialChunk) Reset() {
+	*x = TrialChunk{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrialChunk) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrialChunk) ProtoMessage() {}
+
+func (x *TrialChunk) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrialChunk.ProtoReflect.Descriptor instead.
+func (*TrialChunk) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *TrialChunk) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *TrialChunk) GetSize() int64 {
+	if x != nil {
+		return x.Size
+	}
+	return 0
+}
+
+func (x *TrialChunk) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+type TrialOutcome struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the machine cannot load the archive; empty if it has.
+	Failure       string `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TrialOutcome) Reset() {
+	*x = TrialOutcome{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TrialOutcome) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TrialOutcome) ProtoMessage() {}
+
+func (x *TrialOutcome) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TrialOutcome.ProtoReflect.Descriptor instead.
+func (*TrialOutcome) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *TrialOutcome) GetFailure() string {
+	if x != nil {
+		return x.Failure
+	}
+	return ""
+}
+
 type Stamp struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Data          []byte                 `protobuf:"bytes,1,opt,name=data,proto3" json:"data,omitempty"`
@@ -108,7 +213,7 @@ type Stamp struct {
 
 func (x *Stamp) Reset() {
 	*x = Stamp{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -120,7 +225,7 @@ func (x *Stamp) String() string {
 func (*Stamp) ProtoMessage() {}
 
 func (x *Stamp) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -133,7 +238,7 @@ func (x *Stamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stamp.ProtoReflect.Descriptor instead.
 func (*Stamp) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Stamp) GetData() []byte {
@@ -152,7 +257,7 @@ type Padding struct {
 
 func (x *Padding) Reset() {
 	*x = Padding{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -164,7 +269,7 @@ func (x *Padding) String() string {
 func (*Padding) ProtoMessage() {}
 
 func (x *Padding) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -177,7 +282,7 @@ func (x *Padding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Padding.ProtoReflect.Descriptor instead.
 func (*Padding) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Padding) GetData() []byte {
@@ -197,7 +302,7 @@ type MeasureRequest struct {
 
 func (x *MeasureRequest) Reset() {
 	*x = MeasureRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -209,7 +314,7 @@ func (x *MeasureRequest) String() string {
 func (*MeasureRequest) ProtoMessage() {}
 
 func (x *MeasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -222,7 +327,7 @@ func (x *MeasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *MeasureRequest) GetNodes() []string {
@@ -245,7 +350,7 @@ type MeasureReply struct {
 
 func (x *MeasureReply) Reset() {
 	*x = MeasureReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -257,7 +362,7 @@ func (x *MeasureReply) String() string {
 func (*MeasureReply) ProtoMessage() {}
 
 func (x *MeasureReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -270,7 +375,7 @@ func (x *MeasureReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureReply.ProtoReflect.Descriptor instead.
 func (*MeasureReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MeasureReply) GetLinks() []*MeasuredLink {
@@ -300,7 +405,7 @@ type MeasuredLink struct {
 
 func (x *MeasuredLink) Reset() {
 	*x = MeasuredLink{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -312,7 +417,7 @@ func (x *MeasuredLink) String() string {
 func (*MeasuredLink) ProtoMessage() {}
 
 func (x *MeasuredLink) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -325,7 +430,7 @@ func (x *MeasuredLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasuredLink.ProtoReflect.Descriptor instead.
 func (*MeasuredLink) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MeasuredLink) GetTo() string {
@@ -367,7 +472,7 @@ type Greeting struct {
 
 func (x *Greeting) Reset() {
 	*x = Greeting{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -379,7 +484,7 @@ func (x *Greeting) String() string {
 func (*Greeting) ProtoMessage() {}
 
 func (x *Greeting) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -392,7 +497,7 @@ func (x *Greeting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Greeting.ProtoReflect.Descriptor instead.
 func (*Greeting) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *Greeting) GetClockNs() int64 {
@@ -420,7 +525,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -432,7 +537,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -445,7 +550,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Recovery) GetGroup() []byte {
@@ -471,7 +576,7 @@ type PrepareLevelRequest struct {
 
 func (x *PrepareLevelRequest) Reset() {
 	*x = PrepareLevelRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -483,7 +588,7 @@ func (x *PrepareLevelRequest) String() string {
 func (*PrepareLevelRequest) ProtoMessage() {}
 
 func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -496,7 +601,7 @@ func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareLevelRequest.ProtoReflect.Descriptor instead.
 func (*PrepareLevelRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *PrepareLevelRequest) GetLevel() uint32 {
@@ -514,7 +619,7 @@ type Empty struct {
 
 func (x *Empty) Reset() {
 	*x = Empty{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -526,7 +631,7 @@ func (x *Empty) String() string {
 func (*Empty) ProtoMessage() {}
 
 func (x *Empty) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -539,7 +644,7 @@ func (x *Empty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Empty.ProtoReflect.Descriptor instead.
 func (*Empty) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 // Error is framework.Error; it travels as a detail of the gRPC status, and in
@@ -558,7 +663,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -570,7 +675,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -583,7 +688,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *Error) GetCode() string {
@@ -637,7 +742,7 @@ type Ops struct {
 
 func (x *Ops) Reset() {
 	*x = Ops{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -649,7 +754,7 @@ func (x *Ops) String() string {
 func (*Ops) ProtoMessage() {}
 
 func (x *Ops) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -662,7 +767,7 @@ func (x *Ops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ops.ProtoReflect.Descriptor instead.
 func (*Ops) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Ops) GetOps() []*Op {
@@ -692,7 +797,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -704,7 +809,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -717,7 +822,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Op) GetRef() uint64 {
@@ -792,7 +897,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -804,7 +909,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -817,7 +922,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -844,7 +949,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -856,7 +961,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -869,7 +974,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Outcome) GetRef() uint64 {
@@ -948,7 +1053,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -960,7 +1065,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -973,7 +1078,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *QueryRequest) GetGroup() []byte {
@@ -1041,7 +1146,7 @@ type QueryBatch struct {
 
 func (x *QueryBatch) Reset() {
 	*x = QueryBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1053,7 +1158,7 @@ func (x *QueryBatch) String() string {
 func (*QueryBatch) ProtoMessage() {}
 
 func (x *QueryBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1066,7 +1171,7 @@ func (x *QueryBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryBatch.ProtoReflect.Descriptor instead.
 func (*QueryBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueryBatch) GetQueries() []*QueryRequest {
@@ -1085,7 +1190,7 @@ type QueryReplies struct {
 
 func (x *QueryReplies) Reset() {
 	*x = QueryReplies{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1097,7 +1202,7 @@ func (x *QueryReplies) String() string {
 func (*QueryReplies) ProtoMessage() {}
 
 func (x *QueryReplies) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1110,7 +1215,7 @@ func (x *QueryReplies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReplies.ProtoReflect.Descriptor instead.
 func (*QueryReplies) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueryReplies) GetReplies() []*QueryReply {
@@ -1136,7 +1241,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1148,7 +1253,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1161,7 +1266,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueryReply) GetValue() []byte {
@@ -1229,7 +1334,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1241,7 +1346,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1254,7 +1359,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *SessionRequest) GetGroup() []byte {
@@ -1320,7 +1425,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1332,7 +1437,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1345,7 +1450,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *EventsRequest) GetGroup() []byte {
@@ -1393,7 +1498,7 @@ type EventsReply struct {
 
 func (x *EventsReply) Reset() {
 	*x = EventsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1405,7 +1510,7 @@ func (x *EventsReply) String() string {
 func (*EventsReply) ProtoMessage() {}
 
 func (x *EventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1418,7 +1523,7 @@ func (x *EventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsReply.ProtoReflect.Descriptor instead.
 func (*EventsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EventsReply) GetEvents() []*Event {
@@ -1448,7 +1553,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1460,7 +1565,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1473,7 +1578,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *Event) GetTopic() []byte {
@@ -1526,7 +1631,7 @@ type CallsRequest struct {
 
 func (x *CallsRequest) Reset() {
 	*x = CallsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1538,7 +1643,7 @@ func (x *CallsRequest) String() string {
 func (*CallsRequest) ProtoMessage() {}
 
 func (x *CallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1551,7 +1656,7 @@ func (x *CallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsRequest.ProtoReflect.Descriptor instead.
 func (*CallsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *CallsRequest) GetGroup() []byte {
@@ -1605,7 +1710,7 @@ type CallsReply struct {
 
 func (x *CallsReply) Reset() {
 	*x = CallsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1617,7 +1722,7 @@ func (x *CallsReply) String() string {
 func (*CallsReply) ProtoMessage() {}
 
 func (x *CallsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1630,7 +1735,7 @@ func (x *CallsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsReply.ProtoReflect.Descriptor instead.
 func (*CallsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CallsReply) GetEnds() []*CallEnd {
@@ -1655,7 +1760,7 @@ type CallEnd struct {
 
 func (x *CallEnd) Reset() {
 	*x = CallEnd{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1667,7 +1772,7 @@ func (x *CallEnd) String() string {
 func (*CallEnd) ProtoMessage() {}
 
 func (x *CallEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1680,7 +1785,7 @@ func (x *CallEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEnd.ProtoReflect.Descriptor instead.
 func (*CallEnd) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CallEnd) GetNumber() uint64 {
@@ -1735,7 +1840,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1747,7 +1852,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1760,7 +1865,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *TailRequest) GetGroup() []byte {
@@ -1786,7 +1891,7 @@ type TailBatch struct {
 
 func (x *TailBatch) Reset() {
 	*x = TailBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1798,7 +1903,7 @@ func (x *TailBatch) String() string {
 func (*TailBatch) ProtoMessage() {}
 
 func (x *TailBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1811,7 +1916,7 @@ func (x *TailBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailBatch.ProtoReflect.Descriptor instead.
 func (*TailBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TailBatch) GetEntries() []*TailEntry {
@@ -1832,7 +1937,7 @@ type TailEntry struct {
 
 func (x *TailEntry) Reset() {
 	*x = TailEntry{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1844,7 +1949,7 @@ func (x *TailEntry) String() string {
 func (*TailEntry) ProtoMessage() {}
 
 func (x *TailEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1857,7 +1962,7 @@ func (x *TailEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEntry.ProtoReflect.Descriptor instead.
 func (*TailEntry) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TailEntry) GetNumber() uint64 {
@@ -1892,7 +1997,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1904,7 +2009,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1917,7 +2022,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *InspectRequest) GetGroup() []byte {
@@ -1944,7 +2049,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1956,7 +2061,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1969,7 +2074,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *WaitRequest) GetGroup() []byte {
@@ -1995,7 +2100,7 @@ type WaitReply struct {
 
 func (x *WaitReply) Reset() {
 	*x = WaitReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2007,7 +2112,7 @@ func (x *WaitReply) String() string {
 func (*WaitReply) ProtoMessage() {}
 
 func (x *WaitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2020,7 +2125,7 @@ func (x *WaitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitReply.ProtoReflect.Descriptor instead.
 func (*WaitReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WaitReply) GetNumber() uint64 {
@@ -2040,7 +2145,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2052,7 +2157,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2065,7 +2170,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *StatusRequest) GetGroups() [][]byte {
@@ -2086,7 +2191,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2098,7 +2203,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2111,7 +2216,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StatusReply) GetNode() []byte {
@@ -2140,7 +2245,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2152,7 +2257,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2165,7 +2270,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *Replica) GetGroup() []byte {
@@ -2193,7 +2298,7 @@ type CatalogueRequest struct {
 
 func (x *CatalogueRequest) Reset() {
 	*x = CatalogueRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2205,7 +2310,7 @@ func (x *CatalogueRequest) String() string {
 func (*CatalogueRequest) ProtoMessage() {}
 
 func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2218,7 +2323,7 @@ func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueRequest.ProtoReflect.Descriptor instead.
 func (*CatalogueRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *CatalogueRequest) GetIncarnation() uint32 {
@@ -2254,7 +2359,7 @@ type CatalogueReply struct {
 
 func (x *CatalogueReply) Reset() {
 	*x = CatalogueReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2266,7 +2371,7 @@ func (x *CatalogueReply) String() string {
 func (*CatalogueReply) ProtoMessage() {}
 
 func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2279,7 +2384,7 @@ func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReply.ProtoReflect.Descriptor instead.
 func (*CatalogueReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CatalogueReply) GetIncarnation() uint32 {
@@ -2317,7 +2422,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2329,7 +2434,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2342,7 +2447,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *MemberRequest) GetGroup() []byte {
@@ -2400,7 +2505,7 @@ type MachineRequest struct {
 
 func (x *MachineRequest) Reset() {
 	*x = MachineRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2412,7 +2517,7 @@ func (x *MachineRequest) String() string {
 func (*MachineRequest) ProtoMessage() {}
 
 func (x *MachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2425,7 +2530,7 @@ func (x *MachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRequest.ProtoReflect.Descriptor instead.
 func (*MachineRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MachineRequest) GetGroup() []byte {
@@ -2487,7 +2592,7 @@ type MachineReply struct {
 
 func (x *MachineReply) Reset() {
 	*x = MachineReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2499,7 +2604,7 @@ func (x *MachineReply) String() string {
 func (*MachineReply) ProtoMessage() {}
 
 func (x *MachineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2512,7 +2617,7 @@ func (x *MachineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineReply.ProtoReflect.Descriptor instead.
 func (*MachineReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MachineReply) GetName() string {
@@ -2539,7 +2644,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2551,7 +2656,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2564,7 +2669,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *RebuildRequest) GetGroup() []byte {
@@ -2590,7 +2695,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2602,7 +2707,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2615,7 +2720,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *AcceptRequest) GetGroup() []byte {
@@ -2634,7 +2739,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2646,7 +2751,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2659,7 +2764,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2683,7 +2788,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2695,7 +2800,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2708,7 +2813,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2763,7 +2868,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2775,7 +2880,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2788,7 +2893,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2815,7 +2920,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2827,7 +2932,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2840,7 +2945,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *RevertRequest) GetGroup() []byte {
@@ -2869,7 +2974,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2881,7 +2986,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2894,7 +2999,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -2931,7 +3036,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2943,7 +3048,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2956,7 +3061,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -2993,7 +3098,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3005,7 +3110,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3018,7 +3123,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -3065,7 +3170,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3077,7 +3182,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3090,7 +3195,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3138,7 +3243,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3150,7 +3255,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3163,7 +3268,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -3182,7 +3287,14 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x10\n" +
 	"\x03try\x18\x03 \x01(\bR\x03try\x12\x18\n" +
-	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"\x1b\n" +
+	"\aconfirm\x18\x04 \x01(\bR\aconfirm\"J\n" +
+	"\n" +
+	"TrialChunk\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
+	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"(\n" +
+	"\fTrialOutcome\x12\x18\n" +
+	"\afailure\x18\x01 \x01(\tR\afailure\"\x1b\n" +
 	"\x05Stamp\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\"\x1d\n" +
 	"\aPadding\x12\x12\n" +
@@ -3401,7 +3513,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xa4\x14\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xef\x14\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3434,7 +3546,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x06Backup\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12B\n" +
 	"\x06Export\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
 	"\x04Lend\x12\x1c.diarchy.peer.v1.LendRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12A\n" +
-	"\aRestore\x12\x16.diarchy.peer.v1.Chunk\x1a\x1c.diarchy.peer.v1.ReportReply(\x01\x12L\n" +
+	"\aRestore\x12\x16.diarchy.peer.v1.Chunk\x1a\x1c.diarchy.peer.v1.ReportReply(\x01\x12I\n" +
+	"\tTryBackup\x12\x1b.diarchy.peer.v1.TrialChunk\x1a\x1d.diarchy.peer.v1.TrialOutcome(\x01\x12L\n" +
 	"\fPrepareLevel\x12$.diarchy.peer.v1.PrepareLevelRequest\x1a\x16.diarchy.peer.v1.Empty\x128\n" +
 	"\x06Depart\x12\x16.diarchy.peer.v1.Empty\x1a\x16.diarchy.peer.v1.Empty\x12=\n" +
 	"\x05Greet\x12\x19.diarchy.peer.v1.Greeting\x1a\x19.diarchy.peer.v1.Greeting\x129\n" +
@@ -3456,149 +3569,153 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 51)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*ProgramRequest)(nil),      // 0: diarchy.peer.v1.ProgramRequest
-	(*Stamp)(nil),               // 1: diarchy.peer.v1.Stamp
-	(*Padding)(nil),             // 2: diarchy.peer.v1.Padding
-	(*MeasureRequest)(nil),      // 3: diarchy.peer.v1.MeasureRequest
-	(*MeasureReply)(nil),        // 4: diarchy.peer.v1.MeasureReply
-	(*MeasuredLink)(nil),        // 5: diarchy.peer.v1.MeasuredLink
-	(*Greeting)(nil),            // 6: diarchy.peer.v1.Greeting
-	(*Recovery)(nil),            // 7: diarchy.peer.v1.Recovery
-	(*PrepareLevelRequest)(nil), // 8: diarchy.peer.v1.PrepareLevelRequest
-	(*Empty)(nil),               // 9: diarchy.peer.v1.Empty
-	(*Error)(nil),               // 10: diarchy.peer.v1.Error
-	(*Ops)(nil),                 // 11: diarchy.peer.v1.Ops
-	(*Op)(nil),                  // 12: diarchy.peer.v1.Op
-	(*Outcomes)(nil),            // 13: diarchy.peer.v1.Outcomes
-	(*Outcome)(nil),             // 14: diarchy.peer.v1.Outcome
-	(*QueryRequest)(nil),        // 15: diarchy.peer.v1.QueryRequest
-	(*QueryBatch)(nil),          // 16: diarchy.peer.v1.QueryBatch
-	(*QueryReplies)(nil),        // 17: diarchy.peer.v1.QueryReplies
-	(*QueryReply)(nil),          // 18: diarchy.peer.v1.QueryReply
-	(*SessionRequest)(nil),      // 19: diarchy.peer.v1.SessionRequest
-	(*EventsRequest)(nil),       // 20: diarchy.peer.v1.EventsRequest
-	(*EventsReply)(nil),         // 21: diarchy.peer.v1.EventsReply
-	(*Event)(nil),               // 22: diarchy.peer.v1.Event
-	(*CallsRequest)(nil),        // 23: diarchy.peer.v1.CallsRequest
-	(*CallsReply)(nil),          // 24: diarchy.peer.v1.CallsReply
-	(*CallEnd)(nil),             // 25: diarchy.peer.v1.CallEnd
-	(*TailRequest)(nil),         // 26: diarchy.peer.v1.TailRequest
-	(*TailBatch)(nil),           // 27: diarchy.peer.v1.TailBatch
-	(*TailEntry)(nil),           // 28: diarchy.peer.v1.TailEntry
-	(*InspectRequest)(nil),      // 29: diarchy.peer.v1.InspectRequest
-	(*WaitRequest)(nil),         // 30: diarchy.peer.v1.WaitRequest
-	(*WaitReply)(nil),           // 31: diarchy.peer.v1.WaitReply
-	(*StatusRequest)(nil),       // 32: diarchy.peer.v1.StatusRequest
-	(*StatusReply)(nil),         // 33: diarchy.peer.v1.StatusReply
-	(*Replica)(nil),             // 34: diarchy.peer.v1.Replica
-	(*CatalogueRequest)(nil),    // 35: diarchy.peer.v1.CatalogueRequest
-	(*CatalogueReply)(nil),      // 36: diarchy.peer.v1.CatalogueReply
-	(*MemberRequest)(nil),       // 37: diarchy.peer.v1.MemberRequest
-	(*MachineRequest)(nil),      // 38: diarchy.peer.v1.MachineRequest
-	(*MachineReply)(nil),        // 39: diarchy.peer.v1.MachineReply
-	(*RebuildRequest)(nil),      // 40: diarchy.peer.v1.RebuildRequest
-	(*AcceptRequest)(nil),       // 41: diarchy.peer.v1.AcceptRequest
-	(*TakeStateRequest)(nil),    // 42: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 43: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 44: diarchy.peer.v1.PayloadRequest
-	(*RevertRequest)(nil),       // 45: diarchy.peer.v1.RevertRequest
-	(*StageRequest)(nil),        // 46: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 47: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 48: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 49: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 50: diarchy.peer.v1.ReportReply
+	(*TrialChunk)(nil),          // 1: diarchy.peer.v1.TrialChunk
+	(*TrialOutcome)(nil),        // 2: diarchy.peer.v1.TrialOutcome
+	(*Stamp)(nil),               // 3: diarchy.peer.v1.Stamp
+	(*Padding)(nil),             // 4: diarchy.peer.v1.Padding
+	(*MeasureRequest)(nil),      // 5: diarchy.peer.v1.MeasureRequest
+	(*MeasureReply)(nil),        // 6: diarchy.peer.v1.MeasureReply
+	(*MeasuredLink)(nil),        // 7: diarchy.peer.v1.MeasuredLink
+	(*Greeting)(nil),            // 8: diarchy.peer.v1.Greeting
+	(*Recovery)(nil),            // 9: diarchy.peer.v1.Recovery
+	(*PrepareLevelRequest)(nil), // 10: diarchy.peer.v1.PrepareLevelRequest
+	(*Empty)(nil),               // 11: diarchy.peer.v1.Empty
+	(*Error)(nil),               // 12: diarchy.peer.v1.Error
+	(*Ops)(nil),                 // 13: diarchy.peer.v1.Ops
+	(*Op)(nil),                  // 14: diarchy.peer.v1.Op
+	(*Outcomes)(nil),            // 15: diarchy.peer.v1.Outcomes
+	(*Outcome)(nil),             // 16: diarchy.peer.v1.Outcome
+	(*QueryRequest)(nil),        // 17: diarchy.peer.v1.QueryRequest
+	(*QueryBatch)(nil),          // 18: diarchy.peer.v1.QueryBatch
+	(*QueryReplies)(nil),        // 19: diarchy.peer.v1.QueryReplies
+	(*QueryReply)(nil),          // 20: diarchy.peer.v1.QueryReply
+	(*SessionRequest)(nil),      // 21: diarchy.peer.v1.SessionRequest
+	(*EventsRequest)(nil),       // 22: diarchy.peer.v1.EventsRequest
+	(*EventsReply)(nil),         // 23: diarchy.peer.v1.EventsReply
+	(*Event)(nil),               // 24: diarchy.peer.v1.Event
+	(*CallsRequest)(nil),        // 25: diarchy.peer.v1.CallsRequest
+	(*CallsReply)(nil),          // 26: diarchy.peer.v1.CallsReply
+	(*CallEnd)(nil),             // 27: diarchy.peer.v1.CallEnd
+	(*TailRequest)(nil),         // 28: diarchy.peer.v1.TailRequest
+	(*TailBatch)(nil),           // 29: diarchy.peer.v1.TailBatch
+	(*TailEntry)(nil),           // 30: diarchy.peer.v1.TailEntry
+	(*InspectRequest)(nil),      // 31: diarchy.peer.v1.InspectRequest
+	(*WaitRequest)(nil),         // 32: diarchy.peer.v1.WaitRequest
+	(*WaitReply)(nil),           // 33: diarchy.peer.v1.WaitReply
+	(*StatusRequest)(nil),       // 34: diarchy.peer.v1.StatusRequest
+	(*StatusReply)(nil),         // 35: diarchy.peer.v1.StatusReply
+	(*Replica)(nil),             // 36: diarchy.peer.v1.Replica
+	(*CatalogueRequest)(nil),    // 37: diarchy.peer.v1.CatalogueRequest
+	(*CatalogueReply)(nil),      // 38: diarchy.peer.v1.CatalogueReply
+	(*MemberRequest)(nil),       // 39: diarchy.peer.v1.MemberRequest
+	(*MachineRequest)(nil),      // 40: diarchy.peer.v1.MachineRequest
+	(*MachineReply)(nil),        // 41: diarchy.peer.v1.MachineReply
+	(*RebuildRequest)(nil),      // 42: diarchy.peer.v1.RebuildRequest
+	(*AcceptRequest)(nil),       // 43: diarchy.peer.v1.AcceptRequest
+	(*TakeStateRequest)(nil),    // 44: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 45: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 46: diarchy.peer.v1.PayloadRequest
+	(*RevertRequest)(nil),       // 47: diarchy.peer.v1.RevertRequest
+	(*StageRequest)(nil),        // 48: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 49: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 50: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 51: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 52: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
-	5,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
-	7,  // 1: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
-	12, // 2: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
-	14, // 3: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
-	10, // 4: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
-	15, // 5: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
-	18, // 6: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
-	10, // 7: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
-	22, // 8: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
-	25, // 9: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
-	28, // 10: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
-	34, // 11: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
-	11, // 12: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
-	15, // 13: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
-	16, // 14: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
-	19, // 15: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
-	26, // 16: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
-	30, // 17: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
-	20, // 18: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
-	23, // 19: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
-	23, // 20: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
-	19, // 21: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
-	32, // 22: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
-	35, // 23: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
-	37, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
-	38, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	38, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	45, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
-	38, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	38, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	29, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
-	40, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	41, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	42, // 33: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	43, // 34: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	44, // 35: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	46, // 36: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	47, // 37: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	47, // 38: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	48, // 39: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	49, // 40: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	8,  // 41: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	9,  // 42: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	6,  // 43: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	1,  // 44: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	2,  // 45: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	3,  // 46: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	0,  // 47: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 48: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	13, // 49: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	18, // 50: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	17, // 51: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	9,  // 52: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	27, // 53: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	31, // 54: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	21, // 55: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	24, // 56: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	24, // 57: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	9,  // 58: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	33, // 59: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	36, // 60: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	9,  // 61: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	50, // 62: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	50, // 63: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	50, // 64: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
-	39, // 65: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	39, // 66: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	50, // 67: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	9,  // 68: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	9,  // 69: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	9,  // 70: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	9,  // 71: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	49, // 72: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	9,  // 73: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	49, // 74: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	49, // 75: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	49, // 76: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	50, // 77: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	9,  // 78: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	9,  // 79: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	6,  // 80: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	1,  // 81: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	9,  // 82: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	4,  // 83: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	49, // 84: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	9,  // 85: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	49, // [49:86] is the sub-list for method output_type
-	12, // [12:49] is the sub-list for method input_type
+	7,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
+	9,  // 1: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
+	14, // 2: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
+	16, // 3: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
+	12, // 4: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
+	17, // 5: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
+	20, // 6: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
+	12, // 7: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
+	24, // 8: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
+	27, // 9: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
+	30, // 10: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
+	36, // 11: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
+	13, // 12: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
+	17, // 13: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
+	18, // 14: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
+	21, // 15: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
+	28, // 16: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
+	32, // 17: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
+	22, // 18: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
+	25, // 19: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
+	25, // 20: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
+	21, // 21: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
+	34, // 22: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
+	37, // 23: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
+	39, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
+	40, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
+	40, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	47, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
+	40, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	40, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	31, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	42, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	43, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	44, // 33: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	45, // 34: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	46, // 35: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	48, // 36: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	49, // 37: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	49, // 38: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	50, // 39: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	51, // 40: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	1,  // 41: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
+	10, // 42: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	11, // 43: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	8,  // 44: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	3,  // 45: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	4,  // 46: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	5,  // 47: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	0,  // 48: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 49: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	15, // 50: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	20, // 51: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	19, // 52: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	11, // 53: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	29, // 54: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	33, // 55: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	23, // 56: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	26, // 57: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	26, // 58: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	11, // 59: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	35, // 60: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	38, // 61: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	11, // 62: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	52, // 63: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	52, // 64: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	52, // 65: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	41, // 66: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	41, // 67: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	52, // 68: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	11, // 69: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	11, // 70: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	11, // 71: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	11, // 72: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	51, // 73: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	11, // 74: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	51, // 75: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	51, // 76: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	51, // 77: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	52, // 78: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	2,  // 79: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
+	11, // 80: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	11, // 81: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	8,  // 82: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	3,  // 83: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	11, // 84: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	6,  // 85: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	51, // 86: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	11, // 87: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	50, // [50:88] is the sub-list for method output_type
+	12, // [12:50] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -3615,7 +3732,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   51,
+			NumMessages:   53,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

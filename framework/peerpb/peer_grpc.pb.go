@@ -54,6 +54,7 @@ const (
 	Peer_Export_FullMethodName        = "/diarchy.peer.v1.Peer/Export"
 	Peer_Lend_FullMethodName          = "/diarchy.peer.v1.Peer/Lend"
 	Peer_Restore_FullMethodName       = "/diarchy.peer.v1.Peer/Restore"
+	Peer_TryBackup_FullMethodName     = "/diarchy.peer.v1.Peer/TryBackup"
 	Peer_PrepareLevel_FullMethodName  = "/diarchy.peer.v1.Peer/PrepareLevel"
 	Peer_Depart_FullMethodName        = "/diarchy.peer.v1.Peer/Depart"
 	Peer_Greet_FullMethodName         = "/diarchy.peer.v1.Peer/Greet"
@@ -132,6 +133,9 @@ type PeerClient interface {
 	Lend(ctx context.Context, in *LendRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Restore takes an archive; the first chunk names the group.
 	Restore(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[Chunk, ReportReply], error)
+	// TryBackup loads an archive on a spare machine of this node's replica; the first
+	// chunk names the group and the size. Older releases do not have this method.
+	TryBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[TrialChunk, TrialOutcome], error)
 	// PrepareLevel makes this node ready for data of a feature level. Older
 	// releases cannot start with its data afterwards.
 	PrepareLevel(ctx context.Context, in *PrepareLevelRequest, opts ...grpc.CallOption) (*Empty, error)
@@ -506,6 +510,19 @@ func (c *peerClient) Restore(ctx context.Context, opts ...grpc.CallOption) (grpc
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_RestoreClient = grpc.ClientStreamingClient[Chunk, ReportReply]
 
+func (c *peerClient) TryBackup(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[TrialChunk, TrialOutcome], error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[8], Peer_TryBackup_FullMethodName, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	x := &grpc.GenericClientStream[TrialChunk, TrialOutcome]{ClientStream: stream}
+	return x, nil
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_TryBackupClient = grpc.ClientStreamingClient[TrialChunk, TrialOutcome]
+
 func (c *peerClient) PrepareLevel(ctx context.Context, in *PrepareLevelRequest, opts ...grpc.CallOption) (*Empty, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
@@ -568,7 +585,7 @@ func (c *peerClient) Measure(ctx context.Context, in *MeasureRequest, opts ...gr
 
 func (c *peerClient) Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
-	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[8], Peer_Program_FullMethodName, cOpts...)
+	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[9], Peer_Program_FullMethodName, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -663,6 +680,9 @@ type PeerServer interface {
 	Lend(*LendRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Restore takes an archive; the first chunk names the group.
 	Restore(grpc.ClientStreamingServer[Chunk, ReportReply]) error
+	// TryBackup loads an archive on a spare machine of this node's replica; the first
+	// chunk names the group and the size. Older releases do not have this method.
+	TryBackup(grpc.ClientStreamingServer[TrialChunk, TrialOutcome]) error
 	// PrepareLevel makes this node ready for data of a feature level. Older
 	// releases cannot start with its data afterwards.
 	PrepareLevel(context.Context, *PrepareLevelRequest) (*Empty, error)
@@ -779,6 +799,9 @@ func (UnimplementedPeerServer) Lend(*LendRequest, grpc.ServerStreamingServer[Chu
 }
 func (UnimplementedPeerServer) Restore(grpc.ClientStreamingServer[Chunk, ReportReply]) error {
 	return status.Error(codes.Unimplemented, "method Restore not implemented")
+}
+func (UnimplementedPeerServer) TryBackup(grpc.ClientStreamingServer[TrialChunk, TrialOutcome]) error {
+	return status.Error(codes.Unimplemented, "method TryBackup not implemented")
 }
 func (UnimplementedPeerServer) PrepareLevel(context.Context, *PrepareLevelRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method PrepareLevel not implemented")
@@ -1279,6 +1302,13 @@ func _Peer_Restore_Handler(srv interface{}, stream grpc.ServerStream) error {
 // This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
 type Peer_RestoreServer = grpc.ClientStreamingServer[Chunk, ReportReply]
 
+func _Peer_TryBackup_Handler(srv interface{}, stream grpc.ServerStream) error {
+	return srv.(PeerServer).TryBackup(&grpc.GenericServerStream[TrialChunk, TrialOutcome]{ServerStream: stream})
+}
+
+// This type alias is provided for backwards compatibility with existing code that references the prior non-generic stream type by name.
+type Peer_TryBackupServer = grpc.ClientStreamingServer[TrialChunk, TrialOutcome]
+
 func _Peer_PrepareLevel_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(PrepareLevelRequest)
 	if err := dec(in); err != nil {
@@ -1577,6 +1607,11 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			StreamName:    "Restore",
 			Handler:       _Peer_Restore_Handler,
+			ClientStreams: true,
+		},
+		{
+			StreamName:    "TryBackup",
+			Handler:       _Peer_TryBackup_Handler,
 			ClientStreams: true,
 		},
 		{

@@ -310,6 +310,8 @@ type NodeInfo struct {
 	// StandsAside is true if its followers close their machines in a shortage of memory. Those of earlier
 	// releases do not, nor those of a node without a data directory.
 	StandsAside bool `json:"stands_aside,omitempty"`
+	// Unloadable is set on the node that takes the scheduled backups.
+	Unloadable []UnloadableBackup `json:"unloadable,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

@@ -69,6 +69,7 @@ func (a *Agent) setBackups(c config.Backup) error {
 	node := a.member.Node()
 	s.Cluster, s.Logger, s.Metrics = node, a.log, &b.metrics
 	s.Leads = func() bool { return takesBackups(node) }
+	s.Save.Try, s.Report = node.TryBackup, node.ReportUnloadable
 	if c.Continuous {
 		s.Continuous = node.Cluster
 		a.startArchive(archiveStoreOf(s), archive.Pace{})

@@ -1,6 +1,6 @@
 // Package backup saves all groups of a cluster into one file, restores a cluster from such a
 // file, and takes backups on a schedule. It works on any node or client through the interface
-// [Cluster]. Read backup.go first for the format, then read.go, restore.go and schedule.go. The continuous
+// [Cluster]. Read backup.go first for the format, then read.go, restore.go, schedule.go and loads.go. The continuous
 // backup is package archive: objects.go gives it a store, and restore_until.go restores from it.
 package backup
 
@@ -89,6 +89,11 @@ type GroupResult struct {
 	NoProgram string `json:"no_program,omitempty"`
 	// Destroyed: the group was destroyed while the backup was taken.
 	Destroyed bool `json:"destroyed,omitempty"`
+	// Loaded: a spare machine has loaded the archive. Unloadable is the reason why the group counts as failed, and
+	// NotTried why no machine has tried it. Only scheduled backups have these (loads.go).
+	Loaded     bool   `json:"loaded,omitempty"`
+	Unloadable string `json:"unloadable,omitempty"`
+	NotTried   string `json:"not_tried,omitempty"`
 }
 
 // Summary describes a whole backup.
@@ -118,6 +123,9 @@ type SaveOptions struct {
 	Recipients []age.Recipient
 	// TempDir gets a temporary file, as large as the largest group's archive.
 	TempDir string
+	// Try, unless it is nil, gets each group's archive. Unloadable has the groups that count as failed so far.
+	Try        Trial
+	Unloadable []service.UnloadableBackup
 }
 
 // Save writes a backup of all groups to w. The state of each group is from some moment
@@ -129,7 +137,7 @@ func Save(ctx context.Context, c Cluster, w io.Writer, o SaveOptions) (*Summary,
 		return nil, fmt.Errorf("write the backup: %w", err)
 	}
 	defer closeSpool()
-	s := &saver{Cluster: c, spool: spool, sums: &bytes.Buffer{}}
+	s := &saver{Cluster: c, options: o, spool: spool, sums: &bytes.Buffer{}}
 	s.Contents = Contents{Format: format, Taken: time.Now().UTC(), Release: o.Release}
 	// Save the catalogue before listing the groups. Otherwise the saved catalogue could have a
 	// new group that the list lacks.
@@ -184,7 +192,8 @@ func openSpool(dir string) (f *os.File, closeFile func(), err error) {
 type saver struct {
 	Cluster
 	Summary
-	tar *tar.Writer
+	options SaveOptions
+	tar     *tar.Writer
 	// spool has the archive of one group, because tar needs the archive's size before its
 	// content.
 	spool *os.File
@@ -212,6 +221,9 @@ func (s *saver) write(ctx context.Context, system GroupResult) (err error) {
 		}
 		if r.Error != "" && s.isDestroyed(ctx, g) {
 			r = GroupResult{Name: g.Name, Destroyed: true}
+		}
+		if s.try(ctx, g, &r); ctx.Err() != nil {
+			return context.Cause(ctx)
 		}
 		if r.Error == "" && !r.Destroyed {
 			if err := s.put(groupPrefix+g.Name+groupSuffix, r.Bytes, s.spool); err != nil {

@@ -5,6 +5,8 @@ import (
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
+
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // Metrics describes the scheduled backups for Prometheus. Each node reports the newest
@@ -16,6 +18,9 @@ type Metrics struct {
 	took     time.Duration
 	failures int
 	unpruned int
+	untried  int
+
+	unloadable []service.UnloadableBackup // empty unless this node takes the backups
 }
 
 var (
@@ -24,11 +29,16 @@ var (
 	tookMetric  = prometheus.NewDesc("diarchy_backup_last_success_duration_seconds", "How long this node's last complete backup took.", nil, nil)
 	failMetric  = prometheus.NewDesc("diarchy_backup_failures_total", "Scheduled backups of this node that failed or lack a group.", nil, nil)
 	pruneMetric = prometheus.NewDesc("diarchy_backup_prune_failures_total", "Scheduled backups of this node after which old backups could not be deleted.", nil, nil)
+
+	untriedMetric = prometheus.NewDesc("diarchy_backup_untried_total",
+		"Scheduled backups of this node with a group that no node has tried to load.", nil, nil)
+	unloadableMetric = prometheus.NewDesc("diarchy_backup_unloadable",
+		"1 for a group whose scheduled backup could not be loaded, until a later one is.", []string{"group"}, nil)
 )
 
 // Describe implements prometheus.Collector.
 func (m *Metrics) Describe(c chan<- *prometheus.Desc) {
-	for _, d := range []*prometheus.Desc{takenMetric, sizeMetric, tookMetric, failMetric, pruneMetric} {
+	for _, d := range []*prometheus.Desc{takenMetric, sizeMetric, tookMetric, failMetric, pruneMetric, untriedMetric, unloadableMetric} {
 		c <- d
 	}
 }
@@ -39,6 +49,10 @@ func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 	defer m.mu.Unlock()
 	c <- prometheus.MustNewConstMetric(failMetric, prometheus.CounterValue, float64(m.failures))
 	c <- prometheus.MustNewConstMetric(pruneMetric, prometheus.CounterValue, float64(m.unpruned))
+	c <- prometheus.MustNewConstMetric(untriedMetric, prometheus.CounterValue, float64(m.untried))
+	for _, u := range m.unloadable {
+		c <- prometheus.MustNewConstMetric(unloadableMetric, prometheus.GaugeValue, 1, u.Group)
+	}
 	if !m.last.Taken.IsZero() { // a time of 0 would look like a very old backup
 		c <- prometheus.MustNewConstMetric(takenMetric, prometheus.GaugeValue, float64(m.last.Taken.Unix()))
 		c <- prometheus.MustNewConstMetric(sizeMetric, prometheus.GaugeValue, float64(m.last.Size))
@@ -69,5 +83,17 @@ func (m *Metrics) failed() {
 func (m *Metrics) pruneFailed() {
 	m.mu.Lock()
 	m.unpruned++
+	m.mu.Unlock()
+}
+
+func (m *Metrics) notTried() {
+	m.mu.Lock()
+	m.untried++
+	m.mu.Unlock()
+}
+
+func (m *Metrics) setUnloadable(groups []service.UnloadableBackup) {
+	m.mu.Lock()
+	m.unloadable = groups
 	m.mu.Unlock()
 }

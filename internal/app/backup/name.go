@@ -46,6 +46,7 @@ type File struct {
 	Cluster  string    `json:"cluster"`
 	Size     int64     `json:"size"`
 	Complete bool      `json:"complete"`
+	Load     Load      `json:"load,omitempty"`
 }
 
 func (f File) named() File {

@@ -115,15 +115,19 @@ func (s *s3Store) explain(what string, err error) error {
 func (s *s3Store) List(ctx context.Context) ([]File, error) {
 	return watch(ctx, s.step("list the backups"), func(ctx context.Context) ([]File, error) {
 		var out []File
+		found := marks{}
 		for o := range s.client.ListObjectsIter(ctx, s.bucket, minio.ListObjectsOptions{Prefix: s.prefix}) {
 			if o.Err != nil {
 				return nil, s.explain("list the backups", o.Err)
 			}
-			if f, ok := parseName(strings.TrimPrefix(o.Key, s.prefix)); ok {
+			name := strings.TrimPrefix(o.Key, s.prefix)
+			found.add(name)
+			if f, ok := parseName(name); ok {
 				f.Size = o.Size
 				out = append(out, f)
 			}
 		}
+		found.apply(out)
 		arrange(out)
 		return out, s.explain("list the backups", ctx.Err())
 	})

@@ -38,6 +38,8 @@ type Schedule struct {
 	Logger  *slog.Logger
 	// Continuous is nil, or returns the cluster's id. Its continuous backup then reaches as far back as its backups.
 	Continuous func() engine.UUID
+	// Report is nil, or is told which groups count as failed (loads.go). It gets none while this node does not lead.
+	Report func([]service.UnloadableBackup)
 
 	store   Store        // nil until Open has succeeded
 	running atomic.Int32 // calls of the function "watched" whose work has not returned
@@ -72,9 +74,11 @@ var errNotLeading = errors.New("this node no longer leads the group system: the 
 func (s *Schedule) Run(ctx context.Context) {
 	var due, retry time.Time // due is zero until the store was listed
 	failures := 0
+	defer s.setUnloadable(nil)
 	for ctx.Err() == nil {
 		if !s.Leads() {
 			due, retry, failures = time.Time{}, time.Time{}, 0
+			s.setUnloadable(nil)
 			notify.Sleep(ctx, lookEvery)
 			continue
 		}
@@ -112,27 +116,44 @@ func (s *Schedule) step(ctx context.Context, due time.Time) (time.Time, error) {
 		s.store = store
 	}
 	if due.IsZero() {
-		return watched(ctx, s, "list the groups", s.firstDue)
+		found, err := watched(ctx, s, "list the groups", s.takeOver)
+		s.setUnloadable(found.unloadable)
+		return found.due, err
 	}
 	return s.runOnce(ctx)
 }
 
-// firstDue finds out from the store when the next backup is due.
-func (s *Schedule) firstDue(ctx context.Context) (time.Time, error) {
+func (s *Schedule) setUnloadable(groups []service.UnloadableBackup) {
+	s.Save.Unloadable = groups
+	s.Metrics.setUnloadable(groups)
+	if s.Report != nil {
+		s.Report(groups)
+	}
+}
+
+// standing is what a new leader learns from the store.
+type standing struct {
+	due        time.Time // of the next backup
+	unloadable []service.UnloadableBackup
+}
+
+func (s *Schedule) takeOver(ctx context.Context) (standing, error) {
 	groups, err := s.Cluster.Groups(ctx)
 	if err != nil {
-		return time.Time{}, err
+		return standing{}, err
 	}
 	files, err := listOf(ctx, s.store, tagOfGroups(groups), time.Now())
 	if err != nil {
-		return time.Time{}, err
+		return standing{}, err
 	}
-	f, ok := Newest(files)
-	if !ok {
-		return firstTime(s.Times, time.Now().UTC()), nil
+	found := standing{firstTime(s.Times, time.Now().UTC()), unloadableIn(ctx, s.store, files, groups)}
+	if f, ok := Newest(files); ok { // also one that cannot be loaded: another attempt would not mend that
+		found.due = s.Times.Next(f.Taken)
 	}
-	s.Metrics.found(f)
-	return s.Times.Next(f.Taken), nil
+	if f, ok := Newest(slices.DeleteFunc(files, func(f File) bool { return f.Load == Unloadable })); ok {
+		s.Metrics.found(f)
+	}
+	return found, nil
 }
 
 // isEmpty reports whether the cluster has no data. This is so if no group has executed a command;
@@ -176,12 +197,12 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	if err := s.awaitTurn(ctx); err != nil {
 		return time.Time{}, err
 	}
-	began := time.Now()
+	began, options := time.Now(), s.Save
 	got, err := watched(ctx, s, "list the groups", func(ctx context.Context) (saved, error) {
 		if s.isEmpty(ctx) {
 			return saved{}, nil
 		}
-		f, sum, err := SaveTo(ctx, s.Cluster, s.store, s.Save)
+		f, sum, err := SaveTo(ctx, s.Cluster, s.store, options)
 		return saved{f, sum}, err
 	})
 	if err != nil {
@@ -192,9 +213,10 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 		return s.Times.Next(began.UTC()), nil
 	}
 	f, took, missing := got.file, time.Since(began), got.sum.Missing()
-	if missing == nil {
+	if missing == nil && f.Load != Unloadable {
 		s.Metrics.saved(f, took)
 	}
+	s.noteLoads(f, got.sum)
 	deleted := s.prune(ctx, f.Cluster, began) // Leads has vouched for the clock then
 	if missing != nil {
 		return time.Time{}, fmt.Errorf("%s is incomplete: %w", s.store.Location(f.Name), missing)
@@ -202,6 +224,20 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	s.Logger.Info("backup saved", "file", s.store.Location(f.Name), "groups", len(got.sum.Contents.Groups), "bytes", f.Size,
 		"took", took.Round(time.Millisecond), "deleted", deleted)
 	return s.Times.Next(f.Taken), nil
+}
+
+func (s *Schedule) noteLoads(f File, sum *Summary) {
+	s.setUnloadable(sum.unloadable())
+	if f.Load == Untried {
+		s.Metrics.notTried()
+	}
+	for _, r := range sum.Saved {
+		if r.Unloadable != "" {
+			s.Logger.Error("the backup cannot be loaded", "file", s.store.Location(f.Name), "group", r.Name, "err", r.Unloadable)
+		} else if r.NotTried != "" {
+			s.Logger.Warn("no node has tried to load the backup", "file", s.store.Location(f.Name), "group", r.Name, "why", r.NotTried)
+		}
+	}
 }
 
 // turnLasts is the time between the backups of two copies of a cluster. It exceeds what their clocks usually differ by.

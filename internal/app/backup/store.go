@@ -77,7 +77,13 @@ func saveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summ
 	}
 	expect(ctx, "", stallMax)
 	f := names.file(sum, info.Size())
-	if err := s.Put(ctx, tmp.Name(), f.Name); err != nil {
+	if o.Try != nil {
+		f.Load = sum.load()
+		if err := putMark(ctx, s, f, sum); err != nil {
+			return File{}, nil, fmt.Errorf("store the backup: %w", err)
+		}
+	}
+	if err := s.Put(ctx, tmp.Name(), f.Name); err != nil { // the mark stays, since the backup may have arrived
 		return File{}, nil, fmt.Errorf("store the backup: %w", err)
 	}
 	return f, sum, nil
@@ -116,7 +122,13 @@ type Keep struct {
 // expired returns the backups to delete. The newest complete backup always stays. An
 // incomplete backup is deleted if there is a newer complete backup, or a newer incomplete backup of
 // the same day.
+//
+// A backup that cannot be loaded does not count among those to keep. While a group counts as failed, all backups stay:
+// each has all groups, and any may have the last state of one that can be loaded.
 func (k Keep) expired(files []File, now time.Time) []File {
+	if newestMarked(files).Load == Unloadable {
+		return nil
+	}
 	const day = 24 * time.Hour
 	var out []File
 	var lastDay time.Time // the day of the incomplete backup that the loop saw before this one
@@ -130,10 +142,12 @@ func (k Keep) expired(files []File, now time.Time) []File {
 			}
 			lastDay, count = f.Taken.Truncate(day), &incomplete
 		}
-		*count++
 		young := k.For > 0 && now.Sub(f.Taken) < k.For
-		if k != (Keep{}) && *count > max(1, k.Last) && !young {
+		if k != (Keep{}) && *count >= max(1, k.Last) && !young {
 			out = append(out, f)
+		}
+		if f.Load != Unloadable {
+			*count++
 		}
 	}
 	return out
@@ -180,8 +194,10 @@ func Prune(ctx context.Context, s Store, cluster string, k Keep, now time.Time) 
 			expect(ctx, "delete "+s.Location(f.Name), stallMax)
 			if failure := s.Remove(ctx, f.Name); failure != nil {
 				err = failure
-			} else {
-				gone = append(gone, f)
+				continue
+			}
+			if gone = append(gone, f); f.Load != "" {
+				_ = s.Remove(ctx, f.markName()) // a mark without its backup means nothing
 			}
 		}
 		if err != nil {
@@ -203,7 +219,9 @@ func (d Dir) List(context.Context) ([]File, error) {
 		return nil, fmt.Errorf("list the backups: %w", err)
 	}
 	var out []File
+	found := marks{}
 	for _, e := range entries {
+		found.add(e.Name())
 		f, ok := parseName(e.Name())
 		info, err := e.Info()
 		if !ok || errors.Is(err, fs.ErrNotExist) || !e.Type().IsRegular() {
@@ -215,6 +233,7 @@ func (d Dir) List(context.Context) ([]File, error) {
 		f.Size = info.Size()
 		out = append(out, f)
 	}
+	found.apply(out)
 	arrange(out)
 	return out, nil
 }

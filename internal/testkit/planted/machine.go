@@ -138,6 +138,9 @@ func (m *machine) Digest(context.Context) ([]byte, error) {
 // Unsavable is a key. While it has the value "yes", snapshots fail.
 const Unsavable = "unsavable"
 
+// Unloadable is a key. A snapshot in which it has the value "yes" cannot be restored.
+const Unloadable = "unloadable"
+
 // Snapshot implements fsm.Machine.
 func (m *machine) Snapshot(context.Context) (fsm.Snapshot, error) {
 	st := m.state
@@ -176,6 +179,9 @@ func (m *machine) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) er
 	}
 	if st.Values == nil {
 		return errors.New("a snapshot without values")
+	}
+	if st.Values[Unloadable] == "yes" {
+		return errors.New("a snapshot that cannot be loaded")
 	}
 	m.state = st
 	return nil

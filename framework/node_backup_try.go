@@ -1,0 +1,111 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"google.golang.org/grpc"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file has the node's two doors for the trial of scheduled backups, which internal/app/backup takes.
+
+// TryBackup loads an archive of a group on a spare machine, on a node that has a replica of the group and the room for a
+// second state. No group changes. The text says why the archive cannot be loaded, and is empty if it was. An error
+// means that no node has tried it.
+//
+// A failure may be one node's, so the archive counts as loaded if any of them loads it.
+func (n *Node) TryBackup(ctx context.Context, group engine.UUID, archive io.ReaderAt, size int64) (failure string, _ error) {
+	v := n.views.Get()
+	g := v.ByID[group]
+	if g == nil || g.System {
+		return "", engine.ErrNoSuchGroup.Because("the group has no machine to try its backup on")
+	}
+	nodes := slices.Clone(g.Placed)
+	if i := slices.Index(nodes, n.cfg.ID); i > 0 { // the archive need not travel
+		nodes[0], nodes[i] = nodes[i], nodes[0]
+	}
+	var refusals []string
+	for _, id := range nodes {
+		switch why, err := n.tryBackupOn(ctx, id, group, io.NewSectionReader(archive, 0, size)); {
+		case ctx.Err() != nil && failure == "":
+			return "", context.Cause(ctx)
+		case err != nil:
+			refusals = append(refusals, fmt.Sprintf("node %s: %v", v.State.NameOf(id), err))
+		case why == "":
+			return "", nil
+		case failure == "":
+			failure = fmt.Sprintf("on node %s, %s", v.State.NameOf(id), why)
+		}
+	}
+	if failure != "" {
+		return failure, nil
+	}
+	return "", errors.New(strings.Join(refusals, "; "))
+}
+
+func (n *Node) tryBackupOn(ctx context.Context, id engine.NodeID, group engine.UUID, archive *io.SectionReader) (failure string, err error) {
+	if id != n.cfg.ID {
+		err = n.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
+			failure, err = p.SendTrial(ctx, group, archive, archive.Size())
+			return err
+		})
+		return failure, err
+	}
+	r := n.replicas.get(group)
+	if r == nil {
+		return "", engine.ErrNoSuchGroup.Because("its replica has not started")
+	}
+	g, err := r.running()
+	if err != nil {
+		return "", err
+	}
+	return tryBackupHere(ctx, n.room, g, archive, archive.Size())
+}
+
+func tryBackupHere(ctx context.Context, w *room.Watch, g *replica.Group, archive io.Reader, size int64) (failure string, err error) {
+	need := room.Need{Memory: max(g.Usage().Size, size)} // the archive is compressed, but not every machine counts its size
+	if g.Report().Durable {
+		need = room.Need{Disk: need.Memory}
+	}
+	err = w.Spare(ctx, need, func(ctx context.Context) (err error) {
+		failure, err = g.TryBackup(ctx, archive)
+		return err
+	})
+	return failure, err
+}
+
+// TryBackup implements peerpb.PeerServer.
+func (s *peerService) TryBackup(stream grpc.ClientStreamingServer[peerpb.TrialChunk, peerpb.TrialOutcome]) error {
+	first, err := stream.Recv()
+	if err != nil {
+		return err
+	}
+	archive := &peer.ChunkReader{Next: func() (*peerpb.Chunk, error) {
+		next, err := stream.Recv()
+		return &peerpb.Chunk{Data: next.GetData()}, err
+	}}
+	failure, err := replyWith(s, first.Group, func(g *replica.Group) (string, error) {
+		return tryBackupHere(stream.Context(), s.room, g, archive, first.Size)
+	})
+	if err != nil {
+		return err
+	}
+	return stream.SendAndClose(&peerpb.TrialOutcome{Failure: failure})
+}
+
+// ReportUnloadable sets [service.NodeInfo].Unloadable, which the cluster's health shows as problems.
+func (n *Node) ReportUnloadable(groups []service.UnloadableBackup) {
+	groups = slices.Clone(groups)
+	n.survey.unloadable.Store(&groups)
+}

@@ -1,0 +1,11 @@
+package service
+
+import "github.com/diarchy/diarchy/framework/engine"
+
+// An UnloadableBackup is a group whose machine could not load its scheduled backup, and has loaded none since.
+type UnloadableBackup struct {
+	ID    engine.UUID `json:"id"`
+	Group string      `json:"group"`
+	// Why is empty if the node has learned of the failure from the place for backups.
+	Why string `json:"why,omitempty"`
+}

@@ -1,0 +1,124 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// TestABackupCountsOnceItIsLoaded has a new leader for each night, who knows only what the store says.
+func TestABackupCountsOnceItIsLoaded(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := newCluster("orders"), Dir(t.TempDir())
+		hung := make(chan struct{})
+		defer close(hung)
+		for i, night := range []struct {
+			trial, kept string
+			lastSuccess int // a day of the month
+			isReported  bool
+		}{
+			{"loads", "1:loaded", 1, false},
+			{"has no room", "1:loaded 2:untried", 2, false},
+			{"loads", "2:untried 3:loaded", 3, false},
+			{"fails", "2:untried 3:loaded 4:unloadable", 3, true},
+			{"has no room", "2:untried 3:loaded 4:unloadable 5:unloadable", 3, true},
+			{"hangs", "2:untried 3:loaded 4:unloadable 5:unloadable 6:unloadable", 3, true},
+			{"loads", "3:loaded 4:unloadable 5:unloadable 6:unloadable 7:loaded", 7, false},
+			{"hangs", "7:loaded 8:untried", 8, false},
+		} {
+			var mu sync.Mutex
+			var reported []service.UnloadableBackup
+			s := &Schedule{Cluster: c, store: dir, Keep: Keep{Last: 2}, Metrics: &Metrics{}, Logger: slog.New(slog.DiscardHandler)}
+			s.Leads = func() bool { return true }
+			s.Times, _ = ParseSchedule("0 3 * * *")
+			s.Report = func(groups []service.UnloadableBackup) {
+				mu.Lock()
+				defer mu.Unlock()
+				reported = groups
+			}
+			s.Save.Try = func(_ context.Context, _ engine.UUID, archive io.ReaderAt, size int64) (string, error) {
+				var want bytes.Buffer
+				_, _ = c.Backup(t.Context(), "orders", &want)
+				if got, err := io.ReadAll(io.NewSectionReader(archive, 0, size)); err != nil || !bytes.Equal(got, want.Bytes()) {
+					t.Errorf("the trial gets %q, %v", got, err)
+				}
+				switch night.trial {
+				case "hangs":
+					<-hung
+				case "fails":
+					return "a secret row", nil
+				case "has no room":
+					return "", errors.New("no room")
+				}
+				return "", nil
+			}
+			ctx, cancel := context.WithTimeout(t.Context(), 24*time.Hour)
+			var running sync.WaitGroup
+			running.Go(func() { s.Run(ctx) })
+			time.Sleep(23 * time.Hour)
+			mu.Lock()
+			if isReported := len(reported) == 1 && reported[0].Group == "orders"; isReported != night.isReported {
+				t.Errorf("night %d: the report is %v", i+1, reported)
+			}
+			mu.Unlock()
+			running.Wait()
+			cancel()
+
+			files, err := dir.List(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			var kept []string
+			for _, f := range files {
+				kept = append(kept, fmt.Sprint(f.Taken.Day(), ":", f.Load))
+				if mark, err := os.ReadFile(dir.Location(f.markName())); err != nil || bytes.Contains(mark, []byte("secret")) {
+					t.Errorf("the mark of %s: %s, %v", f.Name, mark, err)
+				}
+			}
+			if got := strings.Join(kept, " "); got != night.kept || s.Metrics.last.Taken.Day() != night.lastSuccess || reported != nil {
+				t.Errorf("night %d: the store has %s, the last success is of %s, and a former leader reports %v",
+					i+1, got, s.Metrics.last.Taken, reported)
+			}
+			if all, _ := os.ReadDir(string(dir)); len(all) != 2*len(files) {
+				t.Errorf("night %d: %d files for %d backups", i+1, len(all), len(files))
+			}
+		}
+	})
+}
+
+func TestAgeDeletesNoBackupWhileAGroupHasFailed(t *testing.T) {
+	now := time.Now()
+	files := []File{
+		{Taken: now.Add(-50 * time.Hour), Complete: true, Load: Loaded},
+		{Taken: now.Add(-40 * time.Hour), Complete: true, Load: Loaded},
+		{Taken: now.Add(-30 * time.Hour), Load: Loaded},
+		{Taken: now.Add(-20 * time.Hour), Complete: true, Load: Unloadable},
+		{Taken: now, Complete: true}, // made by hand
+	}
+	if gone := (Keep{For: time.Hour}).expired(files, now); gone != nil {
+		t.Errorf("expired: %v", gone)
+	}
+}
+
+func TestAllGroupsCountAsFailedIfTheMarkIsDamaged(t *testing.T) {
+	dir, f := Dir(t.TempDir()), File{Name: "a", Load: Unloadable}
+	if err := os.WriteFile(dir.Location(f.markName()), []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	groups, _ := newCluster("orders", "stock").Groups(t.Context())
+	if got := unloadableIn(t.Context(), dir, []File{f}, groups); len(got) != 2 {
+		t.Errorf("got %v", got)
+	}
+}
