@@ -98,13 +98,13 @@ func TestUnsafeUpgradeIsRefused(t *testing.T) {
 func TestDryRunOfAnUpgrade(t *testing.T) {
 	withTwoNotes(t, func(t *testing.T, r *rig, n *rigNode) {
 		for version, want := range map[string]string{
-			"same":    "{true true false [] 2 0 [] 0}",
+			"same":    "[] [] 2 0 [] 0}",
 			"renamed": "'Notes'] 2 2 [command 1, `a`: the new version answers `1`, the old one `3`",
 			"one":     "[with the group's state, an invariant is broken: 2 notes] 2 0",
 			"three":   "[after command 2, `b`, an invariant is broken: 4 notes] 2 0",
 		} {
 			rep, err := n.UpgradeWith(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{DryRun: true})
-			if err != nil || rep.Number != 0 || !strings.Contains(fmt.Sprint(rep.Trial), want) {
+			if err != nil || rep.Number != 0 || !rep.Trial.FieldsCompared || !rep.Trial.InvariantChecked || !strings.Contains(fmt.Sprint(rep.Trial), want) {
 				t.Errorf("%s: %v, %v", version, rep.Trial, err)
 			}
 		}

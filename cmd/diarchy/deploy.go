@@ -28,7 +28,8 @@ const deployLong = `Build a state machine, sign it, send it to the nodes, and ma
 PATH is a project in Go, Python or TypeScript, or a built file. A group that does not exist is
 created. Any other is upgraded as by 'diarchy group upgrade', after a trial on its state, and
 one that is halted goes on with the new build. If anything fails, the old build keeps serving.
-Run the command again to finish an interrupted one.
+Without --timeout, an upgrade may take as long as it makes progress. Run the command again to
+finish an interrupted one.
 
 Each node runs a program only if its deploy.signers_file allows the key for the program's name.
 --key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.
@@ -153,9 +154,9 @@ func (d *deployment) ship(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
-	ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
-	defer cancel()
 	if d.have.Machine == "" {
+		ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
+		defer cancel()
 		return d.create(ctx, rep)
 	}
 	if given := slices.DeleteFunc(d.forNewGroups, func(name string) bool { return !d.cmd.Flags().Changed(name) }); len(given) > 0 {
@@ -252,6 +253,10 @@ func (d *deployment) awaitServing(ctx context.Context, machine string) error {
 
 // change makes an existing group run a machine.
 func (d *deployment) change(ctx context.Context, machine string) error {
+	return d.t.whileUpgrading(ctx, d.cmd, d.group, func(ctx context.Context) error { return d.switchTo(ctx, machine) })
+}
+
+func (d *deployment) switchTo(ctx context.Context, machine string) error {
 	g := d.t.Group(d.group)
 	s, err := g.Status(ctx)
 	if err != nil {

@@ -15,8 +15,6 @@ func (d *deployment) goBack(ctx context.Context, build string) error {
 	}
 	// A second --back without the name would undo this one, if it has happened.
 	d.again = fmt.Sprintf("it with --back %s", buildName(machine))
-	ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
-	defer cancel()
 	return d.change(ctx, machine)
 }
 

@@ -233,13 +233,15 @@ func groupResolveCommand() *cobra.Command {
 			if acceptLoss && !skip {
 				return usagef("--i-accept-loss goes only with --skip")
 			}
-			return call(cmd, func(ctx context.Context, t *target) error {
-				if plugin != "" {
+			if plugin != "" {
+				return upgrading(cmd, args[0], func(ctx context.Context, t *target) error {
 					if err := t.Group(args[0]).UpgradeAtDropping(ctx, at, "plugin:"+plugin, drop...); err != nil {
 						return err
 					}
 					return done(cmd, map[string]any{"group": args[0], "at": at, "plugin": plugin}, "group %s switches to %s at command %d", args[0], plugin, at)
-				}
+				})
+			}
+			return call(cmd, func(ctx context.Context, t *target) error {
 				before, _ := t.Group(args[0]).Status(ctx) // only for the wording
 				decide := t.Group(args[0]).Skip
 				if acceptLoss {

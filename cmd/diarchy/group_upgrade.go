@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"maps"
 	"strings"
+	"time"
 
 	"github.com/spf13/cobra"
 
@@ -15,13 +16,14 @@ import (
 
 const groupUpgradeLong = `Switch a group's state machine to another version while the group keeps serving.
 First the new version gets a copy of the state. It must load it, lose no field of a JSON
-snapshot, and keep its invariant. Then all replicas switch at the same command, or, if a
-test failed, none does. Each keeps a backup of the state from before the switch. The nodes
-need a plugin block for the new version; send SIGHUP to an agent to load added blocks.
+snapshot and no column of a database, and keep its invariant. Then all replicas switch at
+the same command, or, if a test failed, none does. Each keeps a backup of the state from
+before the switch. The nodes need a plugin block for the new version; send SIGHUP to an
+agent to load added blocks. Without --timeout, it waits as long as there is progress.
 
-With --dry-run nothing changes. Copies of both versions also execute the recent commands
-again, and their answers are compared. The exit code is 1 if the new version has a fault.
-Answers that differ are shown, but are no fault.
+With --dry-run nothing changes. It says how long commands would wait. Copies of both
+versions also execute the recent commands again, and their answers are compared. The exit
+code is 1 if the new version has a fault. Answers that differ are shown, but are no fault.
 
 --replay is the last resort for a machine that cannot write its state at all. The new
 version starts from the last snapshot, and executes the log since, while commands wait. If
@@ -41,7 +43,7 @@ func groupUpgradeCommand() *cobra.Command {
 			if o.AcceptFrom != 0 && !o.Replay {
 				return usagef("--accept-from needs --replay")
 			}
-			return call(cmd, func(ctx context.Context, t *target) error {
+			return upgrading(cmd, args[0], func(ctx context.Context, t *target) error {
 				return upgradeGroup(ctx, cmd, t, args[0], "plugin:"+plugin, o, map[string]any{"group": args[0], "plugin": plugin})
 			})
 		},
@@ -75,23 +77,25 @@ func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, group, mac
 	maps.Copy(value, map[string]any{
 		"name": up.GetName(), "version": up.GetVersion(), "number": up.GetNumber(), "untried": untried,
 		"fields_compared": up.GetTrial().GetFieldsCompared(), "invariant_checked": up.GetTrial().GetInvariantChecked(),
+		"new_steps": up.GetTrial().GetNewSteps(), "reloaded": up.GetTrial().GetReloaded(), "warnings": notNil(up.GetTrial().GetWarnings()),
 	})
 	if o.DryRun {
 		return showUpgradeTrial(cmd, up, o.Replay, value)
 	}
-	return showUpgrade(cmd, up, o.Replay, value)
-}
-
-func showUpgrade(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, value map[string]any) error {
 	lines := []string{fmt.Sprintf("group %s runs %s: %s, version %s", value["group"], value["plugin"], up.GetName(), up.GetVersion())}
-	if value["kept"] = up.GetKept(); replayed && up.GetTrial() != nil {
+	kept := up.GetKept()
+	if o.Replay && up.GetTrial() != nil {
 		lines = append(lines, differences(up.GetTrial(), true, value)...)
-	} else if up.GetKept() != "" {
-		lines = append(lines, "the state from before the upgrade is kept in "+up.GetKept())
-	} else if up.GetNumber() > 0 {
-		lines = append(lines, "the leader has not saved the state from before the upgrade, or not yet: see docs/schema-change.md")
+	} else if kept == "" && up.GetNumber() > 0 {
+		var whyNot string
+		if kept, whyNot = t.awaitKept(ctx, group, machine); kept == "" {
+			lines = append(lines, whyNot)
+		}
 	}
-	return done(cmd, value, "%s", strings.Join(append(lines, notChecked(up.GetTrial(), replayed)...), "\n"))
+	if value["kept"] = kept; kept != "" {
+		lines = append(lines, "the state from before the upgrade is kept in "+kept)
+	}
+	return done(cmd, value, "%s", strings.Join(append(lines, notChecked(up.GetTrial(), o.Replay)...), "\n"))
 }
 
 func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, value map[string]any) error {
@@ -101,11 +105,33 @@ func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool,
 	for _, fault := range t.GetFaults() {
 		lines = append(lines, "FAULT: "+fault)
 	}
+	if p := t.GetPause(); p != nil {
+		value["pause"] = map[string]int64{"copy": p.GetCopy(), "steps": p.GetSteps(), "invariant": p.GetInvariant()}
+		lines = append(lines, pauseText(p, int(t.GetNewSteps())))
+	}
 	lines = append(lines, differences(t, replayed, value)...)
 	if err := done(cmd, value, "%s", strings.Join(append(lines, notChecked(t, replayed)...), "\n")); err != nil || len(t.GetFaults()) == 0 {
 		return err
 	}
 	return &silent{errors.New("faults")}
+}
+
+// pauseText says how long commands will wait, and for what.
+func pauseText(p *pb.UpgradePause, steps int) string {
+	var parts []string
+	var sum time.Duration
+	add := func(nanos int64, what string) {
+		if d := time.Duration(nanos).Round(100 * time.Millisecond); d > 0 {
+			parts, sum = append(parts, fmt.Sprintf("%s for %s", d, what)), sum+d
+		}
+	}
+	add(p.GetCopy(), "starting the new version with the state")
+	add(p.GetSteps(), countOf(steps, "new step"))
+	add(p.GetInvariant(), "the invariant")
+	if sum == 0 {
+		return "at the switch, commands will wait for less than a second"
+	}
+	return fmt.Sprintf("at the switch, commands will wait for about %s: %s", sum, strings.Join(parts, ", "))
 }
 
 // differences returns the lines about answers that differ, and adds the same to the value for JSON.
@@ -123,6 +149,9 @@ func differences(t *pb.TrialReport, replayed bool, value map[string]any) []strin
 }
 
 func notChecked(t *pb.TrialReport, replayed bool) (lines []string) {
+	for _, w := range t.GetWarnings() {
+		lines = append(lines, "WARNING: "+w)
+	}
 	if t != nil && replayed {
 		lines = append(lines, "not checked for lost fields: the old version gives no state to compare")
 	} else if t != nil && !t.GetFieldsCompared() && !t.GetMigrated() {

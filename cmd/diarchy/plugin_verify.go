@@ -96,7 +96,8 @@ func pluginVerifyCommand() *cobra.Command {
 }
 
 func dropFieldFlag(cmd *cobra.Command, fields *[]string) {
-	cmd.Flags().StringSliceVar(fields, "drop-field", nil, "a field of the JSON snapshot that the new version is meant to lose, or '*' for any; may be repeated")
+	cmd.Flags().StringSliceVar(fields, "drop-field", nil,
+		"a field, table or column whose values the new version is meant to lose, or '*' for any; may be repeated")
 }
 
 func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path string, args []string) error {

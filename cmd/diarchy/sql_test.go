@@ -132,8 +132,11 @@ func (p sqlProject) operate(t *testing.T) {
 	apples := s.underLoad(func() {
 		migrate(failingStep)
 		s.deploy(2, "CHECK constraint failed.*nothing was changed", dir)
+		migrate("update items set count = 0")
+		s.deploy(2, `items.count \(1 of 1 values\).*--drop-field 'items.count'; nothing was changed`, dir)
+		s.deploy(0, "nothing was changed", dir, "--dry-run", "--drop-field", "count")
 		migrate(goodStep)
-		s.deploy(0, "nothing was changed\n0 of [1-9][0-9]* recent commands[^\n]*\n$", dir, "--dry-run")
+		s.deploy(0, "nothing was changed\nat the switch, commands will wait for [^\n]*\n0 of [1-9][0-9]* recent commands[^\n]*\n$", dir, "--dry-run")
 		second = s.deploy(0, "group orders runs.*is kept in [^\n]*\n$", dir)
 		s.allRun(second)
 		s.expect(0, "", "group", "engine", "orders", "vsr")

@@ -106,11 +106,6 @@ func (c *captures) withState(ctx context.Context, p purpose, f captureFunc) erro
 	return c.captureIn(ctx, hold, p, f)
 }
 
-// source is withState as a stateSource.
-func (c *captures) source(p purpose) stateSource {
-	return func(ctx context.Context, f captureFunc) error { return c.withState(ctx, p, f) }
-}
-
 // borrow is withState with a follower's state, or else returns errCaptureHere. It takes the slot only once that state is here.
 func (c *captures) borrow(ctx context.Context, p purpose, q LoanRequest, t terms, f captureFunc) error {
 	ctx, cancel := c.replica.whileOpen(ctx)

@@ -183,6 +183,7 @@ type Group struct {
 	earlyPause atomic.Int64
 	following  followerReads
 	lookout    lookout
+	trials     trialBoard
 	unregister func()
 	closing    atomic.Bool
 	closed     chan struct{} // closed when Close has finished

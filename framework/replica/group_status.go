@@ -43,6 +43,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	}
 	s.Capture = g.a.captures.status()
 	s.Machine.Timers = g.a.timekeeper.status()
+	s.Machine.Trial, s.Machine.Kept = g.trials.status(), g.a.kept.Load().status()
 	if s.Machine.Err == "" && g.LacksState() {
 		s.Machine.Err = errNoState.Error()
 	}

@@ -89,6 +89,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 		if err != nil {
 			return err
 		}
+		defer g.trials.showSwitch(to.Machine)()
 		d.Machine, d.DropFields = to.Machine, to.DropFields
 	}
 	if _, err = g.proposer.controlUnchecked(ctx, d.Body()); err != nil {

@@ -4,9 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -16,7 +16,6 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
-	"github.com/diarchy/diarchy/internal/machine/census"
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
@@ -26,8 +25,8 @@ type Trial struct {
 	Machine string
 	// At is the number of the command at which the group is halted, or 0. The new version must execute it.
 	At uint64
-	// CompareFields looks for fields of a JSON snapshot that the new version loses, or with Replay for answers
-	// that differ. One replica is enough.
+	// CompareFields looks for fields or columns that the new version loses, or with Replay for answers that differ.
+	// A database with new steps must also load its own snapshot. One replica is enough.
 	CompareFields bool
 	// ReplayAfter is the leader's [Group.ReplayBase]. It is only for Replay.
 	ReplayAfter engine.Position
@@ -60,19 +59,30 @@ func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialRepo
 		return fsm.Opened{}, service.TrialReport{}, err
 	}
 	defer release()
-	r := &trialRun{Trial: t, g: g, to: to, rehearses: t.DryRun && !t.Replay}
+	progress, hide := g.trials.add(t.Machine)
+	defer hide()
+	r := &trialRun{Trial: t, g: g, to: to, progress: progress, rehearses: t.DryRun && !t.Replay}
 	if t.Replay {
 		err = r.runOn(ctx, r.replayed)
-	} else if err = r.runOnPresent(ctx); r.rehearses && r.old.Machine == nil && errors.Is(err, engine.ErrInvalid) {
-		// The running version cannot load what it has handed over. The new one may be made to mend just that.
-		note := "no command was executed again: " + service.ValidText(engine.AsError(err).Message)
-		r = &trialRun{Trial: t, g: g, to: to, rep: service.TrialReport{Differences: []string{note}}}
-		err = r.runOnPresent(ctx)
+	} else {
+		r, err = r.runOnPresent(ctx)
 	}
-	if errors.Is(err, engine.ErrInvalid) && len(to.DropFields) < len(t.DropFields) {
-		err = engine.ErrInvalid.Because("%s (a machine learns of --drop-field only from feature level %d on: see 'diarchy upgrade status')", engine.AsError(err).Message, level.UpgradeTerms)
+	return r.next.Opened, r.rep, t.advise(err, to)
+}
+
+// advise adds the next step to a trial's error.
+func (t Trial) advise(err error, to codec.Successor) error {
+	if err == nil {
+		return nil
 	}
-	return r.next.Opened, r.rep, err
+	switch e := engine.AsError(err); {
+	case strings.Contains(e.Message, cannotWrite) && !t.Replay && t.At == 0:
+		return engine.ErrInvalid.Because("%s. As a last resort, --replay lets the new version execute the log since the last snapshot instead", e.Message)
+	case errors.Is(err, engine.ErrInvalid) && len(to.DropFields) < len(t.DropFields):
+		return engine.ErrInvalid.Because("%s (a machine learns of --drop-field only from feature level %d on: see 'diarchy upgrade status')",
+			e.Message, level.UpgradeTerms)
+	}
+	return err
 }
 
 // successor returns the machine with the terms that all replicas can read.
@@ -100,20 +110,48 @@ func (t Trial) successor(s *shared) (to codec.Successor, err error) {
 // successorBytesMax leaves room for the rest of a control entry.
 const successorBytesMax = service.ControlBytesMax - 64
 
-// runOnPresent runs the trial with the group's present state: with its pages, if both versions are databases.
-func (r *trialRun) runOnPresent(ctx context.Context) error {
-	err := r.runOn(fsm.WithPages(ctx), r.g.a.captures.source(forTrial))
-	if errors.Is(err, errNeedsRows) {
-		r.old, r.cleanups = script.Player{}, nil
-		err = r.runOn(ctx, r.g.a.captures.source(forTrial))
+// runOnPresent runs the trial with the group's present state: with its pages, if both versions are databases. It
+// returns the last run that it has needed.
+func (r *trialRun) runOnPresent(ctx context.Context) (*trialRun, error) {
+	for pages := true; ; {
+		err := r.runOn(ctx, r.g.a.captures.trialSource(pages))
+		again := &trialRun{Trial: r.Trial, g: r.g, to: r.to, progress: r.progress, rehearses: r.rehearses}
+		switch again.rep.Differences = r.rep.Differences; {
+		case pages && errors.Is(err, errNeedsRows):
+			pages = false
+		case !r.oldFailed || !errors.Is(err, engine.ErrInvalid):
+			return r, err
+		case r.rehearses: // the running version cannot load what it has handed over. The new one may be made to mend just that
+			again.rehearses = false
+			again.rep.Differences = []string{"no command was executed again: " + service.ValidText(engine.AsError(err).Message)}
+		default: // rows need no copy of the running version
+			pages = false
+		}
+		r = again
 	}
-	return err
+}
+
+// trialSource is the stateSource of the present state. Its function's context has no wish for pages, so that the
+// trial's own machines write rows.
+func (c *captures) trialSource(pages bool) stateSource {
+	return func(ctx context.Context, f captureFunc) error {
+		ctx, cancel := c.replica.whileOpen(ctx)
+		defer cancel()
+		capturing := ctx
+		if pages {
+			capturing = fsm.WithPages(ctx)
+		}
+		return c.withState(capturing, forTrial, func(_ context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+			return f(ctx, w, at)
+		})
+	}
 }
 
 // runOn runs the trial with the state from a source.
 func (r *trialRun) runOn(ctx context.Context, state stateSource) error {
 	return state(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 		r.state = *w
+		r.hold(w.Machine, w.Pages)
 		defer r.close()
 		switch err := r.run(ctx); {
 		case ctx.Err() != nil:
@@ -135,6 +173,7 @@ func (r *trialRun) replayed(ctx context.Context, f captureFunc) error {
 }
 
 func (r *trialRun) replay(ctx context.Context, f captureFunc) error {
+	r.progress.enter("executing the log since the last snapshot")
 	s := r.g.a.shared
 	old, _ := s.state.openedAs()
 	replay := &mendedReplay{
@@ -152,11 +191,22 @@ type trialRun struct {
 	Trial
 	g         *Group
 	to        codec.Successor
+	progress  *trialProgress
 	rehearses bool // both versions execute the recent commands
-	state     statefile.PayloadWriter
-	old, next script.Player // "old" only for a rehearsal
+
+	state     statefile.PayloadWriter // for the next machine that is loaded
+	release   func()                  // releases the snapshot of "state", once
+	old, next trialCopy               // "old" only for a rehearsal, or to count rows
+	oldFailed bool                    // "old" could not be started or loaded
 	rep       service.TrialReport
+	pause     service.UpgradePause
 	cleanups  []func()
+}
+
+// A trialCopy is a machine whose state is thrown away. It may be closed more than once.
+type trialCopy struct {
+	script.Player
+	close func()
 }
 
 func (r *trialRun) close() {
@@ -166,73 +216,129 @@ func (r *trialRun) close() {
 }
 
 func (r *trialRun) run(ctx context.Context) (err error) {
-	if r.rehearses { // a snapshot is written only once, so the state passes through the old version's copy
-		if r.old, err = r.start(ctx, codec.Successor{Machine: r.state.Info.Active.Name}); err == nil {
-			r.state.Machine, err = r.old.Machine.Snapshot(ctx)
-			r.state.Pages = fsm.WantsPages(ctx) && r.old.Opened.Capabilities.SQL
-		}
-		if err != nil {
-			return fmt.Errorf("copy the running version: %w", err)
+	if r.rehearses {
+		if err := r.copyOld(ctx); err != nil {
+			return err
 		}
 	}
-	before := &countedSnapshot{Snapshot: r.state.Machine}
-	if r.CompareFields && !r.Replay && !r.state.Pages {
-		r.state.Machine = before
-	}
-	if r.next, err = r.start(ctx, r.to); err != nil {
+	r.progress.enter("starting the new version")
+	began := time.Now()
+	if r.next, err = r.open(ctx, r.Machine); err != nil {
 		return err
 	}
-	// A database loses only what its migrations say.
-	if r.rep.Migrated = r.next.Opened.Capabilities.SQL; before.census != nil && !r.rep.Migrated {
-		if err := r.compareFields(ctx, before.census); err != nil {
-			return fmt.Errorf("take its snapshot: %w", err)
-		}
+	r.pause.Copy = time.Since(began)
+	if err := r.loadAndCompare(ctx); err != nil {
+		return err
 	}
-	r.rep.InvariantChecked = r.next.Opened.Invariant != nil
-	if r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{})) && r.rehearses {
+	r.progress.enter("checking the invariant")
+	r.rep.InvariantChecked, began = r.next.Opened.Invariant != nil, time.Now()
+	lives := r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{}))
+	if r.pause.Invariant = time.Since(began); !r.Replay {
+		r.rep.Pause = &r.pause
+	}
+	if lives && r.rehearses {
 		r.rehearse(ctx)
 	}
 	return r.tryHalted(ctx, r.g.a, r.next.Machine, r.next.Opened.Capabilities, &r.state)
 }
 
-// start starts a machine with the state, and releases the snapshot: an Apply of its machine may wait for that.
-func (r *trialRun) start(ctx context.Context, to codec.Successor) (p script.Player, err error) {
-	defer r.state.Machine.Release()
-	dir, err := r.g.a.machineDirs.create(trialDirPrefix)
-	if err != nil {
-		return p, err
+// loadAndCompare gives the state to the new version, with the checks of trial_values.go that apply.
+func (r *trialRun) loadAndCompare(ctx context.Context) (err error) {
+	r.rep.Migrated = r.next.Opened.Capabilities.SQL
+	switch {
+	case r.state.Pages && !r.rep.Migrated:
+		return errNeedsRows
+	case !r.CompareFields, r.Replay && !r.rep.Migrated:
+		return r.loadNext(ctx)
+	case !r.rep.Migrated:
+		return r.loadAndCompareFields(ctx)
 	}
-	r.cleanups = append(r.cleanups, r.g.a.machineDirs.abandon(dir))
-	if p.Machine, p.Opened, err = r.g.a.startSuccessor(ctx, to, dir, &r.state); err == nil {
-		p.Machine = triedMachine{p.Machine}
-		r.cleanups = append(r.cleanups, func() { _ = p.Machine.Close() }) // its state is thrown away
-	}
-	return p, err
-}
-
-// A countedSnapshot has its census once it is written, if it is JSON.
-type countedSnapshot struct {
-	fsm.Snapshot
-	census *census.Census
-}
-
-func (s *countedSnapshot) WriteTo(w io.Writer) (n int64, err error) {
-	s.census, n, err = census.While(s.Snapshot, w)
-	return n, err
-}
-
-func (r *trialRun) compareFields(ctx context.Context, before *census.Census) error {
-	s, err := r.next.Machine.Snapshot(ctx)
-	if err != nil {
+	if r.rep.NewSteps, err = r.newSteps(ctx); err != nil {
 		return err
 	}
-	defer s.Release()
-	after, _, err := census.While(s, statefile.Within(ctx, io.Discard))
-	r.rep.FieldsCompared = after != nil
-	// Before its first command, a group has only the old version's defaults to lose.
-	if lost := census.Compare(before, after, r.DropFields); lost != nil && r.state.Info.Number > 0 {
-		r.rep.Faults = append(r.rep.Faults, lost.Error())
+	if r.rep.NewSteps == 0 {
+		return r.loadNext(ctx)
 	}
+	return r.loadAndCheckSteps(ctx)
+}
+
+// hold makes a snapshot the state for the next machine.
+func (r *trialRun) hold(s fsm.Snapshot, pages bool) {
+	r.state.Machine, r.state.Pages, r.release = s, pages, sync.OnceFunc(s.Release)
+	r.cleanups = append(r.cleanups, r.release)
+}
+
+// open starts an empty machine.
+func (r *trialRun) open(ctx context.Context, machine string) (c trialCopy, _ error) {
+	dir, err := r.g.a.machineDirs.create(trialDirPrefix)
+	if err != nil {
+		return c, err
+	}
+	remove := r.g.a.machineDirs.abandon(dir)
+	m, opened, err := r.g.a.openSuccessor(ctx, machine, dir, r.state.Info.MachineName)
+	if err != nil {
+		remove()
+		return c, err
+	}
+	c.Machine, c.Opened = triedMachine{m}, opened
+	c.close = sync.OnceFunc(func() {
+		_ = m.Close()
+		remove()
+	})
+	r.cleanups = append(r.cleanups, c.close)
+	return c, nil
+}
+
+// load gives the state to a machine, and releases the snapshot: an Apply of its machine may wait for that. It
+// returns the time of the last byte, from which on it shows the stage "then".
+func (r *trialRun) load(ctx context.Context, to codec.Successor, c trialCopy, then string) (sent time.Time, err error) {
+	defer r.release()
+	state, shown := r.state, &shownSnapshot{Snapshot: r.state.Machine, progress: r.progress, then: then}
+	state.Machine = shown
+	err = loadSuccessor(ctx, to, &state, c.Machine, c.Opened.Capabilities)
+	return shown.ended, err
+}
+
+// copyOld lets the state pass through a copy of the running version, because a snapshot is written only once.
+func (r *trialRun) copyOld(ctx context.Context) (err error) {
+	r.progress.enter("copying the running version")
+	running := codec.Successor{Machine: r.state.Info.Active.Name}
+	if r.old, err = r.open(ctx, running.Machine); err == nil {
+		_, err = r.load(ctx, running, r.old, "")
+	}
+	if r.oldFailed = err != nil; err == nil {
+		err = r.holdOld(ctx)
+	}
+	if err != nil {
+		return fmt.Errorf("copy the running version: %w", err)
+	}
+	return nil
+}
+
+// holdOld makes the state of the old version's copy that for the next machine.
+func (r *trialRun) holdOld(ctx context.Context) error {
+	if r.state.Pages {
+		ctx = fsm.WithPages(ctx)
+	}
+	s, err := r.old.Machine.Snapshot(ctx)
+	if err == nil {
+		r.hold(s, r.state.Pages)
+	}
+	return err
+}
+
+// loadNext gives the state to the new version, and measures that.
+func (r *trialRun) loadNext(ctx context.Context) error {
+	r.progress.enter("copying the state to the new version")
+	began, then := time.Now(), ""
+	if r.rep.Migrated {
+		then = "running its migrations"
+	}
+	sent, err := r.load(ctx, r.to, r.next, then)
+	if r.rep.NewSteps > 0 {
+		r.pause.Steps = time.Since(sent)
+	}
+	r.pause.Copy += time.Since(began) - r.pause.Steps
 	return err
 }
 
@@ -254,6 +360,7 @@ const (
 
 // rehearse lets both copies execute the recent commands, and compares their answers.
 func (r *trialRun) rehearse(ctx context.Context) {
+	r.progress.enter("executing the recent commands on both versions")
 	recent := r.g.a.tail.Newest(rehearsedMax)
 	end := time.Now().Add(withinHalf(ctx, rehearsalMax))
 	for i, step := range sentAgain(recent, &r.state.Info) {

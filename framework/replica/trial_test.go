@@ -96,6 +96,9 @@ func TestKeptStateGivesWayWhenTheDiskRunsShort(t *testing.T) {
 			if path := r.g.KeptState(t.Context()); (path != "") != c.kept {
 				t.Errorf("%s: kept in %q", c.while, path)
 			}
+			if k := r.g.Status().Machine.Kept; (k.File != "") != c.kept || (k.Err == "") != c.kept {
+				t.Errorf("%s: the status has %+v", c.while, k)
+			}
 		})
 	}
 }

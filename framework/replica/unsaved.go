@@ -65,8 +65,11 @@ func (f *failedSnapshot) refusal(group string) error {
 	if f.Doubtful {
 		return engine.ErrMachineDown.Because("%s", f.Cause)
 	}
-	return engine.ErrConflict.Because("the machine cannot write its state: %s; see 'diarchy group status %s'", f.Cause, group)
+	return engine.ErrConflict.Because("%s: %s; see 'diarchy group status %s'", cannotWrite, f.Cause, group)
 }
+
+// cannotWrite is in that refusal even after a plugin or another node has passed it on.
+const cannotWrite = "the machine cannot write its state"
 
 // snapshotFailed records that the machine could not write its state of a position, and returns the error for the caller.
 func (s *shared) snapshotFailed(at engine.Position, cause error, fatal bool) error {

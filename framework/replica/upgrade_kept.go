@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"time"
@@ -10,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -28,6 +30,7 @@ type keptState struct {
 	since engine.Position
 	done  chan struct{}
 	path  string // set before "done" is closed; "" if nothing was saved
+	err   error  // likewise; says why not
 }
 
 func (k *keptState) isUnfinished() bool {
@@ -42,23 +45,46 @@ func (k *keptState) isUnfinished() bool {
 	}
 }
 
+func (k *keptState) status() *service.KeptStatus {
+	switch {
+	case k == nil:
+		return nil
+	case k.isUnfinished():
+		return &service.KeptStatus{}
+	case k.err != nil:
+		return &service.KeptStatus{Err: k.err.Error()}
+	}
+	return &service.KeptStatus{File: k.path}
+}
+
+// whyNotKept returns nil if a replica saves the state that info describes.
+func whyNotKept(s *shared, info *statefile.Info) error {
+	switch {
+	case info.Number == 0:
+		return errors.New("the old version has executed no command, or has given no state")
+	case s.cfg.Dir == "" || s.source.volatile():
+		return errors.New("the group keeps nothing on disk")
+	}
+	return s.checkGate(life.Export)
+}
+
 // save writes the backup of a machine that was replaced at the state that info describes.
 func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 	defer s.ring.notify() // a snapshot is due
 	defer close(k.done)
 	// A database may still be writing a snapshot or a backup, and must not be closed before.
 	hold, err := s.captures.reserve(s.ctx, forKeptState)
-	if err != nil {
+	if k.err = err; err != nil {
 		return
 	}
 	defer hold.Release()
-	if info.Number == 0 || s.cfg.Dir == "" || s.source.volatile() || s.checkGate(life.Export) != nil {
+	if k.err = whyNotKept(s, &info); k.err != nil {
 		return
 	}
 	path := s.home.path(fmt.Sprintf(keptName, info.Number, k.since))
 	if _, err := s.home.fs.Stat(path); err != nil { // otherwise this is a replay
-		if err := k.write(s, path, old, info); err != nil {
-			s.log.Warn("the state from before the upgrade is not kept", "err", err)
+		if k.err = k.write(s, path, old, info); k.err != nil {
+			s.log.Warn("the state from before the upgrade is not kept", "err", k.err)
 			return
 		}
 		s.log.Info("the state from before the upgrade is kept", "file", path)

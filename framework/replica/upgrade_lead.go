@@ -34,6 +34,7 @@ func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uin
 	if err != nil {
 		return 0, err
 	}
+	defer g.trials.showSwitch(t.Machine)()
 	r, err := g.proposer.control(ctx, encodeUpgrade(to, timeout))
 	return r.Token.Number, err
 }

@@ -125,7 +125,7 @@ func (l language) waysOut(t *testing.T, s spoiler, engine string) {
 	_, err = g.TakeSnapshot(ctx)
 	check(t, err)
 	propose("ruin")
-	upgrade("mended", client.UpgradeOptions{}, "cannot write its state")
+	upgrade("mended", client.UpgradeOptions{}, "--replay")
 	upgrade("mended", client.UpgradeOptions{Replay: true}, "")
 	_, err = g.SaveSnapshot(ctx, io.Discard)
 	check(t, err)

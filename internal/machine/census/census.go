@@ -2,7 +2,7 @@
 // the values at each path of the snapshot, in one pass and in bounded memory, and compares two such
 // counts. It knows no schema, so it cannot tell whether a value that has changed is right.
 //
-// scan.go reads, census.go counts, and compare.go compares.
+// scan.go reads, census.go counts, and compare.go compares. tables.go does the same for the rows of a database.
 package census
 
 import (
@@ -44,12 +44,12 @@ type Census struct {
 	paths int
 }
 
-// While counts a snapshot while it is written to w.
-func While(snapshot io.WriterTo, w io.Writer) (c *Census, n int64, err error) {
+// While counts a snapshot while it is written to w, with [Read] or [ReadTables].
+func While[C any](snapshot io.WriterTo, w io.Writer, read func(io.Reader) *C) (c *C, n int64, err error) {
 	from, to := io.Pipe()
-	counted := make(chan *Census)
+	counted := make(chan *C)
 	go func() {
-		c := Read(from)
+		c := read(from)
 		_, _ = io.Copy(io.Discard, from) // the rest of a snapshot that is not JSON
 		counted <- c
 	}()

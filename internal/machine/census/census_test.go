@@ -81,7 +81,7 @@ func FuzzSnapshotPassesUnchanged(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		var b bytes.Buffer
-		c, _, err := While(strings.NewReader(text), &b)
+		c, _, err := While(strings.NewReader(text), &b, Read)
 		if lost := Compare(c, of(text), nil); err != nil || lost != nil || b.String() != text || c == nil && json.Valid(b.Bytes()) {
 			t.Error(err, lost)
 		}

@@ -19,20 +19,13 @@ func Compare(before, after *Census, drop []string) error {
 	if before == nil || after == nil || slices.Contains(drop, each) {
 		return nil
 	}
-	c := comparison{before: before, after: after, drop: drop, gains: map[tally]int{}, moved: map[*path]bool{}}
-	c.align(&before.root, &after.root)
-	c.findMovedMaps(&before.root, &after.root)
-	losses, _ := c.losses("", &before.root, &after.root)
+	losses, _ := compare(before, after, drop).losses("", &before.root, &after.root)
 	if len(losses) == 0 {
 		return nil
 	}
-	const most = 10
 	var list []string
-	for _, l := range losses[:min(len(losses), most)] {
+	for _, l := range losses {
 		list = append(list, fmt.Sprintf("%s (%d of %d values)", l.field(), l.lost, l.of))
-	}
-	if len(losses) > most {
-		list = append(list, fmt.Sprintf("%d more", len(losses)-most))
 	}
 	first := losses[0].field()
 	name, warning := first[strings.LastIndex(first, ".")+1:], ""
@@ -40,7 +33,23 @@ func Compare(before, after *Census, drop []string) error {
 		warning = ", which turns this check off for all fields"
 	}
 	return fmt.Errorf("%w: its snapshot lacks the field %s. Let its Restore read the old form, or, if this is meant, add --drop-field '%s'%s",
-		ErrLost, strings.Join(list, ", "), name, warning)
+		ErrLost, shortList(list), name, warning)
+}
+
+func shortList(all []string) string {
+	const most = 10
+	if len(all) > most {
+		all = append(all[:most], fmt.Sprintf("%d more", len(all)-most))
+	}
+	return strings.Join(all, ", ")
+}
+
+// compare finds out which values have moved.
+func compare(before, after *Census, drop []string) *comparison {
+	c := &comparison{before: before, after: after, drop: drop, gains: map[tally]int{}, moved: map[*path]bool{}}
+	c.align(&before.root, &after.root)
+	c.findMovedMaps(&before.root, &after.root)
+	return c
 }
 
 type comparison struct {
@@ -113,15 +122,27 @@ func (c *comparison) findMovedMaps(was, is *path) (rest []shortfall) {
 	return rest
 }
 
-// losses returns what is lost at and below a path, and how many values were there.
-func (c *comparison) losses(at string, was, is *path) (all []loss, values int64) {
+// loss returns how many values are lost at a path, unless that is meant.
+func (c *comparison) loss(at string, was, is *path) int64 {
 	switch gone := was.minus(is.tally); {
 	case gone.count <= 0, c.moved[was]:
 	case was.sum == 0 && len(is.below) > 0: // empty objects have got fields
 	case gone.sum == 0 && is.zeros-was.zeros >= gone.count: // empty objects are written in another way
 	case c.claim(gone), c.claim(was.tally): // in the second case, other values have taken their place
-	case !slices.ContainsFunc(c.drop, func(field string) bool { return strings.Contains(at+".", "."+field+".") }):
-		all = []loss{{at, gone.count, was.count}}
+	case !c.drops(at):
+		return gone.count
+	}
+	return 0
+}
+
+func (c *comparison) drops(at string) bool {
+	return slices.ContainsFunc(c.drop, func(field string) bool { return strings.Contains(at+".", "."+field+".") })
+}
+
+// losses returns what is lost at and below a path, and how many values were there.
+func (c *comparison) losses(at string, was, is *path) (all []loss, values int64) {
+	if lost := c.loss(at, was, is); lost > 0 {
+		all = []loss{{at, lost, was.count}}
 	}
 	values = was.count
 	for _, name := range slices.Sorted(maps.Keys(was.below)) {

@@ -10,9 +10,8 @@ var seed = maphash.MakeSeed()
 
 // Read counts a series of JSON values. It returns nil as soon as r has anything else, or fails.
 func Read(r io.Reader) *Census {
-	s := &scanner{Census: new(Census), in: bufio.NewReaderSize(r, 64<<10)}
-	s.hash.SetSeed(seed)
-	for s.advance(); s.skipSpace() != 0; {
+	s := newScanner(r, new(Census))
+	for s.skipSpace() != 0 {
 		if !s.value(&s.root, 0) {
 			return nil
 		}
@@ -33,6 +32,13 @@ type scanner struct {
 	// The beginning and the hash of the last string, number or word.
 	text []byte
 	hash maphash.Hash
+}
+
+func newScanner(r io.Reader, into *Census) *scanner {
+	s := &scanner{Census: into, in: bufio.NewReaderSize(r, 64<<10)}
+	s.hash.SetSeed(seed)
+	s.advance()
+	return s
 }
 
 func (s *scanner) advance() {
@@ -78,13 +84,44 @@ func (s *scanner) value(p *path, depth int) bool {
 	case !s.scalar():
 		return false
 	}
+	s.count(p)
+	return true
+}
+
+// count adds the last scalar to a path.
+func (s *scanner) count(p *path) {
 	switch string(s.text) {
 	case "null", "false", "0", "0.0", `""`, `"0001-01-01T00:00:00Z"`:
 		p.zeros++
 	default:
 		p.tally = p.plus(tally{1, s.hash.Sum64()})
 	}
-	return true
+}
+
+// name returns the beginning of the last string, without its quotes.
+func (s *scanner) name() string { return string(s.text[1 : len(s.text)-1]) }
+
+// skip reads a value that does not count.
+func (s *scanner) skip() bool { return s.value(new(path), depthMax) }
+
+// array reads an array, whose elements the function must read.
+func (s *scanner) array(element func() bool) bool { return s.list('[', ']', element) }
+
+// object reads an object, whose values the function must read.
+func (s *scanner) object(value func(key string) bool) bool {
+	return s.list('{', '}', func() bool { return s.skipSpace() == '"' && s.scalar() && s.accept(':') && value(s.name()) })
+}
+
+func (s *scanner) list(begin, end byte, member func() bool) bool {
+	if !s.accept(begin) {
+		return false
+	}
+	for more := s.skipSpace() != end; more; more = s.accept(',') {
+		if !member() {
+			return false
+		}
+	}
+	return s.accept(end)
 }
 
 // members reads the rest of an array or an object that is not empty.
@@ -95,7 +132,7 @@ func (s *scanner) members(p *path, depth int, end byte) bool {
 			if s.skipSpace() != '"' || !s.scalar() || !s.accept(':') {
 				return false
 			}
-			name = string(s.text[1 : len(s.text)-1])
+			name = s.name()
 		}
 		if depth < depthMax {
 			next = s.enter(p, name)

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -178,7 +179,7 @@ func (x *run) move(ctx context.Context, upgrade bool) error {
 	if err != nil {
 		return err
 	}
-	migrates := upgrade && to.Opened.Capabilities.SQL
+	rows, migrates := before.Data, upgrade && to.Opened.Capabilities.SQL
 	if migrates && from.Opened.Capabilities.SQL { // as on a node
 		before, err = from.Save(fsm.WithPages(ctx), x.index, x.time)
 	}
@@ -193,16 +194,23 @@ func (x *run) move(ctx context.Context, upgrade bool) error {
 	if err := to.Load(loading, before); err != nil {
 		return x.fail(err)
 	}
-	if upgrade && !migrates { // migrations say what they drop
+	if upgrade && (!migrates || to.Opened.Capabilities.KeepsValues) {
 		after, err := to.Save(ctx, x.index, x.time)
 		if err != nil {
 			return x.fail(fmt.Errorf("the snapshot fails: %w", err))
 		}
-		if err := census.Compare(census.Read(bytes.NewReader(before.Data)), census.Read(bytes.NewReader(after.Data)), x.DropFields); err != nil {
+		if err := compareValues(bytes.NewReader(rows), bytes.NewReader(after.Data), migrates, x.DropFields); err != nil {
 			return x.fail(err)
 		}
 	}
 	return x.fail(to.Check(ctx, fsm.Step{}))
+}
+
+func compareValues(before, after io.Reader, isDatabase bool, drop []string) error {
+	if isDatabase {
+		return census.CompareTables(census.ReadTables(before), census.ReadTables(after), drop)
+	}
+	return census.Compare(census.Read(before), census.Read(after), drop)
 }
 
 // compare gives the steps that are done to the twin.

@@ -1,0 +1,84 @@
+package replica
+
+import (
+	"io"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+// trialBoard has the trials that are under way on a replica, for its status. It is safe for concurrent use.
+type trialBoard struct {
+	mu  sync.Mutex
+	all []*trialProgress // the oldest first
+}
+
+// add shows a trial until the returned function is called.
+func (b *trialBoard) add(machine string) (_ *trialProgress, remove func()) {
+	p := &trialProgress{machine: machine}
+	p.enter("waiting for a copy of the state")
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	b.all = append(b.all, p)
+	return p, func() {
+		b.mu.Lock()
+		defer b.mu.Unlock()
+		b.all = slices.DeleteFunc(b.all, func(other *trialProgress) bool { return other == p })
+	}
+}
+
+// showSwitch shows what follows a trial. Once the group has decided, nothing else tells that this replica still works on it.
+func (b *trialBoard) showSwitch(machine string) (remove func()) {
+	p, remove := b.add(machine)
+	p.enter("switching, while commands wait")
+	return remove
+}
+
+// status describes the oldest trial. The others wait for it.
+func (b *trialBoard) status() *service.TrialStatus {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if len(b.all) == 0 {
+		return nil
+	}
+	p := b.all[0]
+	return &service.TrialStatus{Machine: p.machine, Stage: *p.stage.Load(), Bytes: p.bytes.Load()}
+}
+
+// trialProgress says how far one trial has come. It is safe for concurrent use.
+type trialProgress struct {
+	machine string
+	stage   atomic.Pointer[string]
+	bytes   atomic.Int64
+}
+
+func (p *trialProgress) enter(stage string) {
+	p.bytes.Store(0)
+	p.stage.Store(&stage)
+}
+
+// Write counts bytes of the present stage.
+func (p *trialProgress) Write(b []byte) (int, error) {
+	p.bytes.Add(int64(len(b)))
+	return len(b), nil
+}
+
+// A shownSnapshot shows how much of it has been written.
+type shownSnapshot struct {
+	fsm.Snapshot
+	progress *trialProgress
+	then     string    // the stage after its last byte, or ""
+	ended    time.Time // is set by WriteTo
+}
+
+func (s *shownSnapshot) WriteTo(w io.Writer) (int64, error) {
+	n, err := s.Snapshot.WriteTo(io.MultiWriter(w, s.progress))
+	if s.ended = time.Now(); s.then != "" {
+		s.progress.enter(s.then)
+	}
+	return n, err
+}
