@@ -137,7 +137,7 @@ func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.G
 	if err != nil {
 		return rep, err
 	}
-	if err := co.stageOnMembers(ctx, id, hash, s.Membership); err != nil {
+	if err := co.stageOnMembers(ctx, &peerpb.StageRequest{Group: id[:], Hash: hash[:]}, s.Membership); err != nil {
 		return rep, err
 	}
 	begins, err := g.RestoreStaged(ctx, hash, o.OnlyEmpty)
@@ -150,9 +150,9 @@ func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.G
 
 // stageOnMembers makes every member fetch and check the payload. A member that cannot be
 // reached fetches it later. A member that refuses the payload ends the restore.
-func (co *coordinator) stageOnMembers(ctx context.Context, id engine.UUID, hash [32]byte, members engine.Membership) error {
-	_, refusal := co.everyMember(ctx, id, members, func(m engine.NodeID) error {
-		_, err := others.Call(ctx, co.others, m, (*peer.Peer).Stage, &peerpb.StageRequest{Group: id[:], Hash: hash[:]})
+func (co *coordinator) stageOnMembers(ctx context.Context, q *peerpb.StageRequest, members engine.Membership) error {
+	_, refusal := co.everyMember(ctx, engine.UUID(q.Group), members, func(m engine.NodeID) error {
+		_, err := others.Call(ctx, co.others, m, (*peer.Peer).Stage, q)
 		return err
 	})
 	if refusal != nil {

@@ -99,9 +99,8 @@ func (co *coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replic
 		if err := co.catalogue.checkDeployed(ctx, listed.Name, t.Machine); err != nil {
 			return rep, err
 		}
-		// The catalogue would discard a program of which it never learns that it has run.
-		if m := g.Status().Machine; service.IsDeployed(m.Machine) && !co.catalogue.tellUpgrade(ctx, &listed.GroupInfo, m) {
-			return rep, engine.ErrNoQuorum.Because("the catalogue cannot be told that the group runs %s: see 'diarchy group status system'; nothing was changed", m.Machine)
+		if err := co.tellDeployed(ctx, &listed.GroupInfo, g); err != nil {
+			return rep, err
 		}
 	}
 	if err := co.depot.admit(ctx, id, t.Machine); err != nil {
@@ -119,6 +118,24 @@ func (co *coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replic
 		rep.Untried, err = co.tryOnMembers(ctx, q, &want, g.EngineStatus().Membership)
 	}
 	return rep, err
+}
+
+// tellDeployed is called before a group leaves its machine. The catalogue would discard a program of which it never learns that it has run.
+func (co *coordinator) tellDeployed(ctx context.Context, info *service.GroupInfo, g *replica.Group) error {
+	if m := g.Status().Machine; service.IsDeployed(m.Machine) && !co.catalogue.tellUpgrade(ctx, info, m) {
+		return engine.ErrNoQuorum.Because("the catalogue cannot be told that the group runs %s: see 'diarchy group status system'; "+
+			"nothing was changed", m.Machine)
+	}
+	return nil
+}
+
+// admitOnMember lets a member without room for a program pass as one that is down: it catches up later.
+func (s *peerService) admitOnMember(ctx context.Context, group engine.UUID, machine string) error {
+	err := s.depot.admit(ctx, group, machine)
+	if errors.Is(err, engine.ErrNoRoom) {
+		return engine.ErrStopped.Because("%s", err)
+	}
+	return err
 }
 
 // upgradeTimeoutFactor sets the timeout for the upgrade itself, as a multiple of the time
@@ -185,9 +202,7 @@ func (s *peerService) upgrade(ctx context.Context, q *peerpb.MachineRequest, dry
 // TryMachine implements peerpb.PeerServer.
 func (s *peerService) TryMachine(ctx context.Context, q *peerpb.MachineRequest) (*peerpb.MachineReply, error) {
 	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.MachineReply, error) {
-		if err := s.depot.admit(ctx, engine.UUID(q.Group), q.Machine); errors.Is(err, engine.ErrNoRoom) {
-			return nil, engine.ErrStopped.Because("%s", err) // like a member that is down, it catches up later
-		} else if err != nil {
+		if err := s.admitOnMember(ctx, engine.UUID(q.Group), q.Machine); err != nil {
 			return nil, err
 		}
 		o := service.UpgradeOptions{DropFields: q.DropFields, Replay: q.Replay}

@@ -208,12 +208,19 @@ func (s *peerService) Stage(ctx context.Context, q *peerpb.StageRequest) (*peerp
 		if err != nil {
 			return err
 		}
+		stage := g.StagePayload
+		if q.Machine != "" {
+			if err := s.admitOnMember(ctx, engine.UUID(q.Group), q.Machine); err != nil {
+				return err
+			}
+			stage = g.StageReverted
+		}
 		r, err := s.others.FetchPayload(ctx, engine.UUID(q.Group), from, hash)
 		if err != nil {
 			return err
 		}
 		defer r.Close()
-		return g.StagePayload(ctx, hash, r)
+		return stage(ctx, hash, r)
 	})
 }
 

@@ -118,6 +118,9 @@ func (s *peerService) Payload(q *peerpb.PayloadRequest, stream grpc.ServerStream
 
 // Backup implements peerpb.PeerServer.
 func (s *peerService) Backup(q *peerpb.BackupRequest, stream grpc.ServerStreamingServer[peerpb.Chunk]) error {
+	if q.KeptAt != 0 {
+		return s.sendKept(q, stream.Send)
+	}
 	if q.State {
 		return s.sendFile(q, stream, (*replica.Group).GiveState)
 	}

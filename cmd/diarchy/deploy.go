@@ -35,8 +35,8 @@ Each node runs a program only if its deploy.signers_file allows the key for the 
 --key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.
 
 --history lists the group's builds. --back returns to the one before, or to BUILD, through the
-same trial. --sign-again gives BUILD the signature of another key, if the file of --signers
-allows its old one.`
+same trial; 'diarchy group revert' also returns to the earlier state. --sign-again gives BUILD
+the signature of another key, if the file of --signers allows its old one.`
 
 type deployFlags struct {
 	group, key               string

@@ -6,6 +6,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
 func (d *deployment) goBack(ctx context.Context, build string) error {
@@ -15,7 +16,10 @@ func (d *deployment) goBack(ctx context.Context, build string) error {
 	}
 	// A second --back without the name would undo this one, if it has happened.
 	d.again = fmt.Sprintf("it with --back %s", buildName(machine))
-	return d.change(ctx, machine)
+	if err = d.change(ctx, machine); client.CodeOf(err) == pb.CodeInvalid {
+		return fmt.Errorf("%w. To return to the state from before the last deploy too, see 'diarchy group revert %s'", err, d.group)
+	}
+	return err
 }
 
 // earlierBuild returns the machine that --back means: the named build, or else the one that ran last.

@@ -27,7 +27,8 @@ func groupCommand(io stdio) *cobra.Command {
 		groupListCommand(), groupStatusCommand(), groupPeersCommand(), groupStateCommand(), groupSelectCommand(),
 		groupTailCommand(), groupEventsCommand())
 	section(cmd, "Create and change a group",
-		groupCreateCommand(), groupDestroyCommand(), groupUpgradeCommand(), groupEngineCommand(), groupQuotaCommand(), groupOnCrashCommand())
+		groupCreateCommand(), groupDestroyCommand(), groupUpgradeCommand(), groupRevertCommand(),
+		groupEngineCommand(), groupQuotaCommand(), groupOnCrashCommand())
 	section(cmd, "Save its state and history", snapshotCommand(io), groupExportCommand())
 	section(cmd, "Move replicas and leaders",
 		changeCommand("add-learner", pb.ChangeOp_CHANGE_OP_ADD_LEARNER, "Add a non-voting replica (a learner) on a node"),

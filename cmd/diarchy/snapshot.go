@@ -178,7 +178,16 @@ func snapshotRestoreCommand() *cobra.Command {
 			"A new cluster without access rules also gets those of the backup.",
 		Example: "  diarchy group snapshot restore orders orders.backup --confirm orders", Args: exactly("GROUP", "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			warn := func(ctx context.Context, t *target) {
+				if again := stepsRunAgain(ctx, t, args[0], args[1]); again != "" {
+					fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+again)
+				}
+			}
 			if confirm != args[0] {
+				_ = follow(cmd, func(ctx context.Context, t *target) error { // the refusal needs no node
+					warn(ctx, t)
+					return nil
+				})
 				return usagef("to replace all that group %s holds, repeat its name: --confirm %s", args[0], args[0])
 			}
 			f, err := openBackup(cmd, args[1])
@@ -187,6 +196,7 @@ func snapshotRestoreCommand() *cobra.Command {
 			}
 			defer f.Close()
 			return follow(cmd, func(ctx context.Context, t *target) error {
+				warn(ctx, t)
 				r, err := t.Group(args[0]).Restore(ctx, &counted{r: f, report: progress(cmd, "sent")}, o)
 				if err != nil {
 					return err

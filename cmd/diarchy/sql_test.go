@@ -112,6 +112,7 @@ func (p sqlProject) create(t *testing.T) (dir, settings string, migrate func(ste
 
 func (p sqlProject) try(t *testing.T) {
 	t.Run("in production", p.operate)
+	t.Run("a bad step", p.takeBack)
 	t.Run("in dev", p.develop)
 	t.Run("compare", func(t *testing.T) {
 		dir, _, _ := p.create(t)
@@ -132,9 +133,6 @@ func (p sqlProject) operate(t *testing.T) {
 	apples := s.underLoad(func() {
 		migrate(failingStep)
 		s.deploy(2, "CHECK constraint failed.*nothing was changed", dir)
-		migrate("update items set count = 0")
-		s.deploy(2, `items.count \(1 of 1 values\).*--drop-field 'items.count'; nothing was changed`, dir)
-		s.deploy(0, "nothing was changed", dir, "--dry-run", "--drop-field", "count")
 		migrate(goodStep)
 		s.deploy(0, "nothing was changed\nat the switch, commands will wait for [^\n]*\n0 of [1-9][0-9]* recent commands[^\n]*\n$", dir, "--dry-run")
 		second = s.deploy(0, "group orders runs.*is kept in [^\n]*\n$", dir)
@@ -170,6 +168,26 @@ func (p sqlProject) operate(t *testing.T) {
 	s.expect(0, "", "group", "export", "orders", s.file("export"))
 	s.expect(0, "", "plugin", "replay", s.file("export"), "deployed:orders", "--signers", s.file("signers"))
 	s.turnsBackupsIntoFiles(dir)
+}
+
+// takeBack deploys a step that loses values all the same, and returns to the time before it.
+func (p sqlProject) takeBack(t *testing.T) {
+	dir, settings, migrate := p.create(t)
+	s := newSite(t, settings)
+	first := s.deploy(0, "created group orders", dir)
+	s.expect(0, "", "propose", "orders", addApple)
+	s.expect(0, "", "group", "snapshot", "save", "orders", s.file("backup"))
+	migrate("update items set count = 0")
+	s.deploy(2, `items.count \(1 of 1 values\).*--drop-field 'items.count'; nothing was changed`, dir)
+	s.deploy(0, "is kept in", dir, "--drop-field", "count")
+	s.expect(0, "", "propose", "orders", `{"add":{"item":"pears","count":1}}`)
+	s.deploy(2, "migration 2 is missing.*diarchy group revert orders", "--back")
+	s.expect(2, "runs 1 step on it again.*--confirm", "group", "snapshot", "restore", "orders", s.file("backup"))
+	s.expect(2, `discards 1 command\.`, "group", "revert", "orders")
+	s.expect(0, "has returned to", "group", "revert", "orders", "--confirm", "orders")
+	s.allRun(first)
+	s.expect(0, "", "propose", "orders", addApple)
+	s.expect(0, "^apples\t2\n$", "group", "select", "orders", "select item, count from items", "--tsv")
 }
 
 func (s *site) endsAnEndlessStatement() {

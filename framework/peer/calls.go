@@ -160,3 +160,16 @@ func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine 
 	}
 	return rep, nil
 }
+
+// RevertGroup asks the peer, which leads the group, to revert its last upgrade.
+func (p *Peer) RevertGroup(ctx context.Context, group engine.UUID, dryRun bool) (rep service.RevertReport, err error) {
+	ctx, sent := WatchSent(ctx)
+	reply, err := p.Revert(ctx, &peerpb.RevertRequest{Group: group[:], DryRun: dryRun})
+	if err != nil {
+		return rep, p.CallError(err, !dryRun, sent.Load())
+	}
+	if err := json.Unmarshal(reply.Report, &rep); err != nil {
+		return rep, engine.ErrMaybe.Because("the leader's report cannot be read: %s", err)
+	}
+	return rep, nil
+}

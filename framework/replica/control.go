@@ -66,7 +66,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 			return nil, nil
 		}
 		return nil, a.callTick(at, late)
-	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlRestoreTried:
+	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlRestoreTried, codec.ControlRevert:
 		r := d.Restore(kind)
 		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
@@ -77,7 +77,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		if refusal != nil || err != nil {
 			return refusal, err
 		}
-		return nil, a.restore(r.Hash, r.History, h.Time, at)
+		return nil, a.restore(r, h.Time, at)
 	case codec.ControlUpgrade:
 		return a.upgrade(h, &d, at)
 	case codec.ControlUpgradeOutcome:

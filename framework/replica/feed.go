@@ -277,6 +277,8 @@ func (p *pieceWriter) write(e *engine.Entry) error {
 	case codec.ControlUpgrade:
 		d.Uvarint()
 		machine = d.Successor().Machine
+	case codec.ControlRevert:
+		machine = d.Restore(kind).Machine
 	case codec.ControlReadmit:
 		p.Replaces = true
 	case codec.ControlUpgradeOutcome:

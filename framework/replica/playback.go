@@ -57,7 +57,7 @@ func OpenExport(ctx context.Context, file io.ReaderAt) (*Export, error) {
 		} else if err != nil {
 			return nil, err
 		}
-		if kind, _ := codec.ControlOf(&e); kind == codec.ControlUpgrade {
+		if kind, _ := codec.ControlOf(&e); kind == codec.ControlUpgrade || kind == codec.ControlRevert {
 			upgrades = append(upgrades, e)
 		} else if isAhead(&e) {
 			x.ahead = append(x.ahead, e)
@@ -86,7 +86,7 @@ func (x *Export) activeAt(at engine.Position) (name string) {
 	return name
 }
 
-// findMachines sets the fields Machines and "actives".
+// findMachines sets the fields Machines and "actives". It gets the entries of upgrades and reverts.
 func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entry) {
 	var guard poison.Guard
 	for i := range x.ahead {
@@ -98,20 +98,32 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 	for at, d := range guard.Decisions() {
 		changes[at] = d.Machine
 	}
+	reverts := map[engine.Position]codec.Restore{}
 	for i := range upgrades {
-		_, d := codec.ControlOf(&upgrades[i])
-		d.Uvarint()
-		changes[upgrades[i].Position] = d.Successor().Machine
+		switch kind, d := codec.ControlOf(&upgrades[i]); {
+		case kind == codec.ControlUpgrade:
+			d.Uvarint()
+			changes[upgrades[i].Position] = d.Successor().Machine
+		case !guard.Decisions()[upgrades[i].Position].Restore: // otherwise the group has skipped it
+			reverts[upgrades[i].Position] = d.Restore(kind)
+		}
 	}
 	active := head.Active
 	x.Machines = []string{cmp.Or(active, head.FirstMachine)}
 	x.actives = []statefile.ActiveMachine{{Name: active}}
-	for _, at := range slices.Sorted(maps.Keys(changes)) {
+	positions := slices.AppendSeq(slices.Collect(maps.Keys(changes)), maps.Keys(reverts))
+	slices.Sort(positions)
+	for _, at := range slices.Compact(positions) {
+		outcome := outcomeCommit
+		if r, ok := reverts[at]; ok && *r.TriedOn == active && cmp.Or(changes[at], active) == active {
+			changes[at] = r.Machine
+		} else if guard.Decisions()[at].Machine != changes[at] {
+			outcome = outcomePending
+		}
 		if changes[at] == "" || changes[at] == active || at <= head.First || at > x.end {
 			continue
 		}
-		outcome := outcomeCommit
-		if guard.Decisions()[at].Machine != changes[at] {
+		if outcome == outcomePending {
 			outcome, _ = (&outcomeScanner{log: recordedLog{of: x}, upgrade: at, next: at + 1}).scan() // fails only if it is pending
 		}
 		switch outcome {
@@ -240,6 +252,8 @@ func (p *Playback) Next() (note string, err error) {
 		return "", err
 	}
 	switch st := &a.st; {
+	case st.history != history && st.active != active:
+		note = fmt.Sprintf("the group returns to machine %s and its state, and the numbers go on after %d", st.active.Name, st.number)
 	case st.history != history:
 		note = fmt.Sprintf("a backup is restored, and the numbers go on after %d", st.number)
 	case st.active != active:

@@ -32,19 +32,14 @@ func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool
 	if _, number, _, _ := g.a.progress.get(); onlyEmpty && number > 0 {
 		return service.Token{}, hasData(number)
 	}
-	// The level decides which backups the group takes, and whether its numbers jump.
-	if err := g.proposer.followLevel(ctx); err != nil {
-		return service.Token{}, engine.ErrNoQuorum.Because("the group has not reached the cluster's feature level (%s); nothing was restored", err)
-	}
-	if err := g.checkStagedLevel(hash); err != nil {
+	if err := g.readyForRestore(ctx, hash); err != nil {
 		return service.Token{}, err
 	}
 	triedOn, err := g.triedOn(ctx, hash)
 	if err != nil {
 		return service.Token{}, err
 	}
-	entry := codec.Restore{Hash: hash, OnlyEmpty: onlyEmpty && g.a.level.Load() >= level.RestoreEmpty}
-	_, _ = rand.Read(entry.History[:]) // never fails
+	entry := codec.Restore{Hash: hash, History: drawHistory(), OnlyEmpty: onlyEmpty && g.a.level.Load() >= level.RestoreEmpty}
 	if g.a.allRead(level.TriedOn) {
 		entry.TriedOn = &triedOn
 	} else if _, runs := g.a.state.openedAs(); runs != triedOn || g.a.state.upgrade.Load() != nil { // all that a leader alone can do
@@ -54,11 +49,26 @@ func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool
 	return r.Token, err
 }
 
+func (g *Group) readyForRestore(ctx context.Context, hash [32]byte) error {
+	// The level decides which backups the group takes, and whether its numbers jump.
+	if err := g.proposer.followLevel(ctx); err != nil {
+		return engine.ErrNoQuorum.Because("the group has not reached the cluster's feature level (%s); nothing was restored", err)
+	}
+	return g.checkStagedLevel(hash)
+}
+
+func drawHistory() (h engine.UUID) {
+	_, _ = rand.Read(h[:]) // never fails
+	return h
+}
+
 // checkRestore returns why the group refuses a restore at this point of its log, or nil.
 func (a *applier) checkRestore(r codec.Restore) error {
 	switch {
 	case r.OnlyEmpty && a.st.number > 0:
 		return hasData(a.st.number)
+	case r.Machine != "" && *r.TriedOn != a.st.active.Name:
+		return engine.ErrConflict.Because("the group has changed its machine since the revert began; nothing was changed")
 	case r.TriedOn != nil && *r.TriedOn != a.st.active.Name:
 		return a.untriedRestore(*r.TriedOn)
 	}
@@ -95,17 +105,25 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 // restore executes a committed restore (see DESIGN.md). If this replica has not staged the
 // payload, it fetches the payload now. After an error, the applier starts a new machine,
 // which reaches the same entry again, and may halt there (restore_halt.go).
-func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at engine.Position) error {
+func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) error {
 	a.state.beginLoad(at)
 	defer a.state.end()
-	before := a.st
-	err := a.restoreStaged(hash, history, clock, at)
+	before, opened := a.st, withoutFuncs(a.opened)
+	err := a.restoreStaged(r, clock, at)
 	if err == nil {
 		err = a.checkNotSkipped(at)
 	}
 	if err != nil {
+		if r.Machine != "" { // a halt belongs to the version that comes to this entry again
+			a.opened = opened
+		}
 		a.noteFailedRestore(before, at, err)
-		return fmt.Errorf("restore of payload %x: %w", hash[:4], err)
+		return fmt.Errorf("restore of payload %x: %w", r.Hash[:4], err)
+	}
+	if r.Machine != "" {
+		a.kept.Store(nil)
+		a.noSnapshots = false
+		defer a.changed()
 	}
 	a.stateReplacedAt(at)
 	a.witnessHistory() // before the followers of events hear that the old one has ended
@@ -121,19 +139,19 @@ func (a *applier) restore(hash [32]byte, history engine.UUID, clock int64, at en
 	a.serve()
 	if first {
 		a.tail.Clear()
-		a.log.Info("backup restored", "number", a.st.number, "history", a.history)
+		a.log.Info("backup restored", "number", a.st.number, "history", a.history, "version", a.opened.Version)
 	}
 	a.schedule.Urge(at) // so that the payload can be removed
 	return nil
 }
 
-func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64, at engine.Position) error {
-	f, err := a.openOrFetch(hash)
+func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position) error {
+	f, err := a.openOrFetch(r.Hash)
 	if err != nil {
 		return err
 	}
 	defer f.Close()
-	a.staged.NoteUse(hash, at)
+	a.staged.NoteUse(r.Hash, at)
 	p, err := statefile.OpenPayload(f)
 	if err != nil {
 		return err
@@ -141,6 +159,9 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	defer p.Close()
 	if err := a.checkMachineName(&p.Info); err != nil {
 		return loadFailure{err}
+	}
+	if r.Machine != "" { // it gets a directory of its own, so the machine that has come here has not stored this entry
+		a.st.active = statefile.ActiveMachine{Name: r.Machine, Since: at}
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
 		a.closeMachine(toRestore, nil)
@@ -160,7 +181,7 @@ func (a *applier) restoreStaged(hash [32]byte, history engine.UUID, clock int64,
 	}
 	a.st.digests.Restart(at, a.st.number)
 	a.addSkipped(p.Info.Skipped...)
-	a.setHistory(history)
+	a.setHistory(r.History)
 	if at <= a.machineStoredTo {
 		return nil
 	}

@@ -51,6 +51,7 @@ const (
 	// onItsOwnMachine is for another replica's state, which names its machine as a snapshot does. This replica
 	// may have missed an upgrade.
 	onItsOwnMachine
+	beforeTheUpgrade // on its own machine too, for a revert on the leader
 )
 
 func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
@@ -72,8 +73,12 @@ func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]by
 // StagePayload stores a payload fetched from another node, after checking it against
 // hash. The leader has already accepted the payload's version.
 func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) error {
+	return g.stagePayload(ctx, hash, r, afterTheLeader)
+}
+
+func (g *Group) stagePayload(ctx context.Context, hash [32]byte, r io.Reader, how trial) error {
 	return stagingError(g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader) error {
-		_, err := g.a.tryPayload(ctx, r, afterTheLeader)
+		_, err := g.a.tryPayload(ctx, r, how)
 		return err
 	}))
 }
@@ -152,7 +157,7 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) (machin
 	if err := checkVersion(opened.Version, &p.Info); err != nil && how == onGroupsMachine {
 		return "", err
 	}
-	if how == onItsOwnMachine {
+	if how == onItsOwnMachine || how == beforeTheUpgrade {
 		machine = p.Info.Active.Name
 	}
 	dir, err := s.machineDirs.create(trialDirPrefix)

@@ -2,7 +2,9 @@ package replica
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"os"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -11,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -150,6 +153,74 @@ func TestEarlierLevelsGetNoEntryThatNamesItsTrial(t *testing.T) {
 		}
 		if found != 2 {
 			t.Errorf("%d of the two entries have the former format", found)
+		}
+	})
+}
+
+func TestExportPlaysARevert(t *testing.T) {
+	withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
+		s.engine.FailSnapshots(errors.New("so that the export begins at the start"))
+		s.mustAdd(1, service.Session{})
+		s.must(s.upgradeTo("other"))
+		s.mustAdd(2, service.Session{})
+		kept, err := os.ReadFile(s.g.KeptState(t.Context()))
+		s.must(err)
+		r, err := s.g.PlanRevert("other", bytes.NewReader(kept))
+		s.must(err)
+		hash, err := r.Stage(t.Context(), s.g, bytes.NewReader(kept))
+		s.must(err)
+		s.must(r.Commit(t.Context(), s.g, hash))
+		s.must(s.upgradeTo("mended"))
+		s.expectRefusal(r.Commit(t.Context(), s.g, hash), engine.ErrConflict, "has changed its machine")
+		s.mustAdd(4, service.Session{})
+		var file bytes.Buffer
+		_, err = s.g.Export(t.Context(), &file)
+		s.must(err)
+		x, err := OpenExport(t.Context(), bytes.NewReader(file.Bytes()))
+		s.must(err)
+		if got := strings.Join(x.Machines, " "); got != "first other first mended" || s.sum() != 5 {
+			t.Errorf("the machines are %s, and the sum is %d", got, s.sum())
+		}
+		p, err := x.Play(t.Context(), PlaybackConfig{Machines: s.cfg.Machines})
+		s.must(err)
+		defer p.Close()
+		if _, err := p.playTo(service.Until{}); err != nil || p.a.st.active.Name != "mended" || p.a.st.number != s.g.Status().Number {
+			t.Errorf("the playback ends on %s: %v", p.a.st.active.Name, err)
+		}
+	})
+}
+
+// The machine that fails to load is another version than the one that comes to the entry.
+func TestRevertThatCannotBeLoadedHalts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := &databases{}
+		first := "1"
+		r := newRig(t, func(r *rig) {
+			atLevel(level.Reverts)(r)
+			r.cfg.Machines = func(name string) (fsm.Factory, error) {
+				if name == "1" {
+					name = first
+				}
+				return func(context.Context) (fsm.Machine, error) { return &database{databases: all, version: name}, nil }, nil
+			}
+			r.cfg.MachineName = "1"
+			r.cfg.Machine, _ = r.cfg.Machines("1")
+		})
+		r.mustAdd(1, service.Session{})
+		r.must(r.upgradeTo("2"))
+		kept, err := os.ReadFile(r.g.KeptState(t.Context()))
+		r.must(err)
+		back, err := r.g.PlanRevert("2", bytes.NewReader(kept))
+		r.must(err)
+		hash, err := back.Stage(t.Context(), r.g, bytes.NewReader(kept))
+		r.must(err)
+		first = "failing"
+		ctx, cancel := waitContext()
+		defer cancel()
+		_ = back.Commit(ctx, r.g, hash)
+		time.Sleep(time.Second)
+		if m := r.g.Status().Machine; m.State != "halted" || m.Machine != "2" || !m.Halted.Restore {
+			t.Errorf("%+v", m)
 		}
 	})
 }

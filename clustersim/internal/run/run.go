@@ -36,7 +36,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
-		operator.OverlapKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(), planted)
+		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -53,6 +53,7 @@ func Counters() []string {
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
+	names = append(names, operator.Reverted)
 	names = append(names, operator.HalfwayCounters()...)
 	names = append(names, operator.ZoneCounters()...)
 	names = append(names, clients.Counters()...)
@@ -111,6 +112,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Spoil,
 		op.Capture,
 		op.Overlap,
+		op.Revert,
 		op.Throw,
 		op.Wait,
 		op.LoseZones,

@@ -75,24 +75,9 @@ func checksums(meta, payloadSum []byte) string {
 // ReadBackup checks a backup to its end, and returns its payload's hash. Meanwhile it copies the payload to one
 // writer, and the machine's own bytes to the other.
 func ReadBackup(r io.Reader, payload, state io.Writer) (_ BackupInfo, hash [32]byte, err error) {
-	var meta backupMeta
-	head := &prefix{most: 4 << 10}
-	t := tar.NewReader(io.TeeReader(r, head))
-	metaJSON, err := archiveFile(t, metaFile, metaBytesMax)
+	t, meta, metaJSON, err := openBackup(r)
 	if err != nil {
-		if what, ours := Describe(head.bytes); what != "" && !ours {
-			err = engine.ErrInvalid.Because("this file is %s", what)
-		}
 		return meta.BackupInfo, hash, err
-	}
-	if err := json.Unmarshal(metaJSON, &meta); err != nil {
-		return meta.BackupInfo, hash, codec.Damaged("%s of the backup (%v)", metaFile, err)
-	}
-	if meta.Format != backupFormat {
-		return meta.BackupInfo, hash, engine.ErrInvalid.Because("backup of format %d; this version reads format %d", meta.Format, backupFormat)
-	}
-	if h, err := t.Next(); err != nil || h.Name != payloadFile {
-		return meta.BackupInfo, hash, codec.Damaged("the backup has no %s where it should", payloadFile)
 	}
 	sum := sha256.New()
 	if err := CheckPayload(io.TeeReader(t, io.MultiWriter(payload, sum)), state); err != nil {
@@ -107,6 +92,43 @@ func ReadBackup(r io.Reader, payload, state io.Writer) (_ BackupInfo, hash [32]b
 		return meta.BackupInfo, hash, codec.Damaged("the backup's checksums do not match")
 	}
 	return meta.BackupInfo, hash, nil
+}
+
+// openBackup reads up to the payload.
+func openBackup(r io.Reader) (t *tar.Reader, meta backupMeta, metaJSON []byte, err error) {
+	head := &prefix{most: 4 << 10}
+	t = tar.NewReader(io.TeeReader(r, head))
+	metaJSON, err = archiveFile(t, metaFile, metaBytesMax)
+	if err != nil {
+		if what, ours := Describe(head.bytes); what != "" && !ours {
+			err = engine.ErrInvalid.Because("this file is %s", what)
+		}
+		return nil, meta, nil, err
+	}
+	if err := json.Unmarshal(metaJSON, &meta); err != nil {
+		return nil, meta, nil, codec.Damaged("%s of the backup (%v)", metaFile, err)
+	}
+	if meta.Format != backupFormat {
+		return nil, meta, nil, engine.ErrInvalid.Because("backup of format %d; this version reads format %d", meta.Format, backupFormat)
+	}
+	if h, err := t.Next(); err != nil || h.Name != payloadFile {
+		return nil, meta, nil, codec.Damaged("the backup has no %s where it should", payloadFile)
+	}
+	return t, meta, metaJSON, nil
+}
+
+// ReadHead returns the descriptions of a backup and of its payload. It does not check the rest.
+func ReadHead(r io.Reader) (BackupInfo, Info, error) {
+	t, meta, _, err := openBackup(r)
+	if err != nil {
+		return BackupInfo{}, Info{}, err
+	}
+	p, err := OpenPayload(t)
+	if err != nil {
+		return BackupInfo{}, Info{}, err
+	}
+	defer p.Close()
+	return meta.BackupInfo, p.Info, nil
 }
 
 func archiveFile(t *tar.Reader, name string, most int64) ([]byte, error) {

@@ -1,0 +1,128 @@
+package framework_test
+
+import (
+	"context"
+	"errors"
+	"os"
+	"strings"
+	"testing"
+	"time"
+
+	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// upgraded has the state "saved" kept, and "saved later" on the second machine. It returns the leader's file.
+func (g *hookedGroup) upgraded() (kept string) {
+	rep, err := g.upgrade(g.leader, "builtin:notes2")
+	g.must(err)
+	g.propose(g.leader, "notes", "later")
+	for _, n := range g.followers {
+		g.eventually(n.name+" has kept the state", func() bool {
+			k := g.status(n).Machine.Kept
+			return k != nil && k.File != ""
+		})
+	}
+	return strings.TrimPrefix(rep.Kept, g.leader.name+":")
+}
+
+func (g *hookedGroup) revert(dryRun bool) (service.RevertReport, error) {
+	return g.followers[0].Revert(g.ctx(5*time.Minute), "notes", dryRun)
+}
+
+func (g *hookedGroup) allRun(machine, state string) {
+	g.t.Helper()
+	g.allHave(state)
+	for _, n := range append(g.followers, g.leader) {
+		if m := g.status(n).Machine; m.Machine != machine {
+			g.t.Errorf("%s runs %s", n.name, m.Machine)
+		}
+	}
+}
+
+func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		if _, err := g.revert(false); !errors.Is(err, ErrConflict) {
+			t.Errorf("without an upgrade: %v", err)
+		}
+		g.upgraded()
+		if r, err := g.revert(true); err != nil || r.To != "builtin:notes" || r.Number != 1 || r.Discarded != 1 {
+			t.Errorf("the dry run: %+v, %v", r, err)
+		}
+		g.allRun("builtin:notes2", "saved later")
+		g.refusesSnapshots.Store(true) // so that a restart replays the revert
+		g.on(func(_ context.Context, c hookedCall) error {
+			if c.loadsAfterTrial() && c.machine != "builtin:notes" {
+				t.Errorf("%s loads the kept state", c.machine)
+			}
+			return nil
+		})
+		_, err := g.revert(false)
+		g.must(err)
+		g.propose(g.leader, "notes", "on")
+		g.stop(g.followers[1].name)
+		g.followers[1] = g.start(g.followers[1].name)
+		g.allRun("builtin:notes", "saved on")
+		if _, err := g.revert(false); !errors.Is(err, ErrConflict) {
+			t.Errorf("a second revert: %v", err)
+		}
+	})
+}
+
+func TestRevertTakesAnotherMembersFile(t *testing.T) {
+	for _, spoil := range []func(string) error{os.Remove, func(file string) error { return os.Truncate(file, 2200) }} {
+		withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+			g.must(spoil(g.upgraded()))
+			_, err := g.revert(false)
+			g.must(err)
+			g.allRun("builtin:notes", "saved")
+		})
+	}
+}
+
+func TestRevertThatAMemberCannotLoadChangesNothing(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		g.upgraded()
+		g.on(func(_ context.Context, c hookedCall) error {
+			if c.machine == "builtin:notes" && c.node == g.followers[1].name {
+				return errors.New("not here")
+			}
+			return nil
+		})
+		if _, err := g.revert(false); HappenedOf(err) != No || !strings.Contains(err.Error(), "not here") {
+			t.Errorf("the revert: %v", err)
+		}
+		g.allRun("builtin:notes2", "saved later")
+	})
+}
+
+func TestRevertBehindAnotherUpgradeIsRefused(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		g.upgraded()
+		g.on(func(_ context.Context, c hookedCall) error {
+			if c.machine != "builtin:notes" || c.node != g.followers[1].name {
+				return nil
+			}
+			_, err := g.upgrade(g.leader, "builtin:notes3")
+			return err
+		})
+		if _, err := g.revert(false); HappenedOf(err) != No || !strings.Contains(err.Error(), "has changed its machine") {
+			t.Errorf("the revert: %v", err)
+		}
+		g.allRun("builtin:notes3", "saved later")
+	})
+}
+
+func TestRevertThatCannotBeLoadedIsCalledOff(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		g.upgraded()
+		g.on(failLoads)
+		if _, err := g.revert(false); HappenedOf(err) != Maybe {
+			t.Fatalf("the revert: %v", err)
+		}
+		at := g.awaitHaltAtRestore()
+		g.must(g.leader.Resolve(g.ctx(time.Minute), "notes", service.Resolution{At: at, Skip: true}))
+		g.propose(g.leader, "notes", "on")
+		g.allRun("builtin:notes2", "saved later on")
+	})
+}

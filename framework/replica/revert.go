@@ -1,0 +1,98 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/storage"
+)
+
+// A revert is a restore of the state that was kept at an upgrade (upgrade_kept.go), whose entry also names the machine
+// that wrote it. One entry does both, because neither machine may be able to load the other's state.
+
+// OpenKept opens this replica's backup of the state from before the upgrade at a position. It returns ErrConflict if there is none.
+func (g *Group) OpenKept(upgrade engine.Position) (io.ReadCloser, error) {
+	if err := g.a.checkGate(life.Export); err != nil {
+		return nil, engine.ErrConflict.Because("%s", engine.AsError(err).Message)
+	}
+	if k := g.a.kept.Load(); k.isUnfinished() && k.since == upgrade {
+		return nil, engine.ErrConflict.Because("it is still being written")
+	}
+	files, err := g.a.home.fs.List(g.a.home.dir)
+	if err != nil {
+		return nil, engine.ErrConflict.Because("%s", err)
+	}
+	for _, f := range files {
+		var number uint64
+		var at engine.Position
+		if _, err := fmt.Sscanf(f.Name(), keptName+"\n", &number, &at); err == nil && at == upgrade {
+			return storage.Open(g.a.home.fs, g.a.home.path(f.Name()))
+		}
+	}
+	return nil, engine.ErrConflict.Because("there is no such file")
+}
+
+// A Revert returns a group to the machine and the state from before an upgrade. Its methods are for the leader.
+type Revert struct {
+	service.RevertReport
+	history engine.UUID // of the kept state, as users see it
+}
+
+// PlanRevert reads the beginning of what [Group.OpenKept] has returned on some member. "from" is the machine that the
+// upgrade has brought.
+func (g *Group) PlanRevert(from string, kept io.Reader) (Revert, error) {
+	backup, state, err := statefile.ReadHead(kept)
+	if err != nil {
+		return Revert{}, err
+	}
+	r := Revert{history: backup.History}
+	r.From, r.To, r.Number, r.Saved = from, cmp.Or(state.Active.Name, g.cfg.MachineName), state.Number, backup.Taken
+	if backup.GroupID != g.cfg.Identity.ID || r.To == "" || r.To == from {
+		return Revert{}, errors.New("the file is not from before that upgrade")
+	}
+	r.countDiscarded(g)
+	return r, nil
+}
+
+func (r *Revert) countDiscarded(g *Group) {
+	r.Discarded = -1
+	if _, number, _, history := g.a.progress.get(); history == r.history && number >= r.Number {
+		r.Discarded = int64(number - r.Number)
+	}
+}
+
+// Stage is [Group.StageRestore] for the whole of the kept state. It is tried on the earlier machine.
+func (r *Revert) Stage(ctx context.Context, g *Group, kept io.Reader) (hash [32]byte, err error) {
+	hash, _, err = g.a.stage(ctx, kept, beforeTheUpgrade)
+	return hash, err
+}
+
+// StageReverted is [Group.StagePayload] for the payload of a revert.
+func (g *Group) StageReverted(ctx context.Context, hash [32]byte, r io.Reader) error {
+	return g.stagePayload(ctx, hash, r, onItsOwnMachine)
+}
+
+// Commit is [Group.RestoreStaged] for a revert, and completes its report. It returns ErrConflict if the group no
+// longer runs the machine From.
+func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error) {
+	if err := g.readyForRestore(ctx, hash); err != nil {
+		return err
+	}
+	if !g.a.allRead(level.Reverts) {
+		return engine.ErrUnsupported.Because("a revert needs feature level %d: see 'diarchy upgrade status'; nothing was changed", level.Reverts)
+	}
+	r.countDiscarded(g)
+	entry := codec.Restore{Hash: hash, History: drawHistory(), TriedOn: &r.From, Machine: r.To}
+	receipt, err := g.proposer.control(ctx, entry.Encode())
+	r.Begins = receipt.Token
+	return err
+}
