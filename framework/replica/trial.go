@@ -199,13 +199,14 @@ type trialRun struct {
 	old, next trialCopy               // "old" only for a rehearsal, or to count rows
 	oldFailed bool                    // "old" could not be started or loaded
 	rep       service.TrialReport
-	pause     service.UpgradePause
+	pause     service.UpgradePause // of an upgrade that copies the state
 	cleanups  []func()
 }
 
 // A trialCopy is a machine whose state is thrown away. It may be closed more than once.
 type trialCopy struct {
 	script.Player
+	dir   string
 	close func()
 }
 
@@ -233,8 +234,8 @@ func (r *trialRun) run(ctx context.Context) (err error) {
 	r.progress.enter("checking the invariant")
 	r.rep.InvariantChecked, began = r.next.Opened.Invariant != nil, time.Now()
 	lives := r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{}))
-	if r.pause.Invariant = time.Since(began); !r.Replay {
-		r.rep.Pause = &r.pause
+	if r.pause.Invariant = time.Since(began); r.DryRun && !r.Replay {
+		r.rep.Pause = r.pauseAtSwitch(ctx)
 	}
 	if lives && r.rehearses {
 		r.rehearse(ctx)
@@ -280,7 +281,7 @@ func (r *trialRun) open(ctx context.Context, machine string) (c trialCopy, _ err
 		remove()
 		return c, err
 	}
-	c.Machine, c.Opened = triedMachine{m}, opened
+	c.Machine, c.Opened, c.dir = triedMachine{m}, opened, dir
 	c.close = sync.OnceFunc(func() {
 		_ = m.Close()
 		remove()

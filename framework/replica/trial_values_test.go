@@ -17,7 +17,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-const stepTakes, invariantTakes = 17 * time.Second, 3 * time.Second
+const stepTakes, stepTakesInPlace, invariantTakes = 17 * time.Second, 11 * time.Second, 3 * time.Second
 
 // A wallet is a database with one value, which each command raises. The words in its version say what it is like. Only
 // "first" and "mended" have no new step.
@@ -31,7 +31,8 @@ type wallet struct {
 // wallets is shared by all machines of a test.
 type wallets struct {
 	dumps     atomic.Int64 // for a trial
-	noFirst   atomic.Bool  // the version "first" does not start
+	passFiles bool
+	noFirst   atomic.Bool // the version "first" does not start
 	running   atomic.Int64
 	inItsStep func()
 }
@@ -46,8 +47,18 @@ func (m *wallet) steps() int {
 }
 
 func (m *wallet) Open(context.Context) (fsm.Opened, error) {
+	var takeOver fsm.TakeOver
+	if m.passFiles {
+		takeOver = func(_ context.Context, r fsm.TakeOverRequest) (bool, error) {
+			if r.Step == fsm.PrepareTakeOver {
+				time.Sleep(stepTakesInPlace)
+			}
+			return true, nil
+		}
+	}
 	return fsm.Opened{
-		Name: "wallet", Version: m.version, Capabilities: fsm.Capabilities{SQL: true, KeepsValues: !m.is("released")},
+		TakeOver: takeOver, Name: "wallet", Version: m.version,
+		Capabilities: fsm.Capabilities{SQL: true, Durable: m.passFiles, KeepsValues: !m.is("released")},
 		Select: func(context.Context, fsm.Statement) (fsm.Selection, error) {
 			return fsm.Selection{Rows: []json.RawMessage{fmt.Appendf(nil, "[%d]", m.steps())}}, nil
 		},
@@ -182,6 +193,21 @@ func TestDryRunShowsItsStageAndTellsThePause(t *testing.T) {
 		}
 		if s := r.g.Status().Machine.Trial; s != nil {
 			t.Errorf("afterwards: %+v", s)
+		}
+	})
+}
+
+func TestPauseOfATakeoverHasOnlyItsSteps(t *testing.T) {
+	withWallet(t, func(t *testing.T, r *rig, all *wallets) {
+		r.close()
+		all.passFiles = true
+		r.open()
+		r.mustAdd(1, service.Session{})
+		for version, want := range map[string]service.UpgradePause{"mended": {}, "careful": {Steps: stepTakesInPlace, Invariant: invariantTakes}} {
+			_, rep, err := Trial{Machine: version, CompareFields: true, UpgradeOptions: service.UpgradeOptions{DryRun: true}}.Run(t.Context(), r.g)
+			if err != nil || *rep.Pause != want {
+				t.Errorf("%s: %+v, %v", version, rep, err)
+			}
 		}
 	})
 }

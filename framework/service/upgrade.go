@@ -38,7 +38,7 @@ type TrialReport struct {
 	Migrated bool `json:"migrated,omitempty"`
 	NewSteps int  `json:"new_steps,omitempty"`
 	Reloaded bool `json:"reloaded,omitempty"`
-	// Pause is how long commands will wait at the switch, by the trial. It is nil with UpgradeOptions.Replay.
+	// Pause is how long commands will wait at the switch, by the trial. Only a dry run without Replay has it.
 	Pause *UpgradePause `json:"pause,omitempty"`
 	// Warnings do not stop the upgrade.
 	Warnings []string `json:"warnings,omitempty"`
