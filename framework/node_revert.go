@@ -24,7 +24,7 @@ func (n *Node) Revert(ctx context.Context, group string, dryRun bool) (rep servi
 		return rep, err
 	}
 	if n.views.Get().State.FeatureLevel() < level.Reverts {
-		return rep, engine.ErrUnsupported.Because("a revert needs feature level %d: see 'diarchy upgrade status'; nothing was changed", level.Reverts)
+		return rep, engine.ErrUnsupported.Because("a revert needs feature level %d: see 'diarchy upgrade status'", level.Reverts)
 	}
 	rep, err = route(ctx, n.router, t,
 		func(g *replica.Group) (service.RevertReport, error) {
@@ -46,7 +46,8 @@ func (s *peerService) Revert(ctx context.Context, q *peerpb.RevertRequest) (*pee
 }
 
 // revert runs on the leader. It takes the kept state from the first member that has a whole one, beginning with its own.
-func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *replica.Group, dryRun bool) (none service.RevertReport, _ error) {
+func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *replica.Group, dry bool) (service.RevertReport, error) {
+	var none service.RevertReport
 	s := g.EngineStatus()
 	if s.Role != engine.RoleLeader {
 		return none, replica.NotLeader(s)
@@ -69,7 +70,7 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 			return err
 		})
 		if err == nil {
-			if err := co.admitEarlier(ctx, info, r.To); err != nil || dryRun {
+			if err := co.admitEarlier(ctx, info, r.To); err != nil || dry {
 				return r.RevertReport, err
 			}
 			err = kept.read(ctx, func(file io.Reader) (err error) {
@@ -98,7 +99,9 @@ func (co *coordinator) admitEarlier(ctx context.Context, info *service.GroupInfo
 	return nil
 }
 
-func (co *coordinator) commitRevert(ctx context.Context, info *service.GroupInfo, g *replica.Group, r *replica.Revert, hash [32]byte) error {
+func (co *coordinator) commitRevert(ctx context.Context, info *service.GroupInfo, g *replica.Group,
+	r *replica.Revert, hash [32]byte,
+) error {
 	if err := co.tellDeployed(ctx, info, g); err != nil {
 		return err
 	}

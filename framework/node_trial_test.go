@@ -104,7 +104,8 @@ func TestDryRunOfAnUpgrade(t *testing.T) {
 			"three":   "[after command 2, `b`, an invariant is broken: 4 notes] 2 0",
 		} {
 			rep, err := n.UpgradeWith(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{DryRun: true})
-			if err != nil || rep.Number != 0 || !rep.Trial.FieldsCompared || !rep.Trial.InvariantChecked || !strings.Contains(fmt.Sprint(rep.Trial), want) {
+			if err != nil || rep.Number != 0 || !rep.Trial.FieldsCompared || !rep.Trial.InvariantChecked ||
+				!strings.Contains(fmt.Sprint(rep.Trial), want) {
 				t.Errorf("%s: %v, %v", version, rep.Trial, err)
 			}
 		}

@@ -46,7 +46,8 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group string, co
 		return err
 	}
 	if !confirmed {
-		return usagef("group %s would return to %s; that discards %s. To go on, repeat its name: --confirm %[1]s", group, revertedTo(r), discarded(r))
+		return usagef("group %s would return to %s; that discards %s. To go on, repeat its name: --confirm %[1]s",
+			group, revertedTo(r), discarded(r))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "returning to %s\n", revertedTo(r))
 	if cmd.Flags().Changed("timeout") { // otherwise it may take as long as the state needs, like a restore

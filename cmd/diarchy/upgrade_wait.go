@@ -60,7 +60,8 @@ func (t *target) whileUpgrading(ctx context.Context, cmd *cobra.Command, group s
 	case context.Cause(ctx) == errNoProgress:
 		return fmt.Errorf("no replica has shown progress for %s%s; --timeout waits for a fixed time instead: %w", t.timeout, w.problem, err)
 	case w.doing != "" && time.Until(deadline) < time.Second: // a node answers just before the deadline
-		return fmt.Errorf("--timeout %s has ended the wait (%s); without it, the command waits as long as there is progress: %w", limit, w.doing, err)
+		return fmt.Errorf("--timeout %s has ended the wait (%s); without it, the command waits as long as there is progress: %w",
+			limit, w.doing, err)
 	}
 	return err
 }

@@ -38,7 +38,8 @@ func TestUpgradeWaitsWhileThereIsProgress(t *testing.T) {
 			}, nil
 		}}, server.Config{})
 		c.Form()
-		if _, err := n.Node.Ensure(t.Context(), service.GroupSpec{Name: "g", Engine: "vsr", Machine: "builtin:kv", Replicas: 1}); err != nil {
+		spec := service.GroupSpec{Name: "g", Engine: "vsr", Machine: "builtin:kv", Replicas: 1}
+		if _, err := n.Node.Ensure(t.Context(), spec); err != nil {
 			t.Fatal(err)
 		}
 		expect := func(command string, fails bool, parts ...string) {

@@ -88,7 +88,7 @@ func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error
 		return err
 	}
 	if !g.a.allRead(level.Reverts) {
-		return engine.ErrUnsupported.Because("a revert needs feature level %d: see 'diarchy upgrade status'; nothing was changed", level.Reverts)
+		return engine.ErrUnsupported.Because("a revert needs feature level %d: see 'diarchy upgrade status'", level.Reverts)
 	}
 	r.countDiscarded(g)
 	entry := codec.Restore{Hash: hash, History: drawHistory(), TriedOn: &r.From, Machine: r.To}

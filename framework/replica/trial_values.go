@@ -118,7 +118,7 @@ func (r *trialRun) reload(ctx context.Context) (*census.Tables, error) {
 			return after.census, nil
 		}
 	}
-	return nil, fmt.Errorf("after its migrations, the new version cannot write a snapshot and load it, as backups and new replicas need: %w", err)
+	return nil, fmt.Errorf("after its migrations, the new version cannot save and load its state, as backups need: %w", err)
 }
 
 func (r *trialRun) noteLoss(lost error, stops bool) {

@@ -218,7 +218,7 @@ func TestRevertThatCannotBeLoadedHalts(t *testing.T) {
 		ctx, cancel := waitContext()
 		defer cancel()
 		_ = back.Commit(ctx, r.g, hash)
-		time.Sleep(time.Second)
+		_ = r.g.awaitChange(ctx, func() bool { return r.g.Status().Machine.State == "halted" })
 		if m := r.g.Status().Machine; m.State != "halted" || m.Machine != "2" || !m.Halted.Restore {
 			t.Errorf("%+v", m)
 		}

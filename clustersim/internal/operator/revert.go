@@ -34,7 +34,9 @@ func RevertKinds(o *Operator) []world.Kind {
 }
 
 // upgradeAndRevert returns the answers of the commands that have succeeded.
-func (o *Operator) upgradeAndRevert(ctx context.Context, r *rand.Rand, s *pb.GroupStatusResponse) (up *pb.UpgradeResponse, back *pb.RevertResponse) {
+func (o *Operator) upgradeAndRevert(ctx context.Context, r *rand.Rand, s *pb.GroupStatusResponse) (
+	up *pb.UpgradeResponse, back *pb.RevertResponse,
+) {
 	group, to := nameOf(s), ledger.NewMachine
 	if ledger.VersionOf(s.GetInfo().GetSpec().GetMachine()) == ledger.VersionOf(to) {
 		to = ledger.OldMachine
@@ -101,7 +103,7 @@ func (o *Operator) checkRevert(cl *client.Client, before *pb.GroupStatusResponse
 	now, _ := status(ctx, cl, group)
 	for _, r := range now.GetReplicas() {
 		if m := r.GetMachine(); r.GetHistory() == begun.String() && m.GetState() == "running" && m.GetVersion() != was.GetVersion() {
-			o.w.Fail(RevertReturns, "%s on %s has the reverted state with version %s, and not %s", group, r.GetName(), m.GetVersion(), was.GetVersion())
+			o.w.Fail(RevertReturns, "%s on %s is reverted to version %s, not %s", group, r.GetName(), m.GetVersion(), was.GetVersion())
 		}
 	}
 }

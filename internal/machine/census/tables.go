@@ -135,7 +135,8 @@ func CompareTables(before, after *Tables, drop []string) error {
 	if len(list) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w in its migrations: %s. Let them keep it, or, if this is meant, add --drop-field '%s'", ErrLost, shortList(list), first)
+	return fmt.Errorf("%w in its migrations: %s. Let them keep it, or, if this is meant, add --drop-field '%s'",
+		ErrLost, shortList(list), first)
 }
 
 // movedAway reports whether a column's values are in another now.
