@@ -54,9 +54,10 @@ func (n *Node) TryBackup(ctx context.Context, group engine.UUID, archive io.Read
 	return "", errors.New(strings.Join(refusals, "; "))
 }
 
-func (n *Node) tryBackupOn(ctx context.Context, id engine.NodeID, group engine.UUID, archive *io.SectionReader) (failure string, err error) {
+func (n *Node) tryBackupOn(ctx context.Context, id engine.NodeID, group engine.UUID, archive *io.SectionReader) (string, error) {
 	if id != n.cfg.ID {
-		err = n.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
+		var failure string
+		err := n.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
 			failure, err = p.SendTrial(ctx, group, archive, archive.Size())
 			return err
 		})

@@ -106,7 +106,8 @@ func TestABackupIsTriedOnASpareMachine(t *testing.T) {
 		h, err := others[0].ClusterHealth(r.ctx(time.Minute))
 		r.must(err)
 		found := slices.DeleteFunc(h.Problems, func(p service.Problem) bool { return p.Name != "backup-unloadable" })
-		if h.Well || len(found) != 1 || !strings.HasSuffix(found[0].Text, "a bad note") || !slices.Equal(found[0].Groups, []string{"notes"}) {
+		if h.Well || len(found) != 1 || !strings.HasSuffix(found[0].Text, "a bad note") ||
+			!slices.Equal(found[0].Groups, []string{"notes"}) {
 			t.Errorf("the problems are %+v", found)
 		}
 	})

@@ -36,12 +36,21 @@ func loadsWhatAFileHolds(t *testing.T, path probeProgram) {
 		mayBeRefused bool
 		findings     string
 	}{
-		"a generated column":  {table: "(id integer primary key autoincrement, body text)", steps: addKind, findings: noJSON},
-		"a default":           {table: "(body)", steps: addFlag + "; create index by_flag on u (flag)"},
-		"the only column":     {table: "(body)", steps: addFlag + "; alter table u drop body"},
-		"a text for a number": {table: "(body text) strict", steps: "; alter table u add n integer default 'x'", mayBeRefused: true, findings: "…"},
-		"null for not null":   {table: "(body)", steps: "; alter table u add n not null default (cast(null as text))", mayBeRefused: true, findings: "…"},
-		"a default in strict": {table: "(body any, n real default 1) strict", steps: addFlag + "; alter table u add a any default '1'", mayBeRefused: true, findings: "…"},
+		"a generated column": {table: "(id integer primary key autoincrement, body text)", steps: addKind, findings: noJSON},
+		"a default":          {table: "(body)", steps: addFlag + "; create index by_flag on u (flag)"},
+		"the only column":    {table: "(body)", steps: addFlag + "; alter table u drop body"},
+		"a text for a number": {
+			table: "(body text) strict", steps: "; alter table u add n integer default 'x'",
+			mayBeRefused: true, findings: "…",
+		},
+		"null for not null": {
+			table: "(body)", steps: "; alter table u add n not null default (cast(null as text))",
+			mayBeRefused: true, findings: "…",
+		},
+		"a default in strict": {
+			table: "(body any, n real default 1) strict", steps: addFlag + "; alter table u add a any default '1'",
+			mayBeRefused: true, findings: "…",
+		},
 		"columns on each other": {
 			table:    "(body text primary key collate nocase, n default 1, unique (n, body)) without rowid",
 			steps:    addKind + addFlag + "; alter table u add more as (flag || kind); alter table u add r real default 2",
@@ -72,8 +81,9 @@ func loadsWhatAFileHolds(t *testing.T, path probeProgram) {
 			}
 			// The table has its own definition again, so commands do the same on both.
 			for _, command := range []string{
-				"select * from u where body <> ''", "select typeof(flag), count(*) from u where flag = 0 or flag = '0'", "select a, b from u",
-				"insert into u (body) values ('bad')", `insert into u (body) values ('{"kind":"b"}')`, "update u set body = '1' where body = ''",
+				"select * from u where body <> ''", "select typeof(flag), count(*) from u where flag = 0 or flag = '0'",
+				"select a, b from u", "insert into u (body) values ('bad')", `insert into u (body) values ('{"kind":"b"}')`,
+				"update u set body = '1' where body = ''",
 			} {
 				loaded.run(source.run("…", command), command)
 			}
@@ -87,7 +97,8 @@ func loadsASpoiltSnapshot(t *testing.T, path probeProgram) {
 	p := path.start(t, nil)
 	snapshot := strings.NewReplacer(
 		`"CREATE INDEX diarchy_calls_caller`, `"CREATE TABLE u (body text, n integer default 'x', flag text default false, `+
-			`none text not null default (cast(null as text)), kind text as (json_extract(body, '$.kind'))) strict",`+"\n"+`"CREATE INDEX diarchy_calls_caller`,
+			`none text not null default (cast(null as text)), kind text as (json_extract(body, '$.kind'))) strict",`+
+			"\n"+`"CREATE INDEX diarchy_calls_caller`,
 		"]}\n}}\n", "]},\n"+`"u":{"columns":["rowid","body","n","flag","none"],"rows":[`+"\n"+`[1,"","x",0,null]`+"\n]}\n}}\n",
 	).Replace(p.rows())
 	check(t, p.restore(snapshot))
@@ -97,7 +108,8 @@ func loadsASpoiltSnapshot(t *testing.T, path probeProgram) {
 }
 
 func loadsTheLongestRow(t *testing.T, path probeProgram) {
-	p := path.start(t, all{"create table u (v); insert into u values (zeroblob(16777000)); alter table u add note text default '" + strings.Repeat("x", 1000) + "'"})
+	addNote := "alter table u add note text default '" + strings.Repeat("x", 1000) + "'"
+	p := path.start(t, all{"create table u (v); insert into u values (zeroblob(16777000)); " + addNote})
 	check(t, p.restore(p.rows()))
 	p.ask("16777000|1000", "select length(v), length(note) from u")
 }
@@ -175,7 +187,8 @@ func findsDamage(t *testing.T, path probeProgram) {
 	s := p.capture(t.Context())
 	_, written := s.WriteTo(io.Discard)
 	s.Release()
-	for call, err := range map[string]error{"a query": queried, "a query that catches": caught, "a SELECT": selected, "a snapshot": written} {
+	calls := map[string]error{"a query": queried, "a query that catches": caught, "a SELECT": selected, "a snapshot": written}
+	for call, err := range calls {
 		if !errors.Is(err, fsm.ErrDamaged) || errors.Is(err, fsm.ErrLost) {
 			t.Errorf("%s: %v", call, err)
 		}
@@ -204,7 +217,8 @@ func findsDamage(t *testing.T, path probeProgram) {
 // checksBesideCommands has a check that would take minutes: it computes a costly column for each row.
 func checksBesideCommands(t *testing.T, path probeProgram) {
 	costly := "instr(hex(zeroblob(5000 + v % 2)), hex(zeroblob(2500)) || '1')" + strings.Repeat(" + v", 150)
-	p := path.start(t, all{"create table u (v); " + numbers(500_000) + "insert into u select i from n; alter table u add c integer as (" + costly + ")"})
+	fill := numbers(500_000) + "insert into u select i from n"
+	p := path.start(t, all{"create table u (v); " + fill + "; alter table u add c integer as (" + costly + ")"})
 	ctx, cancel := context.WithCancel(t.Context())
 	ended := make(chan error, 1)
 	go func() {

@@ -98,6 +98,21 @@ func TestABackupCountsOnceItIsLoaded(t *testing.T) {
 	})
 }
 
+func TestMarksInS3(t *testing.T) {
+	s, err := OpenStore("s3://backups/prod", s3Server(t))
+	if err != nil {
+		t.Fatal(err)
+	}
+	fails := func(context.Context, engine.UUID, io.ReaderAt, int64) (string, error) { return "a bad row", nil }
+	if _, _, err := SaveTo(t.Context(), newCluster("orders"), s, SaveOptions{Try: fails}); err != nil {
+		t.Fatal(err)
+	}
+	files, err := s.List(t.Context())
+	if got := unloadableIn(t.Context(), s, files, nil); err != nil || len(files) != 1 || len(got) != 1 || got[0].Group != "orders" {
+		t.Errorf("the store has %v, in which %v have failed: %v", files, got, err)
+	}
+}
+
 func TestAgeDeletesNoBackupWhileAGroupHasFailed(t *testing.T) {
 	now := time.Now()
 	files := []File{
