@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"io"
+	"path/filepath"
 	"testing"
 	"testing/iotest"
 	"testing/synctest"
@@ -13,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
@@ -194,4 +196,27 @@ func TestPayloadIsKeptOnlyIfItPassesItsTest(t *testing.T) {
 		}
 		f.Close()
 	})
+}
+
+func TestKeptStateIsWrittenWhereItStays(t *testing.T) {
+	home := t.TempDir()
+	open := func() *Store {
+		s, err := New(storage.OS, filepath.Join(home, "staged"), nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return s
+	}
+	f, err := open().Temp(KeptState)
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Remove()
+	if err := f.stream.Close(); err != nil || filepath.Dir(f.stream.Name()) != home {
+		t.Errorf("it is in %s: %v", f.stream.Name(), err)
+	}
+	open()
+	if left, _ := filepath.Glob(filepath.Join(home, "tmp-*")); len(left) > 0 {
+		t.Errorf("a restart leaves %v", left)
+	}
 }

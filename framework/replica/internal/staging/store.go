@@ -29,7 +29,11 @@ type Store struct {
 	tried  map[[32]byte]string          // the machine that has last loaded this payload in a trial
 }
 
-const stagingTemp = "tmp-"
+const (
+	stagingTemp = "tmp-"
+	// A kept state ends in the directory above the store's, and storage.FS renames only within one directory.
+	keptTemp = stagingTemp + "kept-"
+)
 
 // New makes the directory, and removes the temporary files of an earlier process. The budget may be nil.
 func New(fsys storage.FS, dir string, budget *Budget) (*Store, error) {
@@ -37,13 +41,17 @@ func New(fsys storage.FS, dir string, budget *Budget) (*Store, error) {
 	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
 		return s, err
 	}
-	files, err := s.fs.List(s.dir)
+	return s, cmp.Or(s.removeTemps(s.dir, stagingTemp), s.removeTemps(filepath.Dir(s.dir), keptTemp))
+}
+
+func (s *Store) removeTemps(dir, prefix string) error {
+	files, err := s.fs.List(dir)
 	for _, f := range files {
-		if strings.HasPrefix(f.Name(), stagingTemp) {
-			_ = s.fs.Remove(filepath.Join(s.dir, f.Name())) // an earlier process was still writing it
+		if strings.HasPrefix(f.Name(), prefix) {
+			_ = s.fs.Remove(filepath.Join(dir, f.Name())) // an earlier process was still writing it
 		}
 	}
-	return s, err
+	return err
 }
 
 func (s *Store) path(hash [32]byte) string {
@@ -52,11 +60,14 @@ func (s *Store) path(hash [32]byte) string {
 
 // Temp creates a temporary file.
 func (s *Store) Temp(kind Kind) (*File, error) {
-	prefix := stagingTemp
-	if kind == Spooled { // the only kind that may stay while the group is idle
+	dir, prefix := s.dir, stagingTemp
+	switch kind {
+	case Spooled: // the only kind that may stay while the group is idle
 		prefix += "spool-"
+	case KeptState:
+		dir, prefix = filepath.Dir(s.dir), keptTemp
 	}
-	stream, err := storage.CreateTemp(s.fs, s.dir, prefix)
+	stream, err := storage.CreateTemp(s.fs, dir, prefix)
 	if err != nil {
 		return nil, err
 	}
