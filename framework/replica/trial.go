@@ -77,8 +77,7 @@ func (t Trial) advise(err error, to codec.Successor) error {
 	}
 	switch e := engine.AsError(err); {
 	case strings.Contains(e.Message, cannotWrite) && !t.Replay && t.At == 0:
-		return engine.ErrInvalid.Because("%s. As a last resort, --replay lets the new version execute the log since the last snapshot",
-			e.Message)
+		return e.Because("%s. As a last resort, --replay lets the new version execute the log since the last snapshot", e.Message)
 	case errors.Is(err, engine.ErrInvalid) && len(to.DropFields) < len(t.DropFields):
 		return engine.ErrInvalid.Because("%s (a machine learns of --drop-field only from feature level %d on: see 'diarchy upgrade status')",
 			e.Message, level.UpgradeTerms)

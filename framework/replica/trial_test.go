@@ -6,6 +6,7 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -101,4 +102,12 @@ func TestKeptStateGivesWayWhenTheDiskRunsShort(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestRefusalWithoutAStateNamesReplay(t *testing.T) {
+	withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
+		s.spoil()
+		_, err := s.upgradeWith("mended", service.UpgradeOptions{})
+		s.expectRefusal(err, engine.ErrConflict, "--replay")
+	})
 }
