@@ -122,6 +122,7 @@ func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) erro
 	}
 	if r.Machine != "" {
 		a.kept.Store(nil)
+		a.state.announce(a.opened, a.st.active)
 		a.noSnapshots = false
 		defer a.changed()
 	}

@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -95,4 +96,11 @@ func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error
 	receipt, err := g.proposer.control(ctx, entry.Encode())
 	r.Begins = receipt.Token
 	return err
+}
+
+// announce names the machine of a revert before it serves. So no status has the new history with the machine that is gone.
+func (s *machineState) announce(o fsm.Opened, runs statefile.ActiveMachine) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.opened, s.active = o, runs
 }
