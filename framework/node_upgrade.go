@@ -81,6 +81,7 @@ func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *
 		if rep, err = co.tryMachine(ctx, info.ID, g, t); err != nil || o.DryRun {
 			return rep, err
 		}
+		co.expectUpgrade(ctx, info.ID, g, t, time.Since(began))
 		if rep.Number, err = t.Commit(ctx, g, upgradeTimeoutFactor*time.Since(began)); err != nil {
 			return rep, err
 		}

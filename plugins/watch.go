@@ -187,8 +187,9 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 		}
 		if dir := fsm.Dir(ctx); dir != "" && m.HasReaders() {
 			m.readers = newReaders(p, dir)
-			o.Select = m.readers.wal.Select(o.Select)
+			o.Select = m.gated(o.Select)
 		}
+		o.TakeOver = m.watchedTakeOver(o.TakeOver)
 		p.opened.Store(&o)
 	}
 	return o, err

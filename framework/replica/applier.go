@@ -88,6 +88,10 @@ type applier struct {
 	noSnapshots    bool            // the machine does not support snapshots
 	lostInHandover engine.Position // of the upgrade in which the machine was last lost while it captured its state
 
+	// The next version, if it is to take over the machine's files (takeover.go).
+	heir           *heir
+	failedTakeOver engine.Position // of the upgrade in which that has last cost the machine
+
 	// Machines that crash, or compute something else.
 	poison poison.Guard
 	skips  skipper

@@ -100,13 +100,15 @@ func (c machineCall) measure(stallAfter time.Duration) life.Call {
 }
 
 // heldMachine is a machine that has not been closed yet. The goroutine that detaches it
-// from machineState must close it. machineState.mu guards the fields below "spoiled".
+// from machineState must close it. machineState.mu guards the fields below "superseded".
 type heldMachine struct {
 	fsm.Machine
 	isSQL   atomic.Bool // its queries can take disk
 	spoiled atomic.Bool // its state may have effects of a command that is skipped
-	queries int
-	idle    chan struct{} // closed when queries falls to 0; nil unless a goroutine waits for that
+	// superseded: another version may have changed its files (takeover.go).
+	superseded atomic.Bool
+	queries    int
+	idle       chan struct{} // closed when queries falls to 0; nil unless a goroutine waits for that
 }
 
 // beginSkip takes the machine out of service, and voids the answers that it has not passed on yet.
@@ -133,9 +135,14 @@ func (s *machineState) awaitLoaded(ctx context.Context) error {
 
 // whileLoading returns a channel that is closed at the next change of the life, or nil unless the machine is loading.
 func (s *machineState) whileLoading() <-chan struct{} {
+	return s.changeIf(func() bool { return s.life.Load().IsLoading() })
+}
+
+// changeIf returns a channel that is closed at the next change of the life, or nil unless a condition holds under the lock.
+func (s *machineState) changeIf(holds func() bool) <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if !s.life.Load().IsLoading() {
+	if !holds() {
 		return nil
 	}
 	if s.nextLife == nil {

@@ -2,8 +2,11 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"fmt"
+	"math/rand/v2"
 	"path/filepath"
+	"strconv"
 	"strings"
 	"sync"
 
@@ -16,11 +19,11 @@ import (
 // forms of names, each with a random end:
 //
 //	machine-P-…   a machine of the group; its version has been active since position P
-//	trial-…       a machine that is only tried out
+//	trial-…       a machine that is only tried out, or the files that are passing to another version
 //
 // When a machine is replaced, its directory is abandoned: no other machine gets it, and it is
 // removed once the machine is closed, however long that takes. So two machines never share a
-// directory, even while both run (upgrade.go). No state is lost with a directory: all its data
+// directory, even while both run (upgrade.go), unless one passes it to the other (takeover.go). No state is lost with a directory: all its data
 // can be restored from snapshot and log.
 const (
 	machineDirPrefix = "machine-"
@@ -49,6 +52,47 @@ func (h *dirStore) create(prefix string) (string, error) {
 // give adds a machine's directory to the context of its Open.
 func (h *dirStore) give(ctx context.Context, dir string) context.Context {
 	return fsm.WithDir(ctx, h.home.outside(dir))
+}
+
+// A simulatedMachine keeps its files on the replica's own file system, so that a simulated power cut reaches them.
+type simulatedMachine interface {
+	UseDir(fs storage.FS, dir string)
+}
+
+// reaches reports whether a machine can use the replica's directories.
+func (h *dirStore) reaches(m fsm.Machine) bool {
+	_, isSimulated := m.(simulatedMachine)
+	return isSimulated || h.home.fs == storage.OS
+}
+
+// open opens a machine in a directory.
+func (h *dirStore) open(ctx context.Context, m fsm.Machine, dir string) (fsm.Opened, error) {
+	if s, ok := m.(simulatedMachine); ok {
+		s.UseDir(h.home.fs, dir)
+	}
+	return m.Open(h.give(ctx, dir))
+}
+
+// pass gives a directory to another version, and returns its new name. While "commit" changes its files, it has
+// a name that no machine is opened with. After an error it has its old name and content, or is gone.
+func (h *dirStore) pass(dir string, to statefile.ActiveMachine, commit func() error) (string, error) {
+	end := strconv.FormatUint(rand.Uint64(), 10)
+	nobodys, heirs := h.home.path(trialDirPrefix+end), h.home.path(dirPrefixOf(to)+end)
+	if err := h.home.fs.Rename(dir, nobodys); err != nil {
+		return "", err
+	}
+	if err := h.home.fs.SyncDir(h.home.dir); err != nil {
+		return "", errors.Join(err, h.home.fs.Rename(nobodys, dir))
+	}
+	err := commit()
+	if err == nil {
+		err = h.home.fs.Rename(nobodys, heirs)
+	}
+	if err != nil {
+		return "", errors.Join(err, h.home.fs.RemoveAll(nobodys))
+	}
+	_ = h.home.fs.SyncDir(h.home.dir) // without it, a power cut costs a restore of the snapshot
+	return heirs, nil
 }
 
 func dirPrefixOf(runs statefile.ActiveMachine) string {

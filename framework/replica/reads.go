@@ -209,9 +209,7 @@ func (b *readBatch) withoutMachine(err error) {
 
 // askAfterToken waits for the state that the token of the i-th query names, and then asks the machine.
 func (b *readBatch) askAfterToken(i int) {
-	alone := &readBatch{g: b.g, ctx: b.ctx, reads: b.reads[i : i+1], mayBlock: true,
-		done: func(_ int, a service.Answer, err error) { b.done(i, a, err) }}
-	alone.askUnless(b.g.barrier.awaitToken(b.ctx, b.reads[i].After))
+	b.only(i).askUnless(b.g.barrier.awaitToken(b.ctx, b.reads[i].After))
 }
 
 // indexes returns the numbers 0 to n-1 in a slice with capacity "room".
@@ -409,7 +407,9 @@ func (q *question) hold(a heldAnswer) bool {
 
 // pass returns an answer to the caller.
 func (q *question) pass(k int, value []byte, err error) {
-	if q.skips {
+	if q.machine.superseded.Load() {
+		go q.b.askHeir(q.read(k), q.machine)
+	} else if q.skips {
 		q.passUnlessSpoiled(k, value, err)
 	} else {
 		q.reply(k, value, err)

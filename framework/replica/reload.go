@@ -89,7 +89,7 @@ func (a *applier) open() error {
 	}
 	a.machine, a.machineGotTo = m, 0
 	a.state.attach(m)
-	if a.opened, err = m.Open(a.machineDirs.give(a.ctx, a.machineDir)); err != nil {
+	if a.opened, err = a.machineDirs.open(a.ctx, m, a.machineDir); err != nil {
 		return fmt.Errorf("open machine: %w", err)
 	}
 	a.noteCapabilities()

@@ -234,7 +234,7 @@ func (a *applier) switchMachine(d poison.Decision) error {
 		return err
 	}
 	a.st.switchedAt = poison.AddRecent(a.st.switchedAt, uint64(d.At))
-	a.activate(next)
+	a.activate(next, nil)
 	return nil
 }
 

@@ -82,6 +82,7 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 	if rule.leaves {
 		a.state.onBecause(rule.event, err)
 	}
+	a.closeHeir()
 	a.machine, a.opened = nil, withoutFuncs(a.opened)
 	a.captures.setHeld(false)
 	a.closeHeld(a.state.detach())

@@ -23,6 +23,8 @@ const diskCheckEvery = 250 * time.Millisecond
 var errFillsDisk = engine.ErrNoRoom.Because("the statement was ended, because the node is short of disk and a long one takes more: " +
 	"select less, or use a copy (see 'diarchy backup sqlite')")
 
+var errJustReplaced = engine.ErrMachineDown.Because("this replica's machine has just been replaced")
+
 // selectsMax is how many run at once. Those of the showcase, which has one at a time, do not count.
 const selectsMax = 2
 
@@ -64,7 +66,7 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 	defer s.state.release(h)
 	run, replaced := s.state.selectOf(h)
 	if replaced {
-		return fsm.Selection{}, engine.ErrMachineDown.Because("this replica's machine has just been replaced")
+		return fsm.Selection{}, errJustReplaced
 	} else if run == nil {
 		return fsm.Selection{}, engine.ErrUnsupported.Because("the machine of group %q keeps no database, so it has no SQL: send it a query", s.cfg.Identity.Name)
 	}
@@ -84,6 +86,8 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 	}()
 	found, err := run(watched, statement)
 	switch {
+	case h.superseded.Load():
+		err = errJustReplaced
 	case err == nil:
 		return found, nil
 	case errors.Is(context.Cause(watched), engine.ErrNoRoom):

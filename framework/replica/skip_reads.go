@@ -57,6 +57,12 @@ func (q *question) passUnlessSpoiled(k int, value []byte, err error) {
 	}()
 }
 
+// only returns a batch of the i-th query, for a goroutine of its own.
+func (b *readBatch) only(i int) *readBatch {
+	return &readBatch{g: b.g, ctx: b.ctx, reads: b.reads[i : i+1], mayBlock: true,
+		done: func(_ int, a service.Answer, err error) { b.done(i, a, err) }}
+}
+
 // askNextMachine asks the i-th query when the machine of a skip has loaded its state. It does not block.
 func (b *readBatch) askNextMachine(i int) {
 	p := &b.g.a.putOff

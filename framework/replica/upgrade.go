@@ -95,6 +95,16 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	}
 	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
 	defer a.state.upgrade.Store(nil)
+	if untried == nil && a.takesOver(to, at) {
+		switch outcome, err = a.passFiles(&ahead, up, outcome); {
+		case err == errMustCopy:
+		case err != nil || outcome == outcomeAbort:
+			return aborted, err
+		default:
+			a.serve()
+			return nil, nil
+		}
+	}
 	var next *successor
 	if untried != nil && outcome == outcomePending {
 		next = refusedSuccessor(untried)
@@ -111,7 +121,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 		a.discardSuccessor(next)
 		return nil, fmt.Errorf("the group has switched to machine %s at position %d, but this replica cannot: %w", up.Machine, at, next.err)
 	}
-	a.activate(next)
+	a.activate(next, nil)
 	a.serve()
 	return nil, nil
 }
@@ -130,7 +140,7 @@ func (a *applier) checkBasis(tried *codec.Basis) error {
 }
 
 // awaitUpgradeOutcome returns the outcome of an upgrade from the log. After a commit
-// it also waits until this replica's new machine is ready or has failed.
+// it also waits until this replica's new machine is ready or has failed. It does not wait beyond the end of a mere start.
 func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, next *successor, outcome upgradeOutcome) (upgradeOutcome, error) {
 	prepared := next.done
 	show := func() {
@@ -152,7 +162,9 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 				return outcome, fmt.Errorf("%w: its state was replaced while machine %s was being prepared", fsm.ErrLost, up.Machine)
 			}
 		case <-prepared:
-			prepared = nil
+			if prepared = nil; next.onlyStarts {
+				return outcome, nil
+			}
 			if up.Ready = next.err == nil; next.err != nil {
 				up.Err = next.err.Error()
 				a.log.Warn("the new machine cannot take over here", "machine", up.Machine, "err", next.err)
@@ -216,6 +228,8 @@ type successor struct {
 	err     error
 	done    chan struct{}
 	cancel  context.CancelFunc
+	// onlyStarts belongs to the applier. It says that the machine has yet to get a state when "done" is closed.
+	onlyStarts bool
 }
 
 // refusedSuccessor is one that has failed before it was started.
@@ -328,13 +342,13 @@ func (s *shared) openSuccessor(ctx context.Context, name, dir, ownName string) (
 	if err != nil {
 		return nil, fsm.Opened{}, fmt.Errorf("start machine %s: %w", name, err)
 	}
-	opened, err := m.Open(s.machineDirs.give(ctx, dir))
+	opened, err := s.machineDirs.open(ctx, m, dir)
 	switch {
 	case err != nil:
 		err = fmt.Errorf("open machine %s: %w", name, err)
 	case opened.Name != ownName:
 		err = engine.ErrInvalid.Because("%s is the machine %q, the group's machine is %q", name, opened.Name, ownName)
-	case opened.Capabilities.Durable && s.home.outside(dir) == "":
+	case opened.Capabilities.Durable && !s.machineDirs.reaches(m):
 		err = engine.ErrUnsupported.Because("%s keeps its state on disk, and this replica has no directory for it", name)
 	default:
 		return m, opened, nil
@@ -371,8 +385,9 @@ func copyState(ctx context.Context, from *statefile.PayloadWriter, to fsm.Machin
 }
 
 // activate replaces the machine by its successor. The old machine is closed when its
-// state is saved (upgrade_kept.go) and its queries have ended.
-func (a *applier) activate(s *successor) {
+// state is saved (upgrade_kept.go) and its queries have ended. "before" is nil unless it has passed its files on.
+func (a *applier) activate(s *successor, before *capturedMachine) {
+	a.closeHeir() // of another upgrade, which has not come
 	old, remove := a.state.replace(s.machine, s.opened), a.machineDirs.abandon(a.machineDir)
 	previous, kept := a.machine, &keptState{since: s.active.Since, done: make(chan struct{})}
 	a.kept.Store(kept)
@@ -384,7 +399,12 @@ func (a *applier) activate(s *successor) {
 	a.schedule.Urge(s.active.Since) // so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.opened.Version, "number", a.st.number)
 	a.closing.Go(func() {
-		kept.save(a.shared, previous, s.state)
+		if before != nil {
+			previous = before
+		}
+		if kept.save(a.shared, previous, s.state); before != nil {
+			before.Release()
+		}
 		a.closeHeld(old)
 		remove()
 	})

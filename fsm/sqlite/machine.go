@@ -44,7 +44,7 @@ type Config[C, R any] struct {
 	Name, Version string
 
 	// Migrations make the schema. Add steps at the end, and never change one that has run. A group runs new steps
-	// in an upgrade, on a copy of its database, so one that fails changes nothing.
+	// in an upgrade, in one transaction, so one that fails changes nothing.
 	Migrations []Migration
 
 	// Handle executes one command. With [fsm.ErrLater], which [Calls.Wait] returns, its changes stay and its
@@ -123,6 +123,9 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
 			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true, CanonicalSnapshots: true,
 		},
+	}
+	if fsm.Dir(ctx) != "" && store.CanShare {
+		o.TakeOver = m.takeOver
 	}
 	if c.Invariant != nil {
 		o.Invariant = m.invariant

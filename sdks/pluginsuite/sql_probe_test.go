@@ -49,6 +49,7 @@ import (
 //
 // PROBE_MIGRATIONS is a JSON array of steps: a string is SQL, and an array is a function that runs these statements. PROBE_VERSION
 // is the version, or else that is "1". With PROBE_IMPORTS, the probe takes the snapshot of a machine in memory for actions.
+// PROBE_INVARIANT has the actions of an invariant, which is broken if one of them fails.
 type probeProgram string
 
 // do is an action that is not SQL, and all is a list of actions or of migrations.

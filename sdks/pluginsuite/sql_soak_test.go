@@ -48,7 +48,26 @@ var bankTables = all{
 // soak runs one bank on each engine, on three real nodes. It kills plugins, nodes, and all nodes at once.
 func (l sqlLanguage) soak(t *testing.T) {
 	engines := []string{"raft", "vsr"}
-	nodes := startBanks(t, l.probe(t), engines)
+	nodes := startBanks(t, l.probe(t), engines, bankTables)
+	whileBanksWork(t, nodes, engines, func(banks []*bank) {
+		kills := map[string]int{}
+		for end := time.Now().Add(*soakLength); time.Now().Before(end) && !t.Failed(); {
+			for _, b := range banks {
+				b.awaitHealth(t, nodes)
+				b.checkSum(t)
+			}
+			kills[killSomething(t, nodes, func(n *dev.Node) {
+				pid, err := n.PluginPID(eventually.Context(t), "probe", engines[rand.IntN(len(engines))])
+				check(t, err)
+				check(t, offspring.Signal(pid, os.Kill))
+			})]++
+		}
+		t.Logf("kills: %v", kills)
+	})
+}
+
+// whileBanksWork sends transfers to each group until a function returns, and then audits them.
+func whileBanksWork(t *testing.T, nodes *dev.Cluster, groups []string, disturb func([]*bank)) {
 	c, err := client.New(client.Config{Addresses: nodes.ClientAddrs()})
 	check(t, err)
 	defer c.Close()
@@ -58,8 +77,8 @@ func (l sqlLanguage) soak(t *testing.T) {
 	open, closeBanks := context.WithCancel(t.Context())
 	defer working.Wait()
 	defer closeBanks()
-	for _, engine := range engines {
-		b := &bank{Group: c.Group(engine), name: engine, tookEffect: map[int64]bool{}}
+	for _, name := range groups {
+		b := &bank{Group: c.Group(name), name: name, tookEffect: map[int64]bool{}}
 		banks = append(banks, b)
 		for range tellers {
 			working.Go(func() {
@@ -69,30 +88,26 @@ func (l sqlLanguage) soak(t *testing.T) {
 			})
 		}
 	}
-
-	kills := map[string]int{}
-	for end := time.Now().Add(*soakLength); time.Now().Before(end) && !t.Failed(); {
-		for _, b := range banks {
-			b.awaitHealth(t, nodes)
-			b.checkSum(t)
-		}
-		kills[killSomething(t, nodes, engines)]++
-	}
+	disturb(banks)
 	closeBanks()
 	working.Wait()
-	t.Logf("kills: %v", kills)
 	for _, b := range banks {
 		b.audit(t, nodes)
 	}
 }
 
-func startBanks(t *testing.T, probe string, engines []string) *dev.Cluster {
+// startBanks configures the plugin "probe" with the first migrations, and "probe@1", "probe@2" and so on with the others.
+func startBanks(t *testing.T, probe string, engines []string, versions ...all) *dev.Cluster {
 	binary := filepath.Join(t.TempDir(), "diarchy")
 	check(t, program.Diarchy(binary))
 	sum, err := filehash.SHA256(probe)
 	check(t, err)
-	name, value, _ := strings.Cut(probeEnv(bankTables)[0], "=")
-	blocks := fmt.Sprintf("snapshot { entries = 1000 }\nplugin \"probe\" {\n path = %q\n sha256 = %q\n env = { %s = %q }\n}\n", probe, sum, name, value)
+	blocks := "snapshot { entries = 1000 }\n"
+	for i, migrations := range versions {
+		name, value, _ := strings.Cut(probeEnv(migrations)[0], "=")
+		label := strings.TrimSuffix(fmt.Sprint("probe@", i), "@0")
+		blocks += fmt.Sprintf("plugin %q {\n path = %q\n sha256 = %q\n env = { %s = %q }\n}\n", label, probe, sum, name, value)
+	}
 	for _, engine := range engines {
 		blocks += fmt.Sprintf("group %q {\n engine = %q\n machine = \"plugin:probe\"\n replicas = 3\n}\n", engine, engine)
 	}
@@ -104,13 +119,11 @@ func startBanks(t *testing.T, probe string, engines []string) *dev.Cluster {
 }
 
 // killSomething says what it has killed. It starts nodes again.
-func killSomething(t *testing.T, nodes *dev.Cluster, groups []string) string {
+func killSomething(t *testing.T, nodes *dev.Cluster, killPlugin func(*dev.Node)) string {
 	what, victims := "a node", []*dev.Node{nodes.Nodes[rand.IntN(len(nodes.Nodes))]}
 	switch rand.IntN(5) {
 	case 0, 1:
-		pid, err := victims[0].PluginPID(eventually.Context(t), "probe", groups[rand.IntN(len(groups))])
-		check(t, err)
-		check(t, offspring.Signal(pid, os.Kill))
+		killPlugin(victims[0])
 		return "a plugin"
 	case 2:
 		what, victims = "all nodes", nodes.Nodes

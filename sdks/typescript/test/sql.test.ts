@@ -74,7 +74,7 @@ test("no checkpoint copies from a WAL that has started anew under it", needsSql,
       return Object.assign(super.prepare(sql), { get });
     }
   }
-  const parentPort = { on: (_: string, ask: () => void) => ask(), postMessage: () => {} };
+  const parentPort = { on: (_: string, ask: (isPaused: Int32Array) => void) => ask(new Int32Array(1)), postMessage: () => {} };
   const modules: Record<string, unknown> = {
     "node:fs": process.getBuiltinModule("node:fs"),
     "node:sqlite": { DatabaseSync: Overtaken },

@@ -29,7 +29,7 @@ const (
 
 // A Dir is a machine's directory, and the connections that are open in it. It is safe for concurrent use.
 type Dir struct {
-	path string
+	path atomic.Pointer[string]
 	vfs  string // the name under which SQLite finds the directory's own file system
 
 	mu   sync.Mutex
@@ -40,13 +40,22 @@ var dirs atomic.Uint64
 
 // NewDir takes the absolute path of a directory that exists.
 func NewDir(path string) *Dir {
-	d := &Dir{path: path, vfs: fmt.Sprint("diarchy-", dirs.Add(1)), open: map[*Conn]bool{}}
-	vfs.Register(d.vfs, ownTemps{vfs.Find("os").(vfs.VFSFilename), path})
+	d := &Dir{vfs: fmt.Sprint("diarchy-", dirs.Add(1)), open: map[*Conn]bool{}}
+	d.Move(path)
+	vfs.Register(d.vfs, ownTemps{vfs.Find("os").(vfs.VFSFilename), d})
 	return d
 }
 
-// Path returns the path of a file, or for "" that of the directory.
-func (d *Dir) Path(name string) string { return filepath.Join(d.path, name) }
+// Move sets another absolute path. Open connections keep their files.
+func (d *Dir) Move(path string) { d.path.Store(&path) }
+
+// Path returns the path of a file, or for "" that of the directory. An absolute name is that of another machine's file.
+func (d *Dir) Path(name string) string {
+	if filepath.IsAbs(name) {
+		return name
+	}
+	return filepath.Join(*d.path.Load(), name)
+}
 
 // URI is how SQLite is told of a file.
 func (d *Dir) URI(name string) string {
@@ -138,14 +147,14 @@ func (d *Dir) Close() {
 // not fill /tmp, which may be memory.
 type ownTemps struct {
 	vfs.VFSFilename
-	dir string
+	dir *Dir
 }
 
 func (o ownTemps) OpenFilename(name *vfs.Filename, flags vfs.OpenFlag) (vfs.File, vfs.OpenFlag, error) {
 	if name != nil {
 		return o.VFSFilename.OpenFilename(name, flags)
 	}
-	f, err := os.CreateTemp(o.dir, TempPrefix)
+	f, err := os.CreateTemp(o.dir.Path(""), TempPrefix)
 	if err != nil {
 		return nil, flags, err
 	}

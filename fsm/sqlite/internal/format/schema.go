@@ -3,6 +3,7 @@
 package format
 
 import (
+	"cmp"
 	"fmt"
 	"math"
 	"slices"
@@ -185,8 +186,8 @@ func (t table) counterTrigger(first string) string {
 	return fmt.Sprintf("before insert on %s when %s begin %s select raise(abort, '%s'); end", name, when, first, counterEnds)
 }
 
-// Settle checks what migrations have left, and counts its size anew.
-func Settle(c *conn.Conn) error {
+// Settle checks what migrations have left, and counts its size anew. It does not read the tables that they have kept.
+func Settle(c *conn.Conn, kept Tallies) error {
 	missing, err := texts(c, `select child.name || ' refers to the table ' || key."table"
 		from sqlite_master child, pragma_foreign_key_list(child.name) key
 		where child.type = 'table' and key."table" collate nocase not in (select name from sqlite_master where type = 'table')
@@ -196,23 +197,17 @@ func Settle(c *conn.Conn) error {
 	} else if len(missing) > 0 {
 		return fmt.Errorf("after the migrations, a foreign key of %s, which does not exist", missing[0])
 	}
-	broken, err := texts(c, `select "table" || ' refers to a row that ' || parent from pragma_foreign_key_check limit 1`)
-	if err != nil {
-		return err
-	} else if len(broken) > 0 {
-		return fmt.Errorf("after the migrations, a foreign key of %s lacks", broken[0])
-	}
 	all, err := tables(c)
 	if err != nil {
 		return err
 	}
 	var size int64
 	for _, t := range all {
-		if err := t.check(c); err != nil {
+		if err := cmp.Or(kept.checkKeys(c, t), t.check(c)); err != nil {
 			return err
 		}
 		if t.counts() {
-			bytes, err := c.Int("select sum(" + t.size("t") + ") from " + quoted(t.name) + " t")
+			bytes, err := kept.bytes(c, t)
 			if err != nil {
 				return err
 			}

@@ -37,6 +37,7 @@ type Guard struct {
 
 	// The rest is used only within Do.
 	moment    *Moment
+	written   written
 	step      uint64 // counts up in Leave, which ends the step's prepared statements
 	authors   bool   // the statement that runs is the author's
 	forbidden error  // why the authorizer or a function has just failed: SQLite keeps only a code
@@ -165,6 +166,9 @@ func (g *Guard) authorize(action sqlite3.AuthorizerActionCode, name, detail, dat
 	}
 	err := checkAction(g.access, action, strings.ToLower(name), strings.ToLower(detail), database, strings.ToLower(trigger))
 	if err == nil {
+		if g.access == Migrate {
+			g.written.note(action, name, detail)
+		}
 		return sqlite3.AUTH_OK
 	}
 	if g.forbidden == nil {
@@ -203,6 +207,7 @@ func (g *Guard) take(raw *sqlite3.Conn, text string) (_ *statement, rest string,
 	if s == nil {
 		return nil, "", err
 	}
+	g.written.endStatement(text[:len(text)-len(rest)])
 	if word, _ := cutWord(rest); word == "" {
 		rest = ""
 	}

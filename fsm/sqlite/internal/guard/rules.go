@@ -148,7 +148,7 @@ func checkTable(access Access, writes bool, table, column, trigger string) error
 		return errInternals
 	case writes && access == Read:
 		return errReadOnly
-	case table == "diarchy_size" && isLibrarys(trigger):
+	case (table == "diarchy_size" || table == "diarchy_host") && isLibrarys(trigger):
 		return nil
 	case table == "diarchy_host", writes && isLibrarys(table):
 		return errLibrary

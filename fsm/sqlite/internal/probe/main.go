@@ -49,6 +49,12 @@ func main() {
 	if version := os.Getenv("PROBE_VERSION"); version != "" {
 		c.Version = version
 	}
+	if all := os.Getenv("PROBE_INVARIANT"); all != "" {
+		c.Invariant = func(tx *sqlite.Tx, _ fsm.Step) error {
+			_, err := run(tx, []byte(all))
+			return err
+		}
+	}
 	if os.Getenv("PROBE_IMPORTS") != "" {
 		c.Import = func(tx *sqlite.Tx, _ string, snapshot io.Reader) error {
 			all, err := io.ReadAll(snapshot)

@@ -43,6 +43,7 @@ type checkpoints struct {
 	// These are the writer's.
 	pages, pagesMax int
 	catchingUp      bool
+	paused          bool
 }
 
 func startCheckpoints(dir *conn.Dir, file string, writer *conn.Conn, durable bool) (*checkpoints, error) {
@@ -81,7 +82,16 @@ func (c *checkpoints) stop() {
 	<-c.stopped
 }
 
+// pause is stop for a writer that goes on. It does not wait for a copy that is under way, which is safe beside any writer.
+func (c *checkpoints) pause() {
+	c.paused = true
+	c.cancel()
+}
+
 func (c *checkpoints) afterCommit() error {
+	if c.paused {
+		return nil
+	}
 	select {
 	case err := <-c.caughtUp:
 		if c.catchingUp = false; err != nil {

@@ -20,6 +20,9 @@ const queriesMax = 4
 
 // Query lends f a connection that only reads, and that keeps seeing one batch. The end of ctx interrupts it.
 func (s *Store) Query(ctx context.Context, f func(*guard.Guard) error) error {
+	if g := s.heir.writer; g != nil { // for the invariant; no query comes before the takeover has ended
+		return f(g)
+	}
 	if err := s.wal.Wait(ctx); err != nil {
 		return err
 	}

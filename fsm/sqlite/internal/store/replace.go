@@ -131,7 +131,7 @@ func (s *Store) migrate(ctx context.Context, mark []byte, migrate func(*guard.Gu
 	}
 	changed, err := migrate(g)
 	if err == nil && changed {
-		err = format.Settle(g.Conn)
+		err = format.Settle(g.Conn, nil)
 	}
 	if err != nil {
 		return err
@@ -158,6 +158,12 @@ func (s *Store) adopt() error {
 		}
 	}
 	s.number++
+	s.closeCurrent()
+	return s.openNewest()
+}
+
+// closeCurrent is called with mu held.
+func (s *Store) closeCurrent() {
 	if s.current != nil {
 		s.current.checkpoints.stop()
 		s.current.writer.Close()
@@ -166,7 +172,6 @@ func (s *Store) adopt() error {
 		reader.Close()
 	}
 	s.idle = nil
-	return s.openNewest()
 }
 
 // syncFile may open and close a file that SQLite uses, because the driver's locks belong to their descriptors.

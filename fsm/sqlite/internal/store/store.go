@@ -5,7 +5,7 @@
 // old file to the end.
 //
 // Read store.go first, then replace.go. read.go and select.go are for those who read beside the commands, and
-// checkpoints.go keeps the WAL short.
+// checkpoints.go keeps the WAL short. takeover.go passes the file to another version.
 package store
 
 import (
@@ -44,6 +44,8 @@ type Store struct {
 	number  int
 	current *database      // nil until the first state; the writer reads it without mu
 	idle    []*guard.Guard // readers of the current file
+
+	heir heir // the writer's
 }
 
 // A database is one state-N.db that is open.
@@ -68,11 +70,9 @@ func Open(path string, reverse bool) (_ *Store, err error) {
 		return nil, err
 	}
 	s.dir, s.wal = conn.NewDir(path), walgate.New(path)
+	s.number = newest(entries)
 	for _, e := range entries {
-		if m := ours.FindStringSubmatch(e.Name()); m != nil && m[2] == "" {
-			number, _ := strconv.Atoi(m[1]) // 0 for incoming.db
-			s.number = max(s.number, number)
-		} else if strings.HasPrefix(e.Name(), conn.TempPrefix) {
+		if strings.HasPrefix(e.Name(), conn.TempPrefix) {
 			_ = os.Remove(s.dir.Path(e.Name()))
 		}
 	}

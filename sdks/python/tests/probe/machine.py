@@ -95,6 +95,11 @@ class Probe(SqlMachine):
         for (actions,) in self.db.execute("select actions from on_notice order by rowid").fetchall():
             self.run(json.loads(actions), [str(call.index) for call in notice.withdrawn])
 
+    if os.environ.get("PROBE_INVARIANT"):
+
+        def invariant(self, last):
+            self.run(json.loads(os.environ["PROBE_INVARIANT"]), [])
+
     if os.environ.get("PROBE_IMPORTS"):
 
         def import_state(self, snapshot, version):

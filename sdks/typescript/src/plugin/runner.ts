@@ -41,6 +41,8 @@ export interface SqlFeatures {
   waiting(): bigint[];
   /** Opens the file of another process, only for queries. */
   openReader(directory: string): void;
+  /** One step of an upgrade that passes the file on. It says whether the step has run migrations. */
+  takeOver(request: pb.TakeOverRequest): boolean;
   /** Captures the state. Its parts are made while later commands run, and end early with the signal. */
   capture(pages: boolean, signal: AbortSignal): Promise<AsyncIterable<Uint8Array>>;
   select(request: pb.SelectRequest, signal: AbortSignal): Promise<Pick<pb.SelectReply, "columns" | "rows" | "more">>;

@@ -114,6 +114,7 @@ function methods(service: Service): Partial<ServiceImpl<typeof pb.Machine>> {
     checkFile: (_, { signal }) => unary(() => service.checkFile(signal)),
     snapshot: (request, { signal }) => stream(service.snapshot(request, signal)),
     restore: (requests) => unary(() => service.restore(requests)),
+    takeOver: (request) => unary(() => service.takeOver(request)),
     digest: () => unary(() => service.digest()),
     freesRoom: (request) => service.freesRoom(request),
     examples: (request) => stream(service.examples(request)),

@@ -70,6 +70,7 @@ export class Service {
       // or two if a restore came between. So sound replicas can write different bytes.
       canonicalSnapshots: sql !== undefined,
       checkFile: sql !== undefined,
+      takeOver: sql !== undefined && this.#directory !== undefined,
       lateTimers: sql !== undefined && this.#runner.hasTimers,
     };
     return {
@@ -232,6 +233,11 @@ export class Service {
     } finally {
       receiver.close();
     }
+  }
+
+  takeOver(request: pb.TakeOverRequest): MessageInitShape<typeof pb.TakeOverReplySchema> {
+    const { sql } = this.#runner;
+    return sql ? { migrated: sql.takeOver(request), stateBytes: this.#size() } : { failure: { unsupported: true } };
   }
 
   digest(): MessageInitShape<typeof pb.DigestReplySchema> {

@@ -25,7 +25,7 @@ type Action =
   | { refuse: string; because?: Action[] }
   | { throw: string };
 
-const { PROBE_MIGRATIONS = "[]", PROBE_VERSION = "1", PROBE_IMPORTS } = process.env;
+const { PROBE_MIGRATIONS = "[]", PROBE_VERSION = "1", PROBE_IMPORTS, PROBE_INVARIANT } = process.env;
 
 function migration(step: string | string[]): Migration {
   return typeof step === "string" ? step : (db) => step.forEach((sql) => db.prepare(sql).run());
@@ -102,6 +102,12 @@ export default class Probe extends SqlMachine<unknown> {
     } else if (action.throw === "stack") this.act(action, said);
     else throw new TypeError(`thrown in ${process.pid}`);
   }
+}
+
+if (PROBE_INVARIANT) {
+  Probe.prototype.invariant = function () {
+    this.onCommand(Buffer.from(PROBE_INVARIANT));
+  };
 }
 
 if (PROBE_IMPORTS) {

@@ -23,6 +23,7 @@ export class Checkpoints {
   #thread: Worker | undefined; // it starts when it is first needed
   #phase: "idle" | "copying" | "copied" = "idle";
   #error: Error | undefined;
+  readonly #isPaused = new Int32Array(new SharedArrayBuffer(4)); // the thread reads it
 
   constructor(path: string, writer: Run) {
     this.#path = path;
@@ -32,7 +33,7 @@ export class Checkpoints {
 
   afterCommit(): void {
     if (this.#error) throw this.#error;
-    if (this.#phase === "copying") return;
+    if (this.#phase === "copying" || this.#isPaused[0]) return;
     const { size } = statSync(`${this.#path}-wal`);
     if (this.#phase === "copied") {
       this.#phase = "idle";
@@ -42,8 +43,18 @@ export class Checkpoints {
       this.#writer("pragma wal_checkpoint(passive)");
     } else if (size > WAL_BYTES) {
       this.#phase = "copying";
-      (this.#thread ??= this.#start()).postMessage(null);
+      (this.#thread ??= this.#start()).postMessage(this.#isPaused);
     }
+  }
+
+  /** It does not wait for a round that is under way, which is safe beside any writer. */
+  pause(): void {
+    Atomics.store(this.#isPaused, 0, 1);
+  }
+
+  resume(): void {
+    Atomics.store(this.#isPaused, 0, 0);
+    if (this.#phase === "copied") this.#phase = "idle"; // much may have been written since
   }
 
   close(): void {
@@ -52,7 +63,8 @@ export class Checkpoints {
 
   #start(): Worker {
     const thread = new Worker(scriptOf(copyWhenAsked), { ...SMALL_THREAD, workerData: this.#path });
-    thread.on("message", () => (this.#phase = "copied")).on("error", (error) => (this.#error = error));
+    thread.on("message", (wasPaused) => (this.#phase = wasPaused ? "idle" : "copied"));
+    thread.on("error", (error) => (this.#error = error));
     thread.unref();
     return thread;
   }
@@ -73,8 +85,9 @@ export function copyWhenAsked(): void {
   const reader = new DatabaseSync(path, { readOnly: true, timeout: 5000, readBigInts: true, returnArrays: true });
   const checkpoint = db.prepare("pragma wal_checkpoint(passive)");
   const never = new Int32Array(new SharedArrayBuffer(4));
-  threads.parentPort?.on("message", () => {
+  threads.parentPort?.on("message", (isPaused: Int32Array) => {
     for (let rounds = 0, before = 0n; rounds < ROUNDS_MAX;) {
+      if (Atomics.load(isPaused, 0)) return threads.parentPort?.postMessage(true);
       reader.exec("begin; select 1 from diarchy_size");
       const [busy, pages, copied] = checkpoint.get() as [bigint, bigint, bigint];
       reader.exec("commit");
@@ -84,6 +97,6 @@ export function copyWhenAsked(): void {
       else Atomics.wait(never, 0, 0, READER_WAIT_MS); // a reader needs the old pages
       if (copied > before) before = copied;
     }
-    threads.parentPort?.postMessage(null);
+    threads.parentPort?.postMessage(false);
   });
 }

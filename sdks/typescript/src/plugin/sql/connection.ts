@@ -4,7 +4,7 @@ import { isOrdinary, isOverflow } from "../crash.js";
 import { collectGarbage } from "../memory.js";
 import { replaceFunctions } from "./functions.js";
 import { connect, sqlite, VALUE_BYTES_MAX, type NativeDatabase, type NativeStatement, type Run, type Value } from "./native.js";
-import { checkNeeds, Forbidden, needsOf, READ_ONLY, refusalOfAction, refusalOfText, statementsOf } from "./rules.js";
+import { checkNeeds, Forbidden, needsOf, READ_ONLY, refusalOfAction, refusalOfText, statementsOf, writtenBy } from "./rules.js";
 import type { Access, Needs } from "./rules.js";
 
 const CACHE_BYTES_MAX = 8 << 20;
@@ -29,8 +29,11 @@ export interface Cursor {
 
 /** After a fault no statement runs: the transaction may be gone, and the next write would then commit by itself. */
 export class Connection {
+  /** The tables whose rows migrations may have changed, in lower case. */
+  readonly written = new Set<string>();
   readonly #db: NativeDatabase;
-  readonly #access: Access;
+  #access: Access;
+  #statement = ""; // the author's that was prepared last
   readonly #ours = new Map<string, NativeStatement>();
   readonly #theirs = new Map<string, Prepared>();
   readonly #cursors = new Set<Cursor>();
@@ -152,6 +155,12 @@ export class Connection {
     return fault;
   }
 
+  /** Gives a connection for migrations the rules of one that reads. */
+  onlyRead(): void {
+    this.#access = "read";
+    this.#theirs.clear();
+  }
+
   close(): void {
     this.#cursors.clear();
     this.#db.close();
@@ -177,6 +186,7 @@ export class Connection {
     // node:sqlite would drop the others without a word.
     if (statementsOf(sql).length !== 1) throw new TypeError("prepare takes one statement: use exec for several");
     this.#makeRoom(8192 + 32 * sql.length);
+    this.#statement = sql;
     const native = this.#db.prepare(sql);
     const lookUp = (): string[] => native.columns().map(({ name }) => name);
     let known: string[] | undefined;
@@ -198,7 +208,10 @@ export class Connection {
   #authorize(code: number, names: (string | null)[]): number {
     if (this.#isOurs) return SQLITE_OK;
     const [name = "", detail = "", database = "", trigger = ""] = names.map((each) => each?.toLowerCase());
-    const refusal = refusalOfAction(this.#access, { kind: kindOf(code), name, detail, database, trigger });
+    const action = { kind: kindOf(code), name, detail, database, trigger };
+    const refusal = refusalOfAction(this.#access, action);
+    const table = this.#access === "migrate" ? writtenBy(this.#statement, action) : undefined;
+    if (table !== undefined) this.written.add(table);
     this.#refusal ??= refusal;
     return refusal ? SQLITE_DENY : SQLITE_OK;
   }

@@ -1,4 +1,4 @@
-// Runs an author's steps. They run only in a new file, so one that fails changes nothing.
+// Runs an author's steps. They run in one transaction, so one that fails changes nothing.
 
 import { isDeepStrictEqual } from "node:util";
 
@@ -10,6 +10,7 @@ import { Database } from "./database.js";
 import type { Run } from "./native.js";
 import { Forbidden, NO_ENTRY } from "./rules.js";
 import { countSize, HOST, LARGEST_ROWID, LIBRARY, quoted, ROWID_MAX, tablesOf } from "./schema.js";
+import { bytesOf, mustCheckKeys, type Tallies } from "./tallies.js";
 
 /** Any number of statements, or a function. */
 export type Migration = string | ((db: Database) => void);
@@ -76,19 +77,22 @@ const MISSING_PARENT = `select child.name, key."table" from sqlite_master child,
   where child.type = 'table' and key."table" collate nocase not in (select name from sqlite_master where type = 'table')
   order by 1, 2 limit 1`;
 
-/** Checks what the steps have left, and counts its size. */
-export function finish(run: Run): void {
+/** Checks what the steps have left, and counts its size. It does not read the tables that they have kept. */
+export function finish(run: Run, kept: Tallies = new Map()): void {
   for (const [table, parent] of run<[string, string]>(MISSING_PARENT))
     throw new Refused(`after the migrations, a foreign key of ${table} refers to the table ${parent}, which does not exist`);
-  for (const [table, parent] of run<[string, string]>('select "table", parent from pragma_foreign_key_check limit 1'))
-    throw new Refused(`after the migrations, a foreign key of ${table} refers to a row that ${parent} lacks`);
   const library = [HOST, ...LIBRARY].map((statement) => statement.split(" ")[2]);
-  for (const { name, rowid, order } of tablesOf(run)) {
+  for (const table of tablesOf(run)) {
+    const { name, rowid, order } = table;
+    if (mustCheckKeys(run, table, kept)) {
+      for (const [parent] of run<[string]>("select parent from pragma_foreign_key_check(?) limit 1", name))
+        throw new Refused(`after the migrations, a foreign key of ${name} refers to a row that ${parent} lacks`);
+    }
     const parents = run<[string]>('select "table" from pragma_foreign_key_list(?)', name).flat();
     if (!library.includes(name) && [name, ...parents].some((each) => /^diarchy_/i.test(each)))
       throw new Refused(`the table ${name} is not allowed to have or refer to a name that begins with diarchy_`);
     if (rowid !== undefined && run(`select 1 from ${quoted(name)} where ${order} = ${ROWID_MAX}`).length > 0)
       throw new Refused(`in ${name}, ${LARGEST_ROWID}`);
   }
-  countSize(run);
+  countSize(run, (table) => bytesOf(run, table, kept));
 }

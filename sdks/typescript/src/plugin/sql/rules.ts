@@ -121,6 +121,12 @@ export function refusalOfAction(access: Access, action: Action): string | undefi
   return local("this statement");
 }
 
+/** The table whose rows an action of a statement may change. One that gets another name counts as dropped. */
+export function writtenBy(sql: string, { kind, name, detail }: Action): string | undefined {
+  if (["INSERT", "UPDATE", "DELETE", "DROP_TABLE"].includes(kind)) return name;
+  return kind === "ALTER_TABLE" && /\b(?:drop|rename\s+to)\b/i.test(wordsOf(sql)) ? detail : undefined;
+}
+
 function refusalOfTable(access: Access, { kind, name: table, detail: column, trigger }: Action): string | undefined {
   const writes = kind !== "READ";
   if (/^(sqlite|pragma)_|^(dbstat|bytecode|tables_used)$/.test(table)) {
@@ -128,6 +134,6 @@ function refusalOfTable(access: Access, { kind, name: table, detail: column, tri
     return readsSequence || (access === "migrate" && USED_BY_DEFINITIONS.includes(table)) ? undefined : INTERNALS;
   }
   if (writes && access === "read") return READ_ONLY;
-  if (table === "diarchy_size" && trigger.startsWith("diarchy_")) return undefined;
+  if ((table === "diarchy_size" || table === "diarchy_host") && trigger.startsWith("diarchy_")) return undefined;
   return table === "diarchy_host" || (writes && table.startsWith("diarchy_")) ? LIBRARY : undefined;
 }

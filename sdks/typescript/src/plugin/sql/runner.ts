@@ -43,6 +43,7 @@ export class SqlRunner extends Runner<Hooks> {
     version: sqliteVersion(),
     waiting: () => waitingCalls(this.#store.state.writer.own),
     openReader: (directory) => this.#store.openReader(directory),
+    takeOver: (request) => this.#store.takeOver(request),
     capture: (pages, signal) => this.#store.state.capture(pages, signal),
     select: (request, signal) => select(this.#store.state.path, request, signal),
     checkFile: (signal) => checkFile(() => this.#store.state.path, signal),

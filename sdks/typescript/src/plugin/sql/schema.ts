@@ -22,7 +22,7 @@ const COUNTER_MAX = 9_223_372_036_000_000_000n;
 const COUNTER_ENDS = `ids above ${COUNTER_MAX} are not allowed with AUTOINCREMENT, because its counter would run out`;
 const AUTOINCREMENT = /(?<![\w$\u0080-\uffff])autoincrement(?![\w$\u0080-\uffff])/i;
 
-const ROW_BYTES = 16;
+export const ROW_BYTES = 16;
 
 export interface Table {
   readonly name: string;
@@ -77,19 +77,16 @@ function counted(run: Run): Table[] {
 }
 
 /** An expression for the size of a row. */
-function sizeOf({ columns }: Table, row: string): string {
+export function sizeOf({ columns }: Table, row: string): string {
   const terms = columns
     .map((column) => `${row}.${quoted(column)}`)
     .map((v) => `case typeof(${v}) when 'text' then octet_length(${v}) when 'blob' then length(${v}) else 8 end`);
   return `(${ROW_BYTES} + ${joined("+", terms)})`;
 }
 
-export function countSize(run: Run): void {
-  run("replace into diarchy_size values (0, 0)");
-  for (const table of counted(run)) {
-    const sum = `select ifnull(sum(${sizeOf(table, "t")}), 0) from ${quoted(table.name)} t`;
-    run(`update diarchy_size set bytes = bytes + (${sum}) where id = 0`);
-  }
+export function countSize(run: Run, bytesOf: (table: Table) => bigint): void {
+  const size = counted(run).reduce((sum, table) => sum + bytesOf(table), 0n);
+  run("replace into diarchy_size values (0, ?)", size);
 }
 
 /** Makes the connection's triggers, which keep the size in a table, where it is rolled back with the rows. */

@@ -8,6 +8,7 @@ import { Connection } from "./connection.js";
 import { dumpPages, dumpRows } from "./dump.js";
 import { connect, type NativeDatabase } from "./native.js";
 import { watchSize } from "./schema.js";
+import { beginTallies, endTallies } from "./tallies.js";
 import { TimerRows } from "./timer-rows.js";
 
 export class State {
@@ -49,6 +50,18 @@ export class State {
     this.timers.endBatch(this.writer.own);
     this.writer.commit(mark);
     this.#checkpoints.afterCommit();
+  }
+
+  /** Lets another version survey the file. */
+  offer(): void {
+    this.#checkpoints.pause();
+    beginTallies(this.writer.own);
+  }
+
+  /** Undoes `offer`. */
+  keep(): void {
+    endTallies(this.writer.own);
+    this.#checkpoints.resume();
   }
 
   /** The rows, all at once. */

@@ -8,6 +8,7 @@ import { tmpdir } from "node:os";
 import { join, resolve } from "node:path";
 
 import { Refused } from "../../errors.js";
+import { TakeOverRequest_Step as Step, type TakeOverRequest } from "../../gen/fsm_pb.js";
 import { executing } from "../entry.js";
 import type { Receiver } from "../runner.js";
 import { Connection } from "./connection.js";
@@ -15,6 +16,7 @@ import { createEmpty, Incoming } from "./incoming.js";
 import { areDone, finish, runMissing, runStep, type Migration } from "./migrations.js";
 import { connect } from "./native.js";
 import { State } from "./state.js";
+import { Takeover } from "./takeover.js";
 
 const OURS = /^(?:state-(\d+)|incoming)\.db(-wal|-shm|-journal)?$/;
 
@@ -32,6 +34,7 @@ export class Store {
   #state: State | undefined;
   #migrating: Connection | undefined;
   #onlyReader: Connection | undefined;
+  #takeover: Takeover | undefined;
 
   get state(): State {
     if (!this.#state) throw new Error("the database is not open: a constructor can prepare statements, but not run them");
@@ -41,16 +44,15 @@ export class Store {
   /** The one for the author's statements at this moment. */
   readonly connection = (): Connection => this.#migrating ?? (executing?.outputs ? this.state.writer : this.reader);
 
-  /** It sees the last batch that was committed. */
+  /** It sees the last batch that was committed. In a takeover, the migrations and then the invariant get it. */
   get reader(): Connection {
-    return this.#onlyReader ?? this.state.reader;
+    return this.#onlyReader ?? this.#takeover?.writer ?? this.state.reader;
   }
 
   /** In place of `open`, in a process that answers the queries of another. It changes nothing in the directory. */
   openReader(directory: string): void {
     keepTemporaryFilesIn(directory);
-    const numbers = readdirSync(directory).map((name) => Number(/^state-(\d+)\.db$/.exec(name)?.[1] ?? 0));
-    this.#onlyReader = new Connection(join(directory, `state-${Math.max(0, ...numbers)}.db`), "read", this.#reverse);
+    this.#onlyReader = new Connection(join(directory, `state-${newestIn(directory)}.db`), "read", this.#reverse);
   }
 
   /** Says that a timer is about to change. */
@@ -89,7 +91,35 @@ export class Store {
     };
   }
 
+  /** One step of an upgrade that passes the file on. It says whether the step has run migrations. */
+  takeOver({ step, dir, host }: TakeOverRequest): boolean {
+    const takeover = this.#takeover;
+    if (step === Step.OFFER) this.state.offer();
+    else if (step === Step.KEEP) this.state.keep();
+    else if (step === Step.SURVEY)
+      this.#takeover = new Takeover(join(dir, `state-${newestIn(dir)}.db`), this.#steps, this.#reverse);
+    else if (step === Step.PREPARE && takeover) return takeover.prepare();
+    else if (step === Step.COMMIT && takeover) takeover.commit(host);
+    else if (step === Step.MOVE_IN && takeover) this.#moveIn(dir);
+    else throw new Refused(`a takeover has no step ${step} now`);
+    return false;
+  }
+
+  #moveIn(directory: string): void {
+    this.#closeState();
+    [this.#directory, this.#number] = [resolve(directory), newestIn(directory)];
+    keepTemporaryFilesIn(this.#directory);
+    this.#openNewest();
+    this.#endTakeover(); // only now, because the last connection to a file would copy its whole WAL
+  }
+
+  #endTakeover(): void {
+    this.#takeover?.writer?.close();
+    this.#takeover = undefined;
+  }
+
   close(): void {
+    this.#endTakeover();
     this.#closeState();
     if (temporaries.delete(this.#directory)) rmSync(this.#directory, { recursive: true, force: true });
   }
@@ -103,9 +133,8 @@ export class Store {
   }
 
   #find(): Uint8Array | undefined {
+    this.#number = newestIn(this.#directory);
     for (const name of readdirSync(this.#directory)) {
-      const [, number, suffix] = OURS.exec(name) ?? [];
-      if (number && !suffix) this.#number = Math.max(this.#number, Number(number));
       if (/^state-\d+\.db-pages-/.test(name)) rmSync(join(this.#directory, name));
     }
     this.#removeOthers();
@@ -182,6 +211,11 @@ export class Store {
       closeSync(file);
     }
   }
+}
+
+/** The highest number of a state, or 0. */
+function newestIn(directory: string): number {
+  return Math.max(0, ...readdirSync(directory).map((name) => Number(/^state-(\d+)\.db$/.exec(name)?.[1] ?? 0)));
 }
 
 /** The setting is the process's. */

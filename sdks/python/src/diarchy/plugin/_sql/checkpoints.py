@@ -35,6 +35,8 @@ class Checkpoints:
         writer("pragma wal_autocheckpoint = 0")
 
     def after_commit(self) -> None:
+        if self._stopped.is_set():
+            return
         if self._thread is None:
             if os.stat(self._wal).st_size > _WAL_BYTES:
                 self._thread = threading.Thread(target=self._catch_up, daemon=True)
@@ -66,8 +68,17 @@ class Checkpoints:
         except Exception as error:
             self._error = error
 
-    def stop(self) -> None:
+    def pause(self) -> None:
+        """It does not wait for a round that is under way, which is safe beside any writer."""
         self._stopped.set()
+
+    def resume(self) -> None:
+        self.stop()
+        self._thread = None
+        self._stopped.clear()
+
+    def stop(self) -> None:
+        self.pause()
         if self._thread:
             self._thread.join()
 

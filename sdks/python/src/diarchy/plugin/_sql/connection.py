@@ -51,7 +51,9 @@ class Guard:
         self.outputs: list[Output] = []  # of the present step, for `with db:` to roll back
         self.nested: list[int] = []  # for each open `with db:`, the number of outputs before it
         self.cursors: set[weakref.ref[Cursor]] = set()  # those that may have rows left
+        self.written: set[str] = set()  # the tables whose rows migrations may have changed, in lower case
         self.row_factory = row_factory
+        self._statement = ""  # the author's newest
         self._in_transaction = False
         self._trusted = False  # the statement is the library's
         self._forbidden = ""  # why the authorizer or a function has just failed; SQLite drops their exceptions
@@ -124,6 +126,12 @@ class Guard:
             raise self.fault
         if refusal := rules.refusal_of_text(sql, self.access):
             raise Forbidden(refusal)
+        self._statement = sql
+
+    def only_read(self) -> None:
+        """Gives a connection for migrations the rules of one that reads."""
+        self.access = Access.READ
+        sqlite3.Connection.set_authorizer(self.db, self._authorize)  # its cached statements are judged anew
 
     def fail(self, error: Exception) -> NoReturn:
         """Every error of a statement passes here, before the author can catch it."""
@@ -142,9 +150,12 @@ class Guard:
     def _authorize(self, action: int, *names: str | None) -> int:
         if self._trusted:
             return sqlite3.SQLITE_OK
-        if refusal := rules.refusal_of_action(self.access, action, *((name or "").lower() for name in names)):
+        name, detail, database, trigger = ((each or "").lower() for each in names)
+        if refusal := rules.refusal_of_action(self.access, action, name, detail, database, trigger):
             self._forbidden = self._forbidden or refusal
             return sqlite3.SQLITE_DENY
+        if self.access is Access.MIGRATE and (table := rules.written_by(self._statement, action, name, detail)) is not None:
+            self.written.add(table)
         return sqlite3.SQLITE_OK
 
     def _noting(self, function: Callable[..., Any]) -> Callable[..., Any]:

@@ -66,7 +66,9 @@ class SqlMachine(Machine):
         )
 
     def _guard(self) -> Guard:
-        database = self._store.database
+        database, takeover = self._store.database, self._store.takeover
+        if takeover and takeover.writer:
+            return takeover.writer
         return database.writer if self._outputs is not None else self._importing or database.reader
 
     def __setattr__(self, name: str, value: object) -> None:

@@ -1,11 +1,11 @@
-"""Runs an author's steps. They run only in a new file, so one that fails changes nothing."""
+"""Runs an author's steps. They run in one transaction, so one that fails changes nothing."""
 
 import os.path
 import re
 import sqlite3
 from collections.abc import Callable, Sequence
 
-from . import schema
+from . import schema, tallies
 from .connection import Guard
 
 _MISSING_PARENT = """select child.name, key."table" from sqlite_master child, pragma_foreign_key_list(child.name) key
@@ -58,19 +58,19 @@ def run_missing(guard: Guard, steps: Sequence[Migration]) -> bool:
     return len(steps) > len(earlier)
 
 
-def finish(run: schema.Run) -> None:
-    """Checks what the steps have left, and counts its size."""
+def finish(run: schema.Run, kept: tallies.Tallies) -> None:
+    """Checks what the steps have left, and counts its size. It does not read the tables that they have kept."""
     if missing := run(_MISSING_PARENT):
         table, parent = missing[0]
         raise ValueError(f"after the migrations, a foreign key of {table} refers to the table {parent}, which does not exist")
-    if broken := run('select "table", parent from pragma_foreign_key_check limit 1'):
-        table, parent = broken[0]
-        raise ValueError(f"after the migrations, a foreign key of {table} refers to a row that {parent} lacks")
     library = {statement.split()[2] for statement in [schema.HOST, *schema.LIBRARY]}
     for table in list(schema.tables(run)):
+        if tallies.must_check_keys(run, table, kept):
+            for (parent,) in run("select parent from pragma_foreign_key_check(?) limit 1", (table.name,)):
+                raise ValueError(f"after the migrations, a foreign key of {table.name} refers to a row that {parent} lacks")
         parents = run('select "table" from pragma_foreign_key_list(?)', (table.name,))
         if table.name not in library and any(name.lower().startswith("diarchy_") for (name,) in [(table.name,), *parents]):
             raise ValueError(f"the table {table.name} is not allowed to have or refer to a name that begins with diarchy_")
         if table.rowid and run(f"select 1 from {schema.quoted(table.name)} where {table.order} = {schema.ROWID_MAX}"):
             raise ValueError(f"in {table.name}, {schema.LARGEST_ROWID}")
-    schema.count_size(run)
+    schema.count_size(run, lambda table: tallies.size_of(run, table, kept))

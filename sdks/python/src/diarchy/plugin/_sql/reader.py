@@ -20,6 +20,6 @@ def open_reader(machine: SqlMachine, directory: Path) -> None:
     path = max(directory.glob("state-*.db"), key=lambda path: int(path.stem.removeprefix("state-")))
     reverse = os.environ.get("DIARCHY_VERIFY_REVERSE") == "1"
     reader = Guard(path, Access.READ, reverse=reverse, row_factory=type(machine).row_factory)
-    store: Any = SimpleNamespace(database=SimpleNamespace(reader=reader))  # all that a query uses of a Store
+    store: Any = SimpleNamespace(database=SimpleNamespace(reader=reader), takeover=None)  # all that a query uses of a Store
     machine._store = store
     machine._sql_timers = SqlTimers(machine._guard, _timer_values(type(machine)))

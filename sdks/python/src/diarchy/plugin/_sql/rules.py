@@ -108,9 +108,18 @@ def _refusal_of_table(access: Access, writes: bool, table: str, column: str, tri
         return "" if reads_sequence or (access is Access.MIGRATE and table in _USED_BY_DEFINITIONS) else _INTERNALS
     if writes and access is Access.READ:
         return READ_ONLY
-    if table == "diarchy_size" and trigger.startswith("diarchy_"):
+    if table in ("diarchy_size", "diarchy_host") and trigger.startswith("diarchy_"):
         return ""
     return _LIBRARY if table == "diarchy_host" or (writes and table.startswith("diarchy_")) else ""
+
+
+def written_by(sql: str, action: int, name: str, detail: str) -> str | None:
+    """The table whose rows an action of a statement may change. One that gets another name counts as dropped."""
+    if action in _WRITES or action == sqlite3.SQLITE_DROP_TABLE:
+        return name
+    if action == sqlite3.SQLITE_ALTER_TABLE and re.search(r"\b(?:drop|rename\s+to)\b", words_of(sql)):
+        return detail
+    return None
 
 
 def statements(script: str) -> Iterator[str]:

@@ -27,7 +27,7 @@ _COUNTER_ENDS = f"ids above {_COUNTER_MAX} are not allowed with AUTOINCREMENT, b
 _AUTOINCREMENT = re.compile(r"(?<![\w$])autoincrement(?![\w$])")
 
 _NOT_COUNTED = ("diarchy_migrations", "diarchy_size")
-_ROW_BYTES = 16
+ROW_BYTES = 16
 
 
 def quoted(name: str) -> str:
@@ -55,7 +55,7 @@ class Table:
         terms = [
             f"case typeof({v}) when 'text' then length(cast({v} as blob)) when 'blob' then length({v}) else 8 end" for v in values
         ]
-        return f"({_ROW_BYTES} + {joined('+', terms)})"
+        return f"({ROW_BYTES} + {joined('+', terms)})"
 
 
 def tables(run: Run) -> Iterator[Table]:
@@ -83,9 +83,8 @@ def _table(run: Run, name: str, without_rowid: bool) -> Table:
     return Table(name, columns, names[0], quoted(names[0]))
 
 
-def count_size(run: Run) -> None:
-    counted = [table for table in tables(run) if table.name not in _NOT_COUNTED]
-    size = sum(run(f"select coalesce(sum({table.size('t')}), 0) from {quoted(table.name)} t")[0][0] for table in counted)
+def count_size(run: Run, size_of: Callable[[Table], int]) -> None:
+    size = sum(size_of(table) for table in list(tables(run)) if table.name not in _NOT_COUNTED)
     run("replace into diarchy_size values (0, ?)", (size,))
 
 

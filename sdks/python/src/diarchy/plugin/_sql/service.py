@@ -35,6 +35,7 @@ class SqlService(Service):
         reply.readers = True
         reply.capabilities.sql = reply.capabilities.waiting = True
         reply.capabilities.canonical_snapshots = reply.capabilities.check_file = True
+        reply.capabilities.take_over = bool(request.dir)
         reply.capabilities.late_timers = reply.capabilities.ticks
         reply.capabilities.keeps_values = True
         reply.waiting.extend(waiting_calls(self._machine._store.database.writer))
@@ -61,6 +62,26 @@ class SqlService(Service):
             self._machine.restore(snapshot, info.version, info.host)
             self._lost = False
             return pb.RestoreReply(state_bytes=self._machine.state_bytes())
+
+    def TakeOver(self, request: Any) -> Any:
+        store, steps, reply = self._machine._store, pb.TakeOverRequest, pb.TakeOverReply()
+        with self._lock:
+            if request.step == steps.OFFER:
+                store.database.offer()
+            elif request.step == steps.KEEP:
+                store.database.keep()
+            elif request.step == steps.SURVEY:
+                store.survey(Path(request.dir))
+            elif request.step == steps.PREPARE and store.takeover:
+                reply.migrated = store.takeover.prepare()
+            elif request.step == steps.COMMIT and store.takeover:
+                store.takeover.commit(request.host)
+            elif request.step == steps.MOVE_IN and store.takeover:
+                store.move_in(Path(request.dir))
+                reply.state_bytes = self._machine.state_bytes()
+            else:
+                raise ValueError(f"a takeover has no step {request.step} now")
+        return reply
 
     def Select(self, request: Any, is_wanted: Callable[[], bool]) -> Any:
         path = self._machine._store.database.path

@@ -15,11 +15,12 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from . import migrations, rows, schema
+from . import migrations, rows, schema, tallies
 from .checkpoints import Checkpoints
 from .connection import Guard, connect
 from .migrations import Migration
 from .rules import Access
+from .takeover import Takeover
 
 _PAGES = b"SQLite format 3\0"
 _CHUNK_BYTES = 1 << 20
@@ -58,6 +59,16 @@ class Database:
         self.writer.commit(mark)
         self._checkpoints.after_commit()
 
+    def offer(self) -> None:
+        """Lets another version survey the file."""
+        self._checkpoints.pause()
+        tallies.begin(self.writer.own)
+
+    def keep(self) -> None:
+        """Undoes `offer`."""
+        tallies.end(self.writer.own)
+        self._checkpoints.resume()
+
     def close(self) -> None:
         self._checkpoints.stop()
         if self._reader:
@@ -77,14 +88,13 @@ class Store:
         self._number = 0
         self._is_open = False
         self.database: Database
+        self.takeover: Takeover | None = None
 
     def open(self) -> bytes | None:
         """Returns the host's mark."""
         if self._is_durable:
-            with contextlib.closing(sqlite3.connect(":memory:")) as db:  # the setting is the process's
-                db.execute("pragma temp_store_directory = '{}'".format(str(self._directory).replace("'", "''")))
-        names = [_OURS.fullmatch(name) for name in os.listdir(self._directory)]
-        self._number = max((int(name[1]) for name in names if name and name[1] and not name[2]), default=0)
+            _keep_temporary_files_in(self._directory)
+        self._number = _newest(self._directory)
         self._remove_others()
         for left in self._directory.glob("pages-*.db"):
             left.unlink()
@@ -126,6 +136,23 @@ class Store:
                 file.seek(0)
                 self._replace(mark, _create, is_new=True, then=lambda guard: convert(guard, file))
 
+    def survey(self, directory: Path) -> None:
+        """Begins to take over the state in another version's directory."""
+        self.takeover = Takeover(directory / f"state-{_newest(directory)}.db", self._steps, self._guard)
+
+    def move_in(self, directory: Path) -> None:
+        """Ends a takeover that is committed. The directory has this name by now."""
+        self._close_database()
+        self._directory, self._number = directory, _newest(directory)
+        _keep_temporary_files_in(directory)
+        self._open_newest()
+        self._end_takeover()  # only now, because the last connection to a file would copy its whole WAL
+
+    def _end_takeover(self) -> None:
+        takeover, self.takeover = self.takeover, None
+        if takeover:
+            takeover.close()
+
     def _replace(
         self,
         mark: bytes | None,
@@ -146,7 +173,7 @@ class Store:
                     then(guard)
                     guard.close_cursors()
                 if has_changed or is_new:
-                    migrations.finish(guard.own)
+                    migrations.finish(guard.own, {})
                 guard.commit(mark)
                 guard.own("pragma journal_mode = wal")
             self._sync(incoming)
@@ -211,9 +238,21 @@ class Store:
             yield from iter(lambda: file.read(_CHUNK_BYTES), b"")
 
     def close(self) -> None:
+        self._end_takeover()
         self._close_database()
         if not self._is_durable:
             shutil.rmtree(self._directory, ignore_errors=True)
+
+
+def _newest(directory: Path) -> int:
+    """The highest number of a state, or 0."""
+    names = [_OURS.fullmatch(name) for name in os.listdir(directory)]
+    return max((int(name[1]) for name in names if name and name[1] and not name[2]), default=0)
+
+
+def _keep_temporary_files_in(directory: Path) -> None:
+    with contextlib.closing(sqlite3.connect(":memory:")) as db:  # the setting is the process's
+        db.execute("pragma temp_store_directory = '{}'".format(str(directory).replace("'", "''")))
 
 
 @contextlib.contextmanager
