@@ -259,6 +259,23 @@ func crashAt(ctx context.Context, w *world.World, r *rand.Rand, c *world.Compute
 	}
 }
 
+// CrashAtTakeover crashes a computer at one of its next changes to the directories and files of machines, or at one of its next
+// renames. It keeps the computer down until the result is called. The result is nil if ctx has ended first.
+func CrashAtTakeover(ctx context.Context, w *world.World, r *rand.Rand, c *world.Computer) (release func()) {
+	aims := []struct {
+		target
+		most int
+	}{
+		{target{kinds: changes, path: "trial-"}, 16},
+		{target{kinds: []memfs.Kind{memfs.Rename}, path: "trial-"}, 1},
+		{target{kinds: []memfs.Kind{memfs.Rename}, path: "machine-"}, 1},
+		{target{kinds: []memfs.Kind{memfs.Rename}}, 6},
+		{target{kinds: []memfs.Kind{memfs.SyncDir}}, 12},
+	}
+	aim := plan.OneOf(r, aims...)
+	return crashAt(ctx, w, r, c, aim.target, plan.Between(r, 1, aim.most))
+}
+
 // anyRunning returns a computer, one with a process if there is any.
 func anyRunning(w *world.World, r *rand.Rand) *world.Computer {
 	return preferring(w, r, func(c *world.Computer) bool { return c.Process() != nil })

@@ -85,23 +85,32 @@ type waiting struct {
 var crossing, outliving = []int{1, 4}, []int{2, 3, 5, 6}
 
 func (t *waiting) create() bool {
-	ctx, cancel := context.WithTimeout(context.Background(), waitingTime)
-	defer cancel()
 	for _, c := range t.w.Computers {
 		c.Patient.Erase()
 	}
-	g := plan.OneOf(t.r, t.w.Plan.Setup.Groups...)
-	if t.run(ctx, t.r, commandf(func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.CreateGroup(ctx, &pb.GroupSpec{Name: world.PatientGroup, Engine: g.Engine, Options: g.Options, Machine: world.PatientMachine, Replicas: 3})
+	t.computers = t.createOwn(t.r, t.cl, world.PatientGroup, world.PatientMachine)
+	return t.computers != nil
+}
+
+// createOwn creates a group of three for one step, and returns the computers of its voters; nil unless it is healthy.
+func (o *Operator) createOwn(r *rand.Rand, cl *client.Client, name, machine string) (computers []*world.Computer) {
+	ctx, cancel := context.WithTimeout(context.Background(), waitingTime)
+	defer cancel()
+	g := plan.OneOf(r, o.w.Plan.Setup.Groups...)
+	if o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.CreateGroup(ctx, &pb.GroupSpec{Name: name, Engine: g.Engine, Options: g.Options, Machine: machine, Replicas: 3})
 		return err
-	}, "group create %s --engine %s", world.PatientGroup, g.Engine)) != nil || !world.Sleep(ctx, settling) {
-		return false
+	}, "group create %s --engine %s", name, g.Engine)) != nil || !world.Sleep(ctx, settling) {
+		return nil
 	}
-	s, _ := status(ctx, t.cl, world.PatientGroup)
+	s, _ := status(ctx, cl, name)
+	if len(voters(s)) != 3 || len(problems(s)) > 0 {
+		return nil
+	}
 	for _, v := range voters(s) {
-		t.computers = append(t.computers, t.w.Computer(v.GetName()))
+		computers = append(computers, o.w.Computer(v.GetName()))
 	}
-	return len(t.computers) == 3 && len(problems(s)) == 0
+	return computers
 }
 
 func (t *waiting) play(restart func(*waiting)) {

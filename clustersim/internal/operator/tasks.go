@@ -70,7 +70,7 @@ func Counters() []string {
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
 		canStop + " is tried", noProblem + " is tried", `"ready" is tried`, "a mistake is refused", shortageTried, asideTried,
 		logAside, logBack, diskIsFree, commandSkipped, haltResolved, leaderLeft, skipRefused, callOutlived, answerMissed,
-		firedLate,
+		firedLate, crashedInTakeover, world.TakenOver,
 		groupSaved, groupRestored, restoreUncertain, clusterRestored, groupReplayed,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
 		nameReused, switchMissed, survivorStarted, twinEnded, copyTried, imageReplaced,

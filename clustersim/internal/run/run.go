@@ -36,7 +36,8 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
-		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(), planted)
+		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(),
+		operator.TakeoverKinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -115,6 +116,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Revert,
 		op.Throw,
 		op.Wait,
+		op.TakeOver,
 		op.LoseZones,
 		op.Rehearse,
 		op.ChangeBuilds,

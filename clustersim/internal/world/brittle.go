@@ -75,6 +75,9 @@ func (m *Brittle) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) er
 
 // machine is the nodes' framework.NodeConfig.Machines.
 func (w *World) machine(p *Process, group, name string) (fsm.Factory, error) {
+	if version, ok := heirloomVersion(name); ok {
+		return w.heirlooms(p, version), nil
+	}
 	if name == PatientMachine {
 		return func(context.Context) (fsm.Machine, error) { return newPatient(p), nil }, nil
 	}

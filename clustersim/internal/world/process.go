@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/internal/app/member"
+	"github.com/diarchy/diarchy/internal/testkit/heirloom"
 )
 
 // Process is one life of an agent.
@@ -36,6 +37,7 @@ type Process struct {
 	// lastly is called with the result of a graceful stop, before the process ends.
 	lastly  atomic.Pointer[func(error)]
 	counted sync.Map // the names of rareMetrics
+	locks   heirloom.Locks
 }
 
 // An ending is the way in which a process ends.

@@ -23,6 +23,7 @@ import (
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/testkit/heirloom"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/internal/testkit/memstore"
 )
@@ -46,6 +47,8 @@ type World struct {
 	Store, SecondStore memstore.Store
 	// SpoilBrittle is nil, or a planted fault that gets each new machine of BrittleGroup.
 	SpoilBrittle func(*Brittle)
+	// SpoilHeirloom is nil, or a planted fault that changes the machines of HeirloomGroup.
+	SpoilHeirloom func(*heirloom.Config)
 	// SpoilWaiting is nil, or a planted fault that changes which calls the machines of PatientGroup list.
 	SpoilWaiting func([]uint64) []uint64
 	// SpoilLate is nil, or one that changes what they are told of late timers.
