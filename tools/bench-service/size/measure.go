@@ -23,13 +23,14 @@ const (
 	// snapshotEntries replaces the default, so that a snapshot is due soon after the state is filled.
 	snapshotEntries = 2000
 	writeEvery      = 50 * time.Millisecond
-	patience        = 20 * time.Minute
+	patience        = time.Hour
 )
 
 // A row is one line of the table.
 type row struct {
 	waitOfThree, waitOfOne, restart, upgrade time.Duration
 	memory, peak, upgradeDisk                int64
+	deploys                                  [3]time.Duration // on SQLite
 }
 
 // A group is filled, and its first snapshot is nearly due.
@@ -110,10 +111,12 @@ func (g *group) longestWrite(ctx context.Context, hurried int, task func(context
 	return longest, err
 }
 
-func (g *group) awaitSnapshots(ctx context.Context) error {
+func (g *group) awaitSnapshots(ctx context.Context) error { return g.awaitSnapshotsFrom(ctx, 1) }
+
+func (g *group) awaitSnapshotsFrom(ctx context.Context, at uint64) error {
 	for notify.Sleep(ctx, 4*writeEvery) {
 		s, err := g.Status(ctx)
-		if err == nil && !slices.ContainsFunc(s.GetReplicas(), func(r *pb.ReplicaStatus) bool { return r.GetSnapshot() == 0 }) {
+		if err == nil && !slices.ContainsFunc(s.GetReplicas(), func(r *pb.ReplicaStatus) bool { return r.GetSnapshot() < at }) {
 			return nil
 		}
 	}
@@ -130,6 +133,9 @@ func (g *group) awaitSnapshotsAndBackUp(ctx context.Context) error {
 
 func (r *row) measureThree(ctx context.Context, g *group) (err error) {
 	r.waitOfThree, err = g.longestWrite(ctx, snapshotEntries, g.awaitSnapshotsAndBackUp)
+	if err == nil && g.isSQL {
+		err = r.measureDeploys(ctx, g)
+	}
 	return err
 }
 
@@ -162,13 +168,12 @@ func (r *row) measureOne(ctx context.Context, g *group) (err error) {
 	if err := errors.Join(node.WaitReady(ctx), g.write(ctx)); err != nil {
 		return err
 	}
-	r.restart = time.Since(began)
+	if r.restart = time.Since(began); g.isSQL {
+		return nil
+	}
 
-	r.upgrade, err = g.longestWrite(ctx, 0, func(ctx context.Context) (err error) {
-		r.upgradeDisk, err = diskTaken(ctx, g.dir, func() error {
-			_, err := g.Upgrade(ctx, "plugin:stock@2")
-			return err
-		})
+	r.upgrade, err = g.longestWrite(ctx, 0, func(ctx context.Context) error {
+		_, err := g.Upgrade(ctx, "plugin:stock@2")
 		return err
 	})
 	return err

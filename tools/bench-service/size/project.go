@@ -45,7 +45,7 @@ var fills = map[string]fill{
 `}},
 }
 
-// build returns the blocks of the plugins "stock" and "stock@2". The first has the first edit, and the second has all.
+// build returns the blocks of the plugins "stock" and "stock@2" to "stock@4". Each has one edit more, as long as there are any.
 func (b *bench) build(ctx context.Context, language string, edits []fill, flags ...string) (blocks string, err error) {
 	dir := filepath.Join(b.dir, language, "stock")
 	if err := os.Mkdir(filepath.Dir(dir), 0o700); err != nil {
@@ -60,7 +60,7 @@ func (b *bench) build(ctx context.Context, language string, edits []fill, flags 
 		}
 	}
 	var path, sum string
-	for i, label := range []string{"stock", "stock@2"} {
+	for i, label := range []string{"stock", "stock@2", "stock@3", "stock@4"} {
 		if i < len(edits) {
 			path = filepath.Join(dir, fmt.Sprint("program", i))
 			if sum, err = b.compile(ctx, language, edits[i], path); err != nil {

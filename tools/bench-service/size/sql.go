@@ -22,40 +22,50 @@ const (
 		`insert into items (item, count, changed) select printf('item %010d %016x%016x%016x%016x%016x%.60c', i, ` +
 		`i * 48271 % 2147483647 * 4294967291, i * 69621 % 2147483647 * 4294967279, i * 16807 % 2147483647 * 4294967231, ` +
 		`i * 39373 % 2147483647 * 4294967197, i * 40692 % 2147483647 * 4294967189, '.'), 1, '2026-01-01T00:00:00Z' from n`
-	sqlMigration = `alter table items add column note text not null default ''`
-	sqlMemory    = "256MiB"
+	// sqlColumn takes SQLite no time, and sqlIndex reads and sorts all rows.
+	sqlColumn = `alter table items add column note text not null default ''`
+	sqlIndex  = `create index items_by_change on items (changed)`
+	sqlMemory = "256MiB"
 )
 
-// sqlFills has two edits of each template for SQL: the first adds the command "fill", and the second a migration.
-var sqlFills = map[string][]fill{
-	"go": {
-		{"machine.go", map[string]string{
+// sqlEdits returns the edits of a template for SQL, or nil for another language. The first adds the command "fill", the second
+// nothing, and the others a migration each.
+func sqlEdits(language string) []fill {
+	var first fill
+	var endOfSteps, step string
+	switch language {
+	case "go":
+		first = fill{"machine.go", map[string]string{
 			"\tTake *Take `":        "\tFill *struct{ Start int } `json:\"fill,omitempty\"`\n",
 			"\tcase c.Take != nil:": "\tcase c.Fill != nil:\n\t\t_, err := tx.Exec(`" + sqlFill + "`, c.Fill.Start)\n\t\treturn Stock{}, err\n",
-		}},
-		{"machine.go", map[string]string{"}\n\n// A Command is": "\t{SQL: `" + sqlMigration + "`},\n"}},
-	},
-	"python": {
-		{"machine.py", map[string]string{"    @query": "    @command\n    def fill(self, start: int) -> None:\n" +
-			"        self.db.execute(\"" + sqlFill + "\", (start,))\n\n"}},
-		{"machine.py", map[string]string{"    )\n\n    @command\n    def add": "        \"" + sqlMigration + "\",\n"}},
-	},
-	"typescript": {
-		{"machine.ts", map[string]string{"  stock = query(": "  fill = command(z.object({ start: z.int() }), ({ start }) =>\n" +
-			"    void this.db.prepare(\"" + sqlFill + "\").run(start));\n\n"}},
-		{"machine.ts", map[string]string{"  ];\n\n  add = command(": "    \"" + sqlMigration + "\",\n"}},
-	},
+		}}
+		endOfSteps, step = "}\n\n// A Command is", "\t{SQL: %q},\n"
+	case "python":
+		first = fill{"machine.py", map[string]string{"    @query": "    @command\n    def fill(self, start: int) -> None:\n" +
+			"        self.db.execute(\"" + sqlFill + "\", (start,))\n\n"}}
+		endOfSteps, step = "    )\n\n    @command\n    def add", "        %q,\n"
+	case "typescript":
+		first = fill{"machine.ts", map[string]string{"  stock = query(": "  fill = command(z.object({ start: z.int() }), ({ start }) =>\n" +
+			"    void this.db.prepare(\"" + sqlFill + "\").run(start));\n\n"}}
+		endOfSteps, step = "  ];\n\n  add = command(", "    %q,\n"
+	default:
+		return nil
+	}
+	migration := func(sql string) fill { return fill{first.file, map[string]string{endOfSteps: fmt.Sprintf(step, sql)}} }
+	return []fill{first, {file: first.file}, migration(sqlColumn), migration(sqlIndex)}
 }
 
 // runSQL prints the table for machines on SQLite. Its sizes are megabytes of rows.
 func (b *bench) runSQL(ctx context.Context, languages, sizes []string) error {
-	fmt.Println("| Language | Rows, MB | Longest write, 3 replicas | Longest write, 1 replica | Memory at its peak, MiB | Restart | Upgrade | More disk in it, MB |")
-	fmt.Println("|---|---|---|---|---|---|---|---|")
+	fmt.Println("| Language | Rows, MB | Longest write, 3 replicas | Longest write, 1 replica | Memory at its peak, MiB | Restart |" +
+		" Deploy: no step | a column | an index | More disk in a deploy, MB |")
+	fmt.Println("|---|---|---|---|---|---|---|---|---|---|")
 	for _, language := range languages {
-		if sqlFills[language] == nil {
+		edits := sqlEdits(language)
+		if edits == nil {
 			return fmt.Errorf("%s has no machine on SQLite here", language)
 		}
-		blocks, err := b.build(ctx, language, sqlFills[language], "--state", "sql")
+		blocks, err := b.build(ctx, language, edits, "--state", "sql")
 		if err != nil {
 			return fmt.Errorf("%s: %w", language, err)
 		}
@@ -69,11 +79,38 @@ func (b *bench) runSQL(ctx context.Context, languages, sizes []string) error {
 			if err != nil {
 				return fmt.Errorf("%s with %d MB: %w", language, megabytes, err)
 			}
-			fmt.Printf("| %s | %d | %.2f s | %.2f s | %d | %.1f s | %.1f s | %d |\n", language, megabytes,
-				r.waitOfThree.Seconds(), r.waitOfOne.Seconds(), r.peak>>20, r.restart.Seconds(), r.upgrade.Seconds(), r.upgradeDisk/1e6)
+			fmt.Printf("| %s | %d | %.2f s | %.2f s | %d | %.1f s | %.2f s | %.2f s | %.2f s | %d |\n", language, megabytes,
+				r.waitOfThree.Seconds(), r.waitOfOne.Seconds(), r.peak>>20, r.restart.Seconds(),
+				r.deploys[0].Seconds(), r.deploys[1].Seconds(), r.deploys[2].Seconds(), r.upgradeDisk/1e6)
 		}
 	}
 	return nil
+}
+
+// measureDeploys finds the longest write during each deploy of sqlEdits. It lasts until all replicas have a snapshot of the new
+// version, so it includes the backup of the state from before.
+func (r *row) measureDeploys(ctx context.Context, g *group) (err error) {
+	for i := 0; i < len(r.deploys) && err == nil; i++ {
+		r.deploys[i], err = g.longestWrite(ctx, 0, func(ctx context.Context) error {
+			disk, err := diskTaken(ctx, g.dir, func() error {
+				_, err := g.Upgrade(ctx, fmt.Sprint("plugin:stock@", i+2))
+				return err
+			})
+			if r.upgradeDisk = max(r.upgradeDisk, disk/int64(len(g.cluster.Nodes))); err != nil {
+				return err
+			}
+			s, err := g.Status(ctx)
+			if err != nil {
+				return err
+			}
+			var upgradedAt uint64
+			for _, replica := range s.GetReplicas() {
+				upgradedAt = max(upgradedAt, replica.GetMachine().GetUpgradedAt())
+			}
+			return g.awaitSnapshotsFrom(ctx, upgradedAt)
+		})
+	}
+	return err
 }
 
 // diskTaken returns by how much the free room of a directory's file system fell at most while a task ran. The sizes of
