@@ -13,7 +13,7 @@ import (
 // new version can take over the old one's files, they wait only for new steps, and for the invariant after those.
 func (r *trialRun) pauseAtSwitch(ctx context.Context) *service.UpgradePause {
 	running, _ := r.g.a.state.openedAs()
-	if running.TakeOver == nil || r.next.Opened.TakeOver == nil {
+	if !canPassFiles(&running) || !canPassFiles(&r.next.Opened) {
 		return &r.pause
 	}
 	if r.rep.NewSteps == 0 {
