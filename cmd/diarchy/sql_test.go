@@ -179,6 +179,7 @@ func (p sqlProject) takeBack(t *testing.T) {
 	s.expect(0, "", "group", "snapshot", "save", "orders", s.file("backup"))
 	migrate("update items set count = 0")
 	s.deploy(2, `items.count \(1 of 1 values\).*--drop-field 'items.count'; nothing was changed`, dir)
+	s.deploy(0, "commands will wait[^\n]*\n[^\n]* recent commands[^W]*$", dir, "--drop-field", "count", "--dry-run") // without a WARNING
 	s.deploy(0, "is kept in", dir, "--drop-field", "count")
 	s.expect(0, "", "propose", "orders", `{"add":{"item":"pears","count":1}}`)
 	s.deploy(2, "migration 2 is missing.*diarchy group revert orders", "--back")

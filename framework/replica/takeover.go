@@ -67,6 +67,9 @@ func (t Trial) MayTakeOver(g *Group) bool {
 // returns when the machine is ready or has failed, or when ctx ends. An upgrade works without it, so it has no error.
 // The machine is closed again unless the upgrade comes soon.
 func (g *Group) ExpectUpgrade(ctx context.Context, machine string) {
+	progress, hide := g.trials.add(machine) // a survey of large files outlasts the patience of a command that sees nothing
+	defer hide()
+	progress.enter("starting the new version beside the old one")
 	returned, started, began := make(chan struct{}), make(chan (<-chan struct{}), 1), time.Now()
 	defer close(returned)
 	g.a.ring.do(func(a *applier) {
