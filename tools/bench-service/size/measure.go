@@ -111,12 +111,14 @@ func (g *group) longestWrite(ctx context.Context, hurried int, task func(context
 	return longest, err
 }
 
-func (g *group) awaitSnapshots(ctx context.Context) error { return g.awaitSnapshotsFrom(ctx, 1) }
+func (g *group) awaitSnapshots(ctx context.Context) error {
+	return g.awaitAll(ctx, func(r *pb.ReplicaStatus) bool { return r.GetSnapshot() > 0 })
+}
 
-func (g *group) awaitSnapshotsFrom(ctx context.Context, at uint64) error {
+func (g *group) awaitAll(ctx context.Context, isDone func(*pb.ReplicaStatus) bool) error {
 	for notify.Sleep(ctx, 4*writeEvery) {
 		s, err := g.Status(ctx)
-		if err == nil && !slices.ContainsFunc(s.GetReplicas(), func(r *pb.ReplicaStatus) bool { return r.GetSnapshot() < at }) {
+		if err == nil && !slices.ContainsFunc(s.GetReplicas(), func(r *pb.ReplicaStatus) bool { return !isDone(r) }) {
 			return nil
 		}
 	}

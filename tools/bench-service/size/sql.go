@@ -10,6 +10,7 @@ import (
 	"strings"
 	"time"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"golang.org/x/sys/unix"
 )
@@ -87,27 +88,23 @@ func (b *bench) runSQL(ctx context.Context, languages, sizes []string) error {
 	return nil
 }
 
-// measureDeploys finds the longest write during each deploy of sqlEdits. It lasts until all replicas have a snapshot of the new
-// version, so it includes the backup of the state from before.
+// measureDeploys finds the longest write during each deploy of sqlEdits. It lasts until all replicas have written the
+// state from before, and capture nothing more.
 func (r *row) measureDeploys(ctx context.Context, g *group) (err error) {
 	for i := 0; i < len(r.deploys) && err == nil; i++ {
+		machine := fmt.Sprint("plugin:stock@", i+2)
 		r.deploys[i], err = g.longestWrite(ctx, 0, func(ctx context.Context) error {
 			disk, err := diskTaken(ctx, g.dir, func() error {
-				_, err := g.Upgrade(ctx, fmt.Sprint("plugin:stock@", i+2))
+				_, err := g.Upgrade(ctx, machine)
 				return err
 			})
 			if r.upgradeDisk = max(r.upgradeDisk, disk/int64(len(g.cluster.Nodes))); err != nil {
 				return err
 			}
-			s, err := g.Status(ctx)
-			if err != nil {
-				return err
-			}
-			var upgradedAt uint64
-			for _, replica := range s.GetReplicas() {
-				upgradedAt = max(upgradedAt, replica.GetMachine().GetUpgradedAt())
-			}
-			return g.awaitSnapshotsFrom(ctx, upgradedAt)
+			return g.awaitAll(ctx, func(r *pb.ReplicaStatus) bool { // the snapshot follows the backup at once
+				m := r.GetMachine()
+				return m.GetRuns() == machine && m.GetKept().GetFile() != "" && r.GetCaptureFor() == ""
+			})
 		})
 	}
 	return err
