@@ -26,6 +26,7 @@
 //	gossip    which nodes are alive, gone or joining
 //	others    short calls to other nodes, and what they have answered
 //	lineage   whether the data directory is an old copy of the node's
+//	takeover  how the nodes of a site agree to recover the system group
 //	datadir   the data directory, its records, and offline recovery
 //	room      memory and disk: who is short, and who can take a replica
 //	rollcall  whether this node's clock is right, and whether a group was recovered without it
@@ -46,6 +47,7 @@
 //	when a replica's data is deleted    node_reconcile.go, node_leftovers.go
 //	how members change                  node_mover.go, node_move.go, node_planner.go
 //	how replicas spread over zones      node_improve.go, node_rebalance.go, node_prospect.go
+//	how a standby takes over            node_sites.go, node_sites_takeover.go, node_recover.go
 //	what a shortage does to replicas    node_aside.go
 //	how the feature level is raised     node_level.go
 //	how a quota is set                  node_quota.go

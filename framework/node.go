@@ -18,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/probation"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/takeover"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -54,6 +55,7 @@ type Node struct {
 	mover        *mover        // node_mover.go
 	planner      *planner      // node_planner.go
 	depot        *depot        // node_programs.go
+	successor    *successor    // node_sites_takeover.go
 
 	readiness *readiness // node_health.go
 
@@ -125,6 +127,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.coordinator = &coordinator{env, n.survey, n.catalogue, n.depot}
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
 	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover, new(failedMoves)}
+	n.successor = &successor{env, n.replicas, n.survey, n.catalogue, &takeover.Acceptor{Store: env.dir}}
 	c.Machines = n.depot.machines(c.Machines)
 	n.readiness = &readiness{nodeEnv: env, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now()}
 	replicas.replicaHost = &replicaHost{env, replica.NewNeighbours(), &helm.Config{
@@ -158,6 +161,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 		server, err = peer.Serve(c.Streams, &peerService{
 			nodeEnv: n.nodeEnv, serving: serving, replicas: n.replicas, survey: n.survey, followers: followers, router: n.router,
 			registration: n.registration, coordinator: n.coordinator, depot: n.depot, restoreCatalogue: n.restoreCatalogue,
+			successor: n.successor,
 		}, n.log)
 	}
 	if err != nil {

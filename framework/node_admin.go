@@ -81,7 +81,7 @@ func (n *Node) awaitNodes(ctx context.Context, spec service.GroupSpec) error {
 	}
 	n.catalogue.await(ctx, func(v *view.View) bool {
 		r := n.gossip.Roster(v)
-		lacking := spec.Replicas - len(r.Candidates())
+		lacking := spec.Replicas - len(r.VoteCandidates())
 		return v.ByName[spec.Name] != nil || len(spec.Nodes) > 0 || lacking <= 0 || lacking > r.Unregistered()
 	})
 	return nil
@@ -98,9 +98,9 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 		return service.GroupInfo{}, engine.ErrDeadline.Because("group %q was not created: the time ran out before the catalogue was asked", spec.Name)
 	}
 	v := n.views.Get()
-	nodes := n.gossip.Roster(v).Candidates()
+	nodes := n.gossip.Roster(v).VoteCandidates()
 	if v.ByName[spec.Name] == nil {
-		err := v.State.CheckFree(spec.Nodes)
+		err := cmp.Or(v.State.CheckFree(spec.Nodes), v.State.CheckVotes(spec.Nodes...))
 		if err != nil {
 			return service.GroupInfo{}, err
 		}
@@ -268,7 +268,7 @@ func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, give
 // tryEnsure creates the group if there are enough nodes. The result "done" is false if
 // another try may succeed.
 func (n *Node) tryEnsure(ctx context.Context, v *view.View, spec service.GroupSpec) (info service.GroupInfo, done bool, err error) {
-	have := len(n.gossip.Roster(n.views.Get()).Candidates())
+	have := len(n.gossip.Roster(n.views.Get()).VoteCandidates())
 	if len(spec.Nodes) > 0 {
 		if spec, err = n.resolveNodes(ctx, spec); err != nil {
 			return info, false, err // a node named in the spec may still join

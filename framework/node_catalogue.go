@@ -287,7 +287,7 @@ func (cc *catalogueClient) follow(ctx context.Context) {
 			if ctx.Err() != nil {
 				return
 			}
-			if cc.ask(ctx, id, cc.waitLimit()) {
+			if cc.replicas.systemIsLive() || cc.ask(ctx, id, cc.waitLimit()) { // each node of a lost site would take its time
 				heard = true
 				break
 			}

@@ -19,8 +19,8 @@ const (
 	retryTicks = 30
 )
 
-// improver is the part of a node that makes the automatic moves: those of plan.Improve. It acts only while its node
-// leads the system group. But it always watches which nodes come and go, so that a new leader knows who has to wait.
+// improver is the part of a node that makes the automatic moves: those of plan.Settle and plan.Improve. It acts only while
+// its node leads the system group. But it always watches which nodes come and go, so that a new leader knows who has to wait.
 // Only the goroutine of "run" uses its state.
 type improver struct {
 	*planner
@@ -52,6 +52,7 @@ func (im *improver) run(ctx context.Context) {
 			return
 		case <-tick.C:
 		case p := <-made:
+			im.rest = time.Time{} // another may have waited for its place
 			for _, to := range p.Move.Targets() {
 				im.tries.Forgive(try{p.Group.ID, to})
 			}
@@ -80,15 +81,21 @@ func (im *improver) choose(ctx context.Context) []plan.Proposal {
 	v, now := im.views.Get(), time.Now()
 	roster := im.gossip.Roster(v)
 	im.arrivals.Observe(slices.Collect(maps.Keys(v.Nodes)), roster.Unseen(), now)
-	if !v.State.AutoMoves || !im.replicas.leadsSystem() || roster.IsUpgrading() || now.Before(im.rest) {
+	if !im.replicas.leadsSystem() || roster.IsUpgrading() || now.Before(im.rest) {
 		return nil
 	}
 	candidates := roster.Candidates()
-	groups := plan.Improvable(v.State, im.among(func(*catalogue.Group) []engine.NodeID { return slices.Clone(candidates) }, now))
-	var proposals []plan.Proposal
-	if len(groups) > 0 {
+	anyNode := im.among(func(*catalogue.Group) []engine.NodeID { return slices.Clone(candidates) }, now)
+	propose := func(groups []*catalogue.Group, moves func(*catalogue.State, []plan.Group, plan.Takers) []plan.Proposal) []plan.Proposal {
+		if len(groups) == 0 {
+			return nil
+		}
 		p := im.prospect(ctx, v, groups)
-		proposals = p.mayBegin(plan.Improve(v.State, p.groups, im.among(p.takers, now)))
+		return p.mayBegin(moves(v.State, p.groups, im.among(p.takers, now)))
+	}
+	proposals := propose(plan.Unsettled(v.State, anyNode), plan.Settle)
+	if len(proposals) == 0 && v.State.AutoMoves {
+		proposals = propose(plan.Improvable(v.State, anyNode), plan.Improve)
 	}
 	if len(proposals) == 0 {
 		im.rest = now.Add(2 * im.cfg.Tick)
@@ -109,7 +116,7 @@ func (im *improver) among(takers plan.Takers, now time.Time) plan.Takers {
 func (im *improver) begin(ctx context.Context, p plan.Proposal) *job {
 	ctx, cancel := context.WithTimeout(ctx, stepTimeout)
 	defer cancel()
-	p.Move.Auto = true
+	p.Move.Auto = !p.Move.Sites
 	j, err := im.beginProposed(ctx, p)
 	if err != nil {
 		im.log.Info("an automatic move has not begun", "group", p.Group.Name, "err", err)

@@ -44,13 +44,6 @@ func (rs *replicaSet) leaders(quietToo bool) map[engine.UUID]*replica.Group {
 	return led
 }
 
-// mayLead implements GroupConfig.MayLead. Probation keeps a leadership from a node, and takes none away.
-func (r *hosted) mayLead(node engine.NodeID) bool {
-	v := r.views.Get()
-	g := v.ByID[r.id]
-	return (g == nil || v.State.MayLead(g, node)) && (node == r.cfg.ID || r.probation.Left(node) == 0)
-}
-
 // giveWay is links.Config.GiveWay. Of the successors that may take over, it prefers one that may also keep the leadership.
 func (rs *replicaSet) giveWay(ctx context.Context, group engine.UUID, successors []engine.NodeID) {
 	r, live, v := rs.get(group), rs.live(group), rs.views.Get()

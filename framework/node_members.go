@@ -2,7 +2,7 @@ package framework
 
 import (
 	"context"
-	"slices"
+	"strings"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -69,8 +69,14 @@ func (n *Node) PlaceLeader(ctx context.Context, group string, at service.LeaderP
 	switch {
 	case at.Node != "" && at.Zone != "":
 		return engine.ErrInvalid.Because("a leader's place is a node or a zone, not both")
-	case at.Zone != "" && !slices.ContainsFunc(n.views.Get().State.Nodes, func(n catalogue.Node) bool { return n.Zone == at.Zone }):
-		return engine.ErrInvalid.Because("no node is in zone %q", at.Zone)
+	case at.Zone != "":
+		v, zones := n.views.Get(), strings.Split(at.Zone, ",")
+		if err := v.State.CheckZones(zones); err != nil {
+			return err
+		}
+		if err := v.NeedsLevel("an order of zones", level.Sites); err != nil && len(zones) > 1 {
+			return err
+		}
 	case at.Node != "":
 		if cmd.Target, err = n.catalogue.nodeNamed(ctx, at.Node); err != nil {
 			return n.router.clientError(err)

@@ -30,7 +30,7 @@ type nodeMetrics struct {
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
 	left, reserve, era, switching, copied                     series
 	narrowLink, onProbation, gossipBlocked                    series
-	survivesZones                                             series
+	survivesZones, standbyLag                                 series
 }
 
 type series struct {
@@ -69,6 +69,7 @@ func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
 
 		survives:        gauge("group_survives_losses", "On the leader: how many more voters the group can lose.", "group"),
 		survivesZones:   gauge("group_survives_zone_losses", "On the leader, if nodes have zones: how many zones the group can lose.", "group"),
+		standbyLag:      gauge("standby_lag_seconds", "On the leader: for how long the standby has lacked a committed entry.", "group"),
 		voters:          gauge("group_voters", "On the leader: how many voters the group has.", "group"),
 		votersWanted:    gauge("group_voters_wanted", "On the leader: how many voters the group should have at least.", "group"),
 		groupProblem:    gauge("group_problem", "On the leader: 1 for each kind of problem that the group has.", "group", "problem", "severity"),
@@ -174,6 +175,9 @@ func (m *nodeMetrics) collectHealth(r *hosted, peers []engine.PeerProgress, send
 	send(m.survives, float64(gs.Health.Survives), group)
 	if health.HasZones(v.State) {
 		send(m.survivesZones, float64(gs.Health.SurvivesZones), group)
+	}
+	if h := gs.Health.Standby; h != nil && h.Lag >= 0 {
+		send(m.standbyLag, h.Lag.Seconds(), group)
 	}
 	send(m.voters, float64(gs.Health.Voters), group)
 	send(m.votersWanted, float64(gs.Health.Wanted), group)

@@ -153,6 +153,9 @@ func (j *job) run(ctx context.Context) error {
 // result says how a move has ended.
 func (j *job) result(g plan.Group) error {
 	done := (j.To == "" || slices.Contains(g.Placed, j.To)) && (j.InPlace() || !slices.Contains(g.Placed, j.From))
+	if j.Demotes() {
+		done = slices.Contains(g.Voters(), j.To) && !slices.Contains(g.Voters(), j.From)
+	}
 	if fresh := health.Of(g.Status, j.To); j.InPlace() {
 		done = done && fresh.Suffrage == engine.Voter.String() && fresh.Err == ""
 	}

@@ -90,6 +90,9 @@ func (mv *mover) changeIn(ctx context.Context, t target, r service.ChangeRequest
 	case engine.Remove:
 		err = mv.remove(ctx, t, c, r)
 	case engine.Promote, engine.Demote:
+		if err := mv.views.Get().State.CheckVotes(id); err != nil && r.Op == engine.Promote {
+			return err
+		}
 		if err = mv.changeAtLeader(ctx, t, c, r.BasedOn, r.Force); err == nil {
 			mv.recordVote(ctx, t, c)
 		}

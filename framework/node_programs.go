@@ -184,11 +184,12 @@ func (d *depot) spread(ctx context.Context, group string, rep *service.ProgramRe
 	}
 	slices.Sort(rep.Nodes)
 	slices.Sort(rep.Absent)
+	have, all := len(v.State.On(catalogue.Active, on)), len(v.State.On(catalogue.Active, nodes)) // a standby that is away stops nothing
 	switch {
 	case refusal != nil && (g != nil || len(on) == 0):
 		return nil, refusal
-	case len(on) == 0, g != nil && len(on) <= len(nodes)/2:
-		return nil, cmp.Or[error](full, engine.ErrNoQuorum.Because("%d of %d nodes have taken the program, fewer than a majority; nothing was changed", len(on), len(nodes)))
+	case len(on) == 0, g != nil && all > 0 && have <= all/2:
+		return nil, cmp.Or[error](full, engine.ErrNoQuorum.Because("%d of %d nodes have taken the program, fewer than a majority; nothing was changed", have, all))
 	}
 	return on, nil
 }
@@ -214,13 +215,14 @@ func (d *depot) offer(ctx context.Context, nodes []engine.NodeID, q *peerpb.Prog
 			})}
 		}()
 	}
+	s := d.views.Get().State
 	failures, taken := map[engine.NodeID]error{}, 0
 	for range nodes {
 		a := <-answers
-		if failures[a.node] = a.err; a.err != nil {
+		if failures[a.node] = a.err; a.err != nil || s.SiteOf(a.node) != catalogue.Active {
 			continue
 		}
-		if taken++; taken == len(nodes)/2+1 {
+		if taken++; taken == len(s.On(catalogue.Active, nodes))/2+1 {
 			defer time.AfterFunc(transferStall, cancel).Stop()
 		}
 	}
@@ -291,7 +293,7 @@ func (d *depot) admitFirst(ctx context.Context, spec service.GroupSpec) error {
 	}
 	nodes := slices.Clone(spec.Nodes)
 	if len(nodes) == 0 {
-		nodes = slices.Clone(d.gossip.Roster(v).Candidates())
+		nodes = d.gossip.Roster(v).VoteCandidates()
 	}
 	nodes = slices.DeleteFunc(nodes, func(id engine.NodeID) bool { return !slices.Contains(p.On, id) })
 	if len(nodes) == 0 {

@@ -119,7 +119,10 @@ func (p *prospect) refused(proposals []plan.Proposal) (skipped []service.Skipped
 	for _, proposal := range proposals {
 		seen[proposal.Group.ID] = true
 	}
-	for _, wish := range plan.Improve(p.state, p.groups, p.candidates) {
+	for _, wish := range slices.Concat(plan.Settle(p.state, p.groups, p.candidates), plan.Improve(p.state, p.groups, p.candidates)) {
+		if wish.Move.To == "" {
+			continue
+		}
 		if why := p.refusal(wish.Move.To, wish.Group.Group); why != "" && !seen[wish.Group.ID] {
 			skipped, seen[wish.Group.ID] = append(skipped, service.SkippedGroup{Group: wish.Group.Name, Why: why}), true
 		}
@@ -141,7 +144,7 @@ func (p *prospect) mayBegin(proposals []plan.Proposal) (now []plan.Proposal) {
 		if proposal.Copies {
 			need = p.needs[proposal.Group.ID]
 		}
-		if to := proposal.Move.To; len(now) < most && !seen[proposal.Group.ID] && need.Unmet(nodes[to]) == "" {
+		if to := proposal.Move.To; len(now) < most && !seen[proposal.Group.ID] && (to == "" || need.Unmet(nodes[to]) == "") {
 			now, nodes[to] = append(now, proposal), need.TakenFrom(nodes[to])
 		}
 		seen[proposal.Group.ID] = true

@@ -33,7 +33,7 @@ func (n *Node) Rebalance(ctx context.Context, dryRun bool) (service.RebalanceRep
 
 // SetAutoMoves implements service.Rebalancer.
 func (n *Node) SetAutoMoves(ctx context.Context, on bool) error {
-	return n.changeRebalancing(ctx, "automatic moves", catalogue.Command{Op: catalogue.OpAutoMoves, Cancel: !on})
+	return n.changeSetting(ctx, "automatic moves", level.Rebalancing, catalogue.Command{Op: catalogue.OpAutoMoves, Cancel: !on})
 }
 
 // SetTied implements service.Rebalancer.
@@ -46,14 +46,15 @@ func (n *Node) SetTied(ctx context.Context, group string, tied bool) error {
 	if tied {
 		c.Tie = catalogue.Tied
 	}
-	return n.changeRebalancing(ctx, "tying a group to its nodes", c)
+	return n.changeSetting(ctx, "tying a group to its nodes", level.Rebalancing, c)
 }
 
-func (n *Node) changeRebalancing(ctx context.Context, what string, c catalogue.Command) error {
+// changeSetting executes a command of the catalogue that needs a feature level.
+func (n *Node) changeSetting(ctx context.Context, what string, least int, c catalogue.Command) error {
 	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
 	n.catalogue.renew(ctx)
-	if err := n.views.Get().NeedsLevel(what, level.Rebalancing); err != nil {
+	if err := n.views.Get().NeedsLevel(what, least); err != nil {
 		return err
 	}
 	_, err := n.catalogue.change(ctx, c)

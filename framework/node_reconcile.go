@@ -195,6 +195,12 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 		rc.retire(ctx, r, record)
 		return
 	}
+	if g == nil && v.State.SiteOf(rc.cfg.ID) != catalogue.Active {
+		rc.log.Warn("the catalogue does not have this group: it was probably created after the other side had taken over, "+
+			"so its replica is stopped and its data kept", "group", record.Group.Name, "in", rc.dir.GroupPath(r.id))
+		rc.retire(ctx, r, record)
+		return
+	}
 	if g == nil {
 		rc.announceGroup(ctx, v, r)
 		return
@@ -205,6 +211,9 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 	case record.Group.Incarnation < g.Incarnation || !slices.Contains(g.Placed, rc.cfg.ID):
 		rc.log.Info("this node's replica is no longer a member: it is stopped and its data kept", "group", g.Name)
 		rc.retire(ctx, r, record)
+	case slices.Contains(g.Survivors, rc.cfg.ID):
+		r.recoverWith(g.Incarnation, g.Survivors)
+		return
 	case !slices.Equal(record.Group.Placed, g.Placed) || record.Group.UpgradedAt != g.UpgradedAt || record.Group.OnCrash != g.OnCrash ||
 		g.Supersedes(&record.Group.Eras) && record.TakesEras(&g.Eras, r.applied()):
 		if err := r.ChangeRecord(func(now *datadir.Record) { now.Adopt(g, r.applied()) }); err != nil {
@@ -313,7 +322,7 @@ func (rc *reconciler) announceGroup(ctx context.Context, v *view.View, r *hosted
 	spec, members := info.GroupSpec, service.SortedIDs(memberIDs(status.Membership))
 	spec.Machine, spec.Quota, spec.Nodes = info.OriginalMachine(), info.OriginalQuota(), nil
 	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
-		return v.Nodes[id] == nil || !v.Nodes[id].IsFree()
+		return v.Nodes[id] == nil || !v.Nodes[id].MayVote()
 	})
 	if gone || len(members) != spec.Replicas || max(1, info.Level) != v.State.FeatureLevel() || v.ByName[spec.Name] != nil {
 		r.unlisted.Do(func() {

@@ -58,6 +58,9 @@ func (r *hosted) run(ctx context.Context, tried func()) {
 			r.stayClosed(err)
 			return
 		}
+		if errors.Is(err, errRecovering) && !r.halted() {
+			continue
+		}
 		if !r.awaitRetry(what, err) {
 			return
 		}
@@ -112,6 +115,10 @@ func (r *hosted) awaitFailure(g *replica.Group) error {
 			if r.logGate.afterRestart.Load() != 0 && g.EngineStatus().Err == nil {
 				return errWayBack
 			}
+		case <-r.recovery.given:
+			if r.dueRecovery() != nil {
+				return errRecovering
+			}
 		case <-steering:
 			steering = nil
 		case <-erasChanged:
@@ -138,6 +145,9 @@ func (r *hosted) closeFailed(g *replica.Group, why error) {
 	last := r.reportOf(g)
 	r.mu.Lock()
 	r.group, r.err, r.lastReport, r.nextTry = nil, why, last, time.Time{}
+	if errors.Is(why, errRecovering) {
+		r.err = nil // it counts as starting
+	}
 	r.live.Store(nil)
 	r.mu.Unlock()
 	r.changed.Raise()

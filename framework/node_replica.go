@@ -44,10 +44,11 @@ type hosted struct {
 	recordMu    sync.Mutex    // held by ChangeRecord
 	// live has the same value as the field "group" while the replica takes requests, and is
 	// nil otherwise.
-	live    atomic.Pointer[replica.Group]
-	closing atomic.Pointer[replica.Group] // no longer live, but a lone voter still logs its last digest
-	logGate logGate
-	helm    *helm.Helm
+	live     atomic.Pointer[replica.Group]
+	closing  atomic.Pointer[replica.Group] // no longer live, but a lone voter still logs its last digest
+	logGate  logGate
+	recovery recoveryOrder
+	helm     *helm.Helm
 
 	mu         sync.Mutex
 	record     datadir.Record
@@ -70,6 +71,7 @@ func (rs *replicaSet) newReplica(record datadir.Record) *hosted {
 	r := &hosted{
 		replicaHost: rs.replicaHost, id: record.Group.ID, record: record, done: make(chan struct{}),
 		erasChanged: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
+		recovery: recoveryOrder{given: make(chan struct{}, 1)},
 	}
 	r.life, r.endLife = context.WithCancel(context.Background())
 	r.helm = helm.New(rs.helms, r.id, r)
@@ -141,6 +143,9 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 	if _, err := r.lineage.MayOpen(r.id); err != nil {
 		return nil, err
 	}
+	if err := r.recoverIfDue(ctx); err != nil {
+		return nil, err
+	}
 	record := r.Record()
 	if record.Unreadable {
 		var err error
@@ -210,12 +215,13 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		StallAfter: r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
 		ClusterTime: func(now time.Time) (time.Time, bool) {
 			now, ok := r.rollCall.ClusterTime(now, cmp.Or(r.live.Load(), r.closing.Load()))
-			return now, ok && r.rollCall.Witness(id, info.Incarnation) == ""
+			return now, ok && r.rollCall.Witness(id, info.Incarnation) == "" && !r.isOut()
 		},
-		Machines:  func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
-		PeerState: func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.Heard.Replica(id, peer) },
-		MayLead:   r.mayLead,
-		ShortLog:  func() bool { return r.views.Get().Crowded[info.Name] },
+		Machines:   func(name string) (fsm.Factory, error) { return r.cfg.Machines(info.Name, name) },
+		PeerState:  func(peer engine.NodeID) (service.ReplicaStatus, bool) { return r.others.Heard.Replica(id, peer) },
+		MayLead:    r.mayLead,
+		LeaderRank: r.leaderRank,
+		ShortLog:   func() bool { return r.views.Get().Crowded[info.Name] },
 		SkipsCrashes: func() bool {
 			if g := r.views.Get().ByID[id]; g != nil {
 				return g.OnCrash == service.Skip

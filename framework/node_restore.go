@@ -2,8 +2,9 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"io"
-	"slices"
+	"strings"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -63,7 +64,7 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader, o service.Rest
 // specsHere returns the settings with which groups of a backup can be created in this
 // cluster. It checks them all, so that a restore that cannot succeed changes nothing.
 func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]service.GroupSpec, error) {
-	v, live := n.views.Get(), len(n.gossip.Roster(n.views.Get()).Candidates())
+	v, live := n.views.Get(), len(n.gossip.Roster(n.views.Get()).VoteCandidates())
 	specs := make([]service.GroupSpec, 0, len(missing))
 	for _, g := range missing {
 		spec := g.GroupSpec
@@ -73,7 +74,8 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]se
 				spec.Nodes = append(spec.Nodes, here)
 			}
 		}
-		if len(spec.Nodes) < len(g.Nodes) || v.State.CheckFree(spec.Nodes) != nil || !g.IsTied() {
+		refused := errors.Join(v.State.CheckFree(spec.Nodes), v.State.CheckVotes(spec.Nodes...))
+		if len(spec.Nodes) < len(g.Nodes) || refused != nil || !g.IsTied() {
 			spec.Nodes = nil // the catalogue chooses among the nodes that exist and stay
 		}
 		err := n.CheckSpec(spec)
@@ -103,7 +105,7 @@ func (n *Node) createAgain(ctx context.Context, old *catalogue.State, g *catalog
 	}
 	v := n.views.Get()
 	at := service.LeaderPlace{Node: string(v.SameNode(old, g.LeaderNode)), Zone: g.LeaderZone}
-	if !slices.ContainsFunc(v.State.Nodes, func(n catalogue.Node) bool { return n.Zone == at.Zone }) {
+	if v.State.CheckZones(strings.Split(at.Zone, ",")) != nil {
 		at.Zone = ""
 	}
 	if at == (service.LeaderPlace{}) || v.State.FeatureLevel() < level.LeaderPlaces {

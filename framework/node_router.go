@@ -5,9 +5,12 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"maps"
+	"slices"
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/view"
@@ -194,8 +197,11 @@ func (r *router) searchLeader(info *service.GroupInfo, confirmed bool) <-chan si
 		return newest.Leader
 	}
 	return r.searches.DoChan(fmt.Sprintf("%s, confirmed %t", info.ID, confirmed), func() (any, error) {
+		s := r.views.Get().State
+		active := s.On(catalogue.Active, info.Placed) // a standby that is away must not hold the search up
 		said := r.survey.askUntil(r.ctx, info.ID, info.Placed, func(said health.Reports) bool {
-			return (confirmed || len(said) > len(info.Placed)/2) && leader(said) != ""
+			answered := s.On(catalogue.Active, slices.Collect(maps.Keys(said)))
+			return (confirmed || len(answered) > len(active)/2) && leader(said) != ""
 		})
 		if err := r.allDown(info, said); err != nil {
 			return engine.NodeID(""), err

@@ -33,6 +33,7 @@ type peerService struct {
 	registration     *registration
 	coordinator      *coordinator
 	depot            *depot
+	successor        *successor
 	restoreCatalogue func(context.Context, io.Reader, service.RestoreOptions) (service.SnapshotReport, error)
 }
 

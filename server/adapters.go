@@ -35,6 +35,7 @@ type adapters struct {
 	releaseStatus optional[service.Releases]
 	reverter      optional[service.Reverter]
 	selector      optional[service.Selector]
+	sites         optional[service.Sites]
 	switcher      optional[service.Switcher]
 
 	// Without one of these, a fallback does what it can with the methods of Service. None is nil.
@@ -67,6 +68,7 @@ func adapt(s service.Service) adapters {
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),
 		reverter:      orRefuse[service.Reverter](s, "this node cannot revert an upgrade"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),
+		sites:         orRefuse[service.Sites](s, "this node knows nothing of sites"),
 		switcher:      orRefuse[service.Switcher](s, "this node cannot switch engines"),
 
 		commandLimits: orElse[commandLimits](s, unknownLimits{}),

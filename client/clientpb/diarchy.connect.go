@@ -132,6 +132,12 @@ const (
 	DiarchySetTiedProcedure = "/diarchy.v1.Diarchy/SetTied"
 	// DiarchyPlaceLeaderProcedure is the fully-qualified name of the Diarchy's PlaceLeader RPC.
 	DiarchyPlaceLeaderProcedure = "/diarchy.v1.Diarchy/PlaceLeader"
+	// DiarchySetLeaderZonesProcedure is the fully-qualified name of the Diarchy's SetLeaderZones RPC.
+	DiarchySetLeaderZonesProcedure = "/diarchy.v1.Diarchy/SetLeaderZones"
+	// DiarchySetStandbyProcedure is the fully-qualified name of the Diarchy's SetStandby RPC.
+	DiarchySetStandbyProcedure = "/diarchy.v1.Diarchy/SetStandby"
+	// DiarchyTakeOverProcedure is the fully-qualified name of the Diarchy's TakeOver RPC.
+	DiarchyTakeOverProcedure = "/diarchy.v1.Diarchy/TakeOver"
 	// DiarchySetQuotaProcedure is the fully-qualified name of the Diarchy's SetQuota RPC.
 	DiarchySetQuotaProcedure = "/diarchy.v1.Diarchy/SetQuota"
 	// DiarchySetOnCrashProcedure is the fully-qualified name of the Diarchy's SetOnCrash RPC.
@@ -252,6 +258,14 @@ type DiarchyClient interface {
 	SetTied(context.Context, *SetTiedRequest) (*SetTiedResponse, error)
 	// PlaceLeader says where a group's leader should be.
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
+	// SetLeaderZones says where the leaders of the groups without a place of their own should be.
+	SetLeaderZones(context.Context, *SetLeaderZonesRequest) (*SetLeaderZonesResponse, error)
+	// SetStandby says which zones are the cluster's standby. The cluster then moves their votes away,
+	// and gives every group learners there.
+	SetStandby(context.Context, *SetStandbyRequest) (*SetStandbyResponse, error)
+	// TakeOver recovers all groups on the side of the node that gets it, when the other side is lost.
+	// A repeat finishes the same take-over.
+	TakeOver(context.Context, *TakeOverRequest) (*TakeOverResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
 	// SetOnCrash changes what a group does with a command that crashes its state machine.
@@ -567,6 +581,24 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("PlaceLeader")),
 			connect.WithClientOptions(opts...),
 		),
+		setLeaderZones: connect.NewClient[SetLeaderZonesRequest, SetLeaderZonesResponse](
+			httpClient,
+			baseURL+DiarchySetLeaderZonesProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SetLeaderZones")),
+			connect.WithClientOptions(opts...),
+		),
+		setStandby: connect.NewClient[SetStandbyRequest, SetStandbyResponse](
+			httpClient,
+			baseURL+DiarchySetStandbyProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SetStandby")),
+			connect.WithClientOptions(opts...),
+		),
+		takeOver: connect.NewClient[TakeOverRequest, TakeOverResponse](
+			httpClient,
+			baseURL+DiarchyTakeOverProcedure,
+			connect.WithSchema(diarchyMethods.ByName("TakeOver")),
+			connect.WithClientOptions(opts...),
+		),
 		setQuota: connect.NewClient[SetQuotaRequest, SetQuotaResponse](
 			httpClient,
 			baseURL+DiarchySetQuotaProcedure,
@@ -656,6 +688,9 @@ type diarchyClient struct {
 	setAutoMoves     *connect.Client[SetAutoMovesRequest, SetAutoMovesResponse]
 	setTied          *connect.Client[SetTiedRequest, SetTiedResponse]
 	placeLeader      *connect.Client[PlaceLeaderRequest, PlaceLeaderResponse]
+	setLeaderZones   *connect.Client[SetLeaderZonesRequest, SetLeaderZonesResponse]
+	setStandby       *connect.Client[SetStandbyRequest, SetStandbyResponse]
+	takeOver         *connect.Client[TakeOverRequest, TakeOverResponse]
 	setQuota         *connect.Client[SetQuotaRequest, SetQuotaResponse]
 	setOnCrash       *connect.Client[SetOnCrashRequest, SetOnCrashResponse]
 	switchEngine     *connect.Client[SwitchEngineRequest, SwitchEngineResponse]
@@ -1068,6 +1103,33 @@ func (c *diarchyClient) PlaceLeader(ctx context.Context, req *PlaceLeaderRequest
 	return nil, err
 }
 
+// SetLeaderZones calls diarchy.v1.Diarchy.SetLeaderZones.
+func (c *diarchyClient) SetLeaderZones(ctx context.Context, req *SetLeaderZonesRequest) (*SetLeaderZonesResponse, error) {
+	response, err := c.setLeaderZones.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SetStandby calls diarchy.v1.Diarchy.SetStandby.
+func (c *diarchyClient) SetStandby(ctx context.Context, req *SetStandbyRequest) (*SetStandbyResponse, error) {
+	response, err := c.setStandby.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// TakeOver calls diarchy.v1.Diarchy.TakeOver.
+func (c *diarchyClient) TakeOver(ctx context.Context, req *TakeOverRequest) (*TakeOverResponse, error) {
+	response, err := c.takeOver.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // SetQuota calls diarchy.v1.Diarchy.SetQuota.
 func (c *diarchyClient) SetQuota(ctx context.Context, req *SetQuotaRequest) (*SetQuotaResponse, error) {
 	response, err := c.setQuota.CallUnary(ctx, connect.NewRequest(req))
@@ -1228,6 +1290,14 @@ type DiarchyHandler interface {
 	SetTied(context.Context, *SetTiedRequest) (*SetTiedResponse, error)
 	// PlaceLeader says where a group's leader should be.
 	PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error)
+	// SetLeaderZones says where the leaders of the groups without a place of their own should be.
+	SetLeaderZones(context.Context, *SetLeaderZonesRequest) (*SetLeaderZonesResponse, error)
+	// SetStandby says which zones are the cluster's standby. The cluster then moves their votes away,
+	// and gives every group learners there.
+	SetStandby(context.Context, *SetStandbyRequest) (*SetStandbyResponse, error)
+	// TakeOver recovers all groups on the side of the node that gets it, when the other side is lost.
+	// A repeat finishes the same take-over.
+	TakeOver(context.Context, *TakeOverRequest) (*TakeOverResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
 	// SetOnCrash changes what a group does with a command that crashes its state machine.
@@ -1539,6 +1609,24 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("PlaceLeader")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchySetLeaderZonesHandler := connect.NewUnaryHandlerSimple(
+		DiarchySetLeaderZonesProcedure,
+		svc.SetLeaderZones,
+		connect.WithSchema(diarchyMethods.ByName("SetLeaderZones")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchySetStandbyHandler := connect.NewUnaryHandlerSimple(
+		DiarchySetStandbyProcedure,
+		svc.SetStandby,
+		connect.WithSchema(diarchyMethods.ByName("SetStandby")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyTakeOverHandler := connect.NewUnaryHandlerSimple(
+		DiarchyTakeOverProcedure,
+		svc.TakeOver,
+		connect.WithSchema(diarchyMethods.ByName("TakeOver")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchySetQuotaHandler := connect.NewUnaryHandlerSimple(
 		DiarchySetQuotaProcedure,
 		svc.SetQuota,
@@ -1673,6 +1761,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchySetTiedHandler.ServeHTTP(w, r)
 		case DiarchyPlaceLeaderProcedure:
 			diarchyPlaceLeaderHandler.ServeHTTP(w, r)
+		case DiarchySetLeaderZonesProcedure:
+			diarchySetLeaderZonesHandler.ServeHTTP(w, r)
+		case DiarchySetStandbyProcedure:
+			diarchySetStandbyHandler.ServeHTTP(w, r)
+		case DiarchyTakeOverProcedure:
+			diarchyTakeOverHandler.ServeHTTP(w, r)
 		case DiarchySetQuotaProcedure:
 			diarchySetQuotaHandler.ServeHTTP(w, r)
 		case DiarchySetOnCrashProcedure:
@@ -1884,6 +1978,18 @@ func (UnimplementedDiarchyHandler) SetTied(context.Context, *SetTiedRequest) (*S
 
 func (UnimplementedDiarchyHandler) PlaceLeader(context.Context, *PlaceLeaderRequest) (*PlaceLeaderResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.PlaceLeader is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SetLeaderZones(context.Context, *SetLeaderZonesRequest) (*SetLeaderZonesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetLeaderZones is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SetStandby(context.Context, *SetStandbyRequest) (*SetStandbyResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetStandby is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) TakeOver(context.Context, *TakeOverRequest) (*TakeOverResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.TakeOver is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {

@@ -5022,7 +5022,8 @@ type PlannedMove struct {
 	From string `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	// The names of the nodes that get a replica or a vote.
 	To []string `protobuf:"bytes,3,rep,name=to,proto3" json:"to,omitempty"`
-	// "spread-voters", "add-system-learner", "promote-system-learners", "cover-zone" or "even-out".
+	// "spread-voters", "add-system-learner", "promote-system-learners", "cover-zone", "even-out",
+	// "add-standby-learner", "vote-to-active" or "leave-out".
 	Purpose string `protobuf:"bytes,4,opt,name=purpose,proto3" json:"purpose,omitempty"`
 	// An estimate of what the move copies; -1 if that is not known.
 	Bytes         int64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -5320,7 +5321,8 @@ type PlaceLeaderRequest struct {
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Name or id.
 	Node string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
-	// A zone instead of a node. If both are empty, the leader may be anywhere.
+	// A zone instead of a node, or several with commas between them, the best first. If both are
+	// empty, the cluster's default applies.
 	Zone          string `protobuf:"bytes,3,opt,name=zone,proto3" json:"zone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5413,6 +5415,363 @@ func (*PlaceLeaderResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{74}
 }
 
+type SetLeaderZonesRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The best first; none for anywhere.
+	Zones         []string `protobuf:"bytes,1,rep,name=zones,proto3" json:"zones,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLeaderZonesRequest) Reset() {
+	*x = SetLeaderZonesRequest{}
+	mi := &file_diarchy_proto_msgTypes[75]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLeaderZonesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLeaderZonesRequest) ProtoMessage() {}
+
+func (x *SetLeaderZonesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[75]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLeaderZonesRequest.ProtoReflect.Descriptor instead.
+func (*SetLeaderZonesRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{75}
+}
+
+func (x *SetLeaderZonesRequest) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+type SetLeaderZonesResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLeaderZonesResponse) Reset() {
+	*x = SetLeaderZonesResponse{}
+	mi := &file_diarchy_proto_msgTypes[76]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLeaderZonesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLeaderZonesResponse) ProtoMessage() {}
+
+func (x *SetLeaderZonesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[76]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLeaderZonesResponse.ProtoReflect.Descriptor instead.
+func (*SetLeaderZonesResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{76}
+}
+
+type SetStandbyRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// With none, the cluster has no standby.
+	Zones []string `protobuf:"bytes,1,rep,name=zones,proto3" json:"zones,omitempty"`
+	// Go on although groups that are tied to their nodes have votes there. They keep them.
+	KeepTied      bool `protobuf:"varint,2,opt,name=keep_tied,json=keepTied,proto3" json:"keep_tied,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetStandbyRequest) Reset() {
+	*x = SetStandbyRequest{}
+	mi := &file_diarchy_proto_msgTypes[77]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetStandbyRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetStandbyRequest) ProtoMessage() {}
+
+func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[77]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetStandbyRequest.ProtoReflect.Descriptor instead.
+func (*SetStandbyRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{77}
+}
+
+func (x *SetStandbyRequest) GetZones() []string {
+	if x != nil {
+		return x.Zones
+	}
+	return nil
+}
+
+func (x *SetStandbyRequest) GetKeepTied() bool {
+	if x != nil {
+		return x.KeepTied
+	}
+	return false
+}
+
+type SetStandbyResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetStandbyResponse) Reset() {
+	*x = SetStandbyResponse{}
+	mi := &file_diarchy_proto_msgTypes[78]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetStandbyResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetStandbyResponse) ProtoMessage() {}
+
+func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[78]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetStandbyResponse.ProtoReflect.Descriptor instead.
+func (*SetStandbyResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{78}
+}
+
+type TakeOverRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Without it, nothing is changed, and the answer says what would be done.
+	AcceptLoss    bool `protobuf:"varint,1,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeOverRequest) Reset() {
+	*x = TakeOverRequest{}
+	mi := &file_diarchy_proto_msgTypes[79]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeOverRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeOverRequest) ProtoMessage() {}
+
+func (x *TakeOverRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[79]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeOverRequest.ProtoReflect.Descriptor instead.
+func (*TakeOverRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{79}
+}
+
+func (x *TakeOverRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
+}
+
+type TakeOverResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The zones of the other side.
+	Out           []string      `protobuf:"bytes,1,rep,name=out,proto3" json:"out,omitempty"`
+	Groups        []*TakenGroup `protobuf:"bytes,2,rep,name=groups,proto3" json:"groups,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeOverResponse) Reset() {
+	*x = TakeOverResponse{}
+	mi := &file_diarchy_proto_msgTypes[80]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeOverResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeOverResponse) ProtoMessage() {}
+
+func (x *TakeOverResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[80]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeOverResponse.ProtoReflect.Descriptor instead.
+func (*TakeOverResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{80}
+}
+
+func (x *TakeOverResponse) GetOut() []string {
+	if x != nil {
+		return x.Out
+	}
+	return nil
+}
+
+func (x *TakeOverResponse) GetGroups() []*TakenGroup {
+	if x != nil {
+		return x.Groups
+	}
+	return nil
+}
+
+type TakenGroup struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// "recover", "goes-on", "in-memory", "switching" or "no-learner".
+	Outcome string `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The names of the nodes on which it goes on.
+	Survivors []string `protobuf:"bytes,3,rep,name=survivors,proto3" json:"survivors,omitempty"`
+	// The last command that this side has executed, and its time in nanoseconds since 1970.
+	Number uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
+	TimeNs int64  `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
+	// How long ago this side has last heard from the group's leader; -1 if that is not known.
+	SilenceNs     int64 `protobuf:"varint,6,opt,name=silence_ns,json=silenceNs,proto3" json:"silence_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakenGroup) Reset() {
+	*x = TakenGroup{}
+	mi := &file_diarchy_proto_msgTypes[81]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakenGroup) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakenGroup) ProtoMessage() {}
+
+func (x *TakenGroup) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[81]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakenGroup.ProtoReflect.Descriptor instead.
+func (*TakenGroup) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{81}
+}
+
+func (x *TakenGroup) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *TakenGroup) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *TakenGroup) GetSurvivors() []string {
+	if x != nil {
+		return x.Survivors
+	}
+	return nil
+}
+
+func (x *TakenGroup) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *TakenGroup) GetTimeNs() int64 {
+	if x != nil {
+		return x.TimeNs
+	}
+	return 0
+}
+
+func (x *TakenGroup) GetSilenceNs() int64 {
+	if x != nil {
+		return x.SilenceNs
+	}
+	return 0
+}
+
 type SetQuotaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -5424,7 +5783,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5436,7 +5795,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5449,7 +5808,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{75}
+	return file_diarchy_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *SetQuotaRequest) GetGroup() string {
@@ -5474,7 +5833,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5486,7 +5845,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5499,7 +5858,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{76}
+	return file_diarchy_proto_rawDescGZIP(), []int{83}
 }
 
 type SetOnCrashRequest struct {
@@ -5513,7 +5872,7 @@ type SetOnCrashRequest struct {
 
 func (x *SetOnCrashRequest) Reset() {
 	*x = SetOnCrashRequest{}
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5525,7 +5884,7 @@ func (x *SetOnCrashRequest) String() string {
 func (*SetOnCrashRequest) ProtoMessage() {}
 
 func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5538,7 +5897,7 @@ func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashRequest.ProtoReflect.Descriptor instead.
 func (*SetOnCrashRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{77}
+	return file_diarchy_proto_rawDescGZIP(), []int{84}
 }
 
 func (x *SetOnCrashRequest) GetGroup() string {
@@ -5563,7 +5922,7 @@ type SetOnCrashResponse struct {
 
 func (x *SetOnCrashResponse) Reset() {
 	*x = SetOnCrashResponse{}
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5575,7 +5934,7 @@ func (x *SetOnCrashResponse) String() string {
 func (*SetOnCrashResponse) ProtoMessage() {}
 
 func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5588,7 +5947,7 @@ func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashResponse.ProtoReflect.Descriptor instead.
 func (*SetOnCrashResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{78}
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
 }
 
 type SwitchEngineRequest struct {
@@ -5609,7 +5968,7 @@ type SwitchEngineRequest struct {
 
 func (x *SwitchEngineRequest) Reset() {
 	*x = SwitchEngineRequest{}
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5621,7 +5980,7 @@ func (x *SwitchEngineRequest) String() string {
 func (*SwitchEngineRequest) ProtoMessage() {}
 
 func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5634,7 +5993,7 @@ func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineRequest.ProtoReflect.Descriptor instead.
 func (*SwitchEngineRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{79}
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
 }
 
 func (x *SwitchEngineRequest) GetGroup() string {
@@ -5686,7 +6045,7 @@ type SwitchEngineResponse struct {
 
 func (x *SwitchEngineResponse) Reset() {
 	*x = SwitchEngineResponse{}
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5698,7 +6057,7 @@ func (x *SwitchEngineResponse) String() string {
 func (*SwitchEngineResponse) ProtoMessage() {}
 
 func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5711,7 +6070,7 @@ func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineResponse.ProtoReflect.Descriptor instead.
 func (*SwitchEngineResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{80}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SwitchEngineResponse) GetFrom() *EngineSettings {
@@ -5756,7 +6115,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5768,7 +6127,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5781,7 +6140,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{81}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -5821,7 +6180,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5833,7 +6192,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5846,7 +6205,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{82}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -5889,7 +6248,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5901,7 +6260,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5914,7 +6273,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{83}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -5953,7 +6312,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5965,7 +6324,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5978,7 +6337,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{84}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 type TransferRequest struct {
@@ -5992,7 +6351,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6004,7 +6363,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6017,7 +6376,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -6042,7 +6401,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6054,7 +6413,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6067,7 +6426,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 type UpgradeRequest struct {
@@ -6090,7 +6449,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6102,7 +6461,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6115,7 +6474,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -6174,7 +6533,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6186,7 +6545,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6199,7 +6558,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -6276,7 +6635,7 @@ type TrialReport struct {
 
 func (x *TrialReport) Reset() {
 	*x = TrialReport{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6288,7 +6647,7 @@ func (x *TrialReport) String() string {
 func (*TrialReport) ProtoMessage() {}
 
 func (x *TrialReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6301,7 +6660,7 @@ func (x *TrialReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialReport.ProtoReflect.Descriptor instead.
 func (*TrialReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *TrialReport) GetFieldsCompared() bool {
@@ -6402,7 +6761,7 @@ type UpgradePause struct {
 
 func (x *UpgradePause) Reset() {
 	*x = UpgradePause{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6414,7 +6773,7 @@ func (x *UpgradePause) String() string {
 func (*UpgradePause) ProtoMessage() {}
 
 func (x *UpgradePause) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6427,7 +6786,7 @@ func (x *UpgradePause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePause.ProtoReflect.Descriptor instead.
 func (*UpgradePause) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *UpgradePause) GetCopy() int64 {
@@ -6465,7 +6824,7 @@ type TrialStatus struct {
 
 func (x *TrialStatus) Reset() {
 	*x = TrialStatus{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6477,7 +6836,7 @@ func (x *TrialStatus) String() string {
 func (*TrialStatus) ProtoMessage() {}
 
 func (x *TrialStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6490,7 +6849,7 @@ func (x *TrialStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialStatus.ProtoReflect.Descriptor instead.
 func (*TrialStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *TrialStatus) GetMachine() string {
@@ -6527,7 +6886,7 @@ type KeptStatus struct {
 
 func (x *KeptStatus) Reset() {
 	*x = KeptStatus{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6539,7 +6898,7 @@ func (x *KeptStatus) String() string {
 func (*KeptStatus) ProtoMessage() {}
 
 func (x *KeptStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6552,7 +6911,7 @@ func (x *KeptStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStatus.ProtoReflect.Descriptor instead.
 func (*KeptStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *KeptStatus) GetFile() string {
@@ -6580,7 +6939,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6592,7 +6951,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6605,7 +6964,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *RevertRequest) GetGroup() string {
@@ -6640,7 +6999,7 @@ type RevertResponse struct {
 
 func (x *RevertResponse) Reset() {
 	*x = RevertResponse{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6652,7 +7011,7 @@ func (x *RevertResponse) String() string {
 func (*RevertResponse) ProtoMessage() {}
 
 func (x *RevertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6665,7 +7024,7 @@ func (x *RevertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertResponse.ProtoReflect.Descriptor instead.
 func (*RevertResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RevertResponse) GetFromMachine() string {
@@ -6720,7 +7079,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6732,7 +7091,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6745,7 +7104,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -6770,7 +7129,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6782,7 +7141,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6795,7 +7154,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 type AcceptRequest struct {
@@ -6807,7 +7166,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6819,7 +7178,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6832,7 +7191,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *AcceptRequest) GetGroup() string {
@@ -6850,7 +7209,7 @@ type AcceptResponse struct {
 
 func (x *AcceptResponse) Reset() {
 	*x = AcceptResponse{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6862,7 +7221,7 @@ func (x *AcceptResponse) String() string {
 func (*AcceptResponse) ProtoMessage() {}
 
 func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6875,7 +7234,7 @@ func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptResponse.ProtoReflect.Descriptor instead.
 func (*AcceptResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 type ResolveRequest struct {
@@ -6899,7 +7258,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6911,7 +7270,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6924,7 +7283,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -6977,7 +7336,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6989,7 +7348,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7002,7 +7361,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 type TakeSnapshotRequest struct {
@@ -7014,7 +7373,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7026,7 +7385,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7039,7 +7398,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -7069,7 +7428,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7081,7 +7440,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7094,7 +7453,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -7176,7 +7535,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7188,7 +7547,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7201,7 +7560,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -7248,7 +7607,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7260,7 +7619,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7273,7 +7632,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -7306,7 +7665,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7318,7 +7677,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7331,7 +7690,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -7353,7 +7712,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7365,7 +7724,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7378,7 +7737,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -7417,7 +7776,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7429,7 +7788,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7442,7 +7801,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -7491,7 +7850,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7503,7 +7862,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7516,7 +7875,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -7583,7 +7942,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7595,7 +7954,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7608,7 +7967,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *StateCut) GetPath() string {
@@ -7658,7 +8017,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7670,7 +8029,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7683,7 +8042,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -7722,7 +8081,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7734,7 +8093,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7747,7 +8106,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -7793,7 +8152,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7805,7 +8164,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7818,7 +8177,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -7868,7 +8227,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7880,7 +8239,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7893,7 +8252,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -7919,7 +8278,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7931,7 +8290,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7944,7 +8303,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -7965,7 +8324,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7977,7 +8336,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7990,7 +8349,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -8026,7 +8385,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8038,7 +8397,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8051,7 +8410,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -8109,7 +8468,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8121,7 +8480,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8134,7 +8493,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -8222,7 +8581,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8234,7 +8593,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8247,7 +8606,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 type ListNodesResponse struct {
@@ -8259,7 +8618,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8271,7 +8630,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8284,7 +8643,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -8316,7 +8675,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8328,7 +8687,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8341,7 +8700,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *PoolMember) GetName() string {
@@ -8417,7 +8776,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8429,7 +8788,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8442,7 +8801,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -8481,7 +8840,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8493,7 +8852,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8506,7 +8865,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 type MembersResponse struct {
@@ -8518,7 +8877,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8530,7 +8889,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8543,7 +8902,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -8562,7 +8921,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8574,7 +8933,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8587,7 +8946,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -8607,7 +8966,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8619,7 +8978,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8632,7 +8991,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -8650,7 +9009,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8662,7 +9021,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8675,7 +9034,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 type LeaveResponse struct {
@@ -8686,7 +9045,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8698,7 +9057,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8711,7 +9070,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 type ForceLeaveRequest struct {
@@ -8723,7 +9082,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8735,7 +9094,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8748,7 +9107,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -8766,7 +9125,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8778,7 +9137,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8791,7 +9150,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 type Plugin struct {
@@ -8811,7 +9170,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8823,7 +9182,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8836,7 +9195,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *Plugin) GetName() string {
@@ -8905,7 +9264,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8917,7 +9276,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8930,7 +9289,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -8983,7 +9342,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8995,7 +9354,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9008,7 +9367,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 type ListPluginsResponse struct {
@@ -9020,7 +9379,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9032,7 +9391,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9045,7 +9404,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -9064,7 +9423,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9076,7 +9435,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9089,7 +9448,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -9108,7 +9467,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9120,7 +9479,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9133,7 +9492,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -9151,7 +9510,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9163,7 +9522,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9176,7 +9535,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{143}
 }
 
 type StatusResponse struct {
@@ -9194,7 +9553,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9206,7 +9565,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9219,7 +9578,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -9265,7 +9624,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9277,7 +9636,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9290,7 +9649,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{145}
 }
 
 type VersionResponse struct {
@@ -9306,7 +9665,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9318,7 +9677,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9331,7 +9690,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -9376,7 +9735,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9388,7 +9747,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9401,7 +9760,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -9443,7 +9802,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9455,7 +9814,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9468,7 +9827,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *Access) GetName() string {
@@ -9514,7 +9873,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9526,7 +9885,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9539,7 +9898,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{142}
+	return file_diarchy_proto_rawDescGZIP(), []int{149}
 }
 
 type ListAccessResponse struct {
@@ -9551,7 +9910,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9563,7 +9922,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9576,7 +9935,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{143}
+	return file_diarchy_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -9598,7 +9957,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9610,7 +9969,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9623,7 +9982,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{144}
+	return file_diarchy_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -9648,7 +10007,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9660,7 +10019,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9673,7 +10032,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{145}
+	return file_diarchy_proto_rawDescGZIP(), []int{152}
 }
 
 type RemoveAccessRequest struct {
@@ -9685,7 +10044,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9697,7 +10056,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9710,7 +10069,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{146}
+	return file_diarchy_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -9728,7 +10087,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9740,7 +10099,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9753,7 +10112,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{147}
+	return file_diarchy_proto_rawDescGZIP(), []int{154}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -10163,7 +10522,29 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\x12\x12\n" +
 	"\x04zone\x18\x03 \x01(\tR\x04zone\"\x15\n" +
-	"\x13PlaceLeaderResponse\"=\n" +
+	"\x13PlaceLeaderResponse\"-\n" +
+	"\x15SetLeaderZonesRequest\x12\x14\n" +
+	"\x05zones\x18\x01 \x03(\tR\x05zones\"\x18\n" +
+	"\x16SetLeaderZonesResponse\"F\n" +
+	"\x11SetStandbyRequest\x12\x14\n" +
+	"\x05zones\x18\x01 \x03(\tR\x05zones\x12\x1b\n" +
+	"\tkeep_tied\x18\x02 \x01(\bR\bkeepTied\"\x14\n" +
+	"\x12SetStandbyResponse\"2\n" +
+	"\x0fTakeOverRequest\x12\x1f\n" +
+	"\vaccept_loss\x18\x01 \x01(\bR\n" +
+	"acceptLoss\"T\n" +
+	"\x10TakeOverResponse\x12\x10\n" +
+	"\x03out\x18\x01 \x03(\tR\x03out\x12.\n" +
+	"\x06groups\x18\x02 \x03(\v2\x16.diarchy.v1.TakenGroupR\x06groups\"\xa8\x01\n" +
+	"\n" +
+	"TakenGroup\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
+	"\aoutcome\x18\x02 \x01(\tR\aoutcome\x12\x1c\n" +
+	"\tsurvivors\x18\x03 \x03(\tR\tsurvivors\x12\x16\n" +
+	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x17\n" +
+	"\atime_ns\x18\x05 \x01(\x03R\x06timeNs\x12\x1d\n" +
+	"\n" +
+	"silence_ns\x18\x06 \x01(\x03R\tsilenceNs\"=\n" +
 	"\x0fSetQuotaRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05quota\x18\x02 \x01(\x03R\x05quota\"\x12\n" +
@@ -10476,7 +10857,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\x9b\x1f\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\x88!\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -10530,7 +10911,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\tRebalance\x12\x1c.diarchy.v1.RebalanceRequest\x1a\x1d.diarchy.v1.RebalanceResponse\x12Q\n" +
 	"\fSetAutoMoves\x12\x1f.diarchy.v1.SetAutoMovesRequest\x1a .diarchy.v1.SetAutoMovesResponse\x12B\n" +
 	"\aSetTied\x12\x1a.diarchy.v1.SetTiedRequest\x1a\x1b.diarchy.v1.SetTiedResponse\x12N\n" +
-	"\vPlaceLeader\x12\x1e.diarchy.v1.PlaceLeaderRequest\x1a\x1f.diarchy.v1.PlaceLeaderResponse\x12E\n" +
+	"\vPlaceLeader\x12\x1e.diarchy.v1.PlaceLeaderRequest\x1a\x1f.diarchy.v1.PlaceLeaderResponse\x12W\n" +
+	"\x0eSetLeaderZones\x12!.diarchy.v1.SetLeaderZonesRequest\x1a\".diarchy.v1.SetLeaderZonesResponse\x12K\n" +
+	"\n" +
+	"SetStandby\x12\x1d.diarchy.v1.SetStandbyRequest\x1a\x1e.diarchy.v1.SetStandbyResponse\x12E\n" +
+	"\bTakeOver\x12\x1b.diarchy.v1.TakeOverRequest\x1a\x1c.diarchy.v1.TakeOverResponse\x12E\n" +
 	"\bSetQuota\x12\x1b.diarchy.v1.SetQuotaRequest\x1a\x1c.diarchy.v1.SetQuotaResponse\x12K\n" +
 	"\n" +
 	"SetOnCrash\x12\x1d.diarchy.v1.SetOnCrashRequest\x1a\x1e.diarchy.v1.SetOnCrashResponse\x12Q\n" +
@@ -10553,7 +10938,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 150)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 157)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -10634,81 +11019,88 @@ var file_diarchy_proto_goTypes = []any{
 	(*SetTiedResponse)(nil),          // 76: diarchy.v1.SetTiedResponse
 	(*PlaceLeaderRequest)(nil),       // 77: diarchy.v1.PlaceLeaderRequest
 	(*PlaceLeaderResponse)(nil),      // 78: diarchy.v1.PlaceLeaderResponse
-	(*SetQuotaRequest)(nil),          // 79: diarchy.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),         // 80: diarchy.v1.SetQuotaResponse
-	(*SetOnCrashRequest)(nil),        // 81: diarchy.v1.SetOnCrashRequest
-	(*SetOnCrashResponse)(nil),       // 82: diarchy.v1.SetOnCrashResponse
-	(*SwitchEngineRequest)(nil),      // 83: diarchy.v1.SwitchEngineRequest
-	(*SwitchEngineResponse)(nil),     // 84: diarchy.v1.SwitchEngineResponse
-	(*DrainNodeRequest)(nil),         // 85: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 86: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 87: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 88: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 89: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 90: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 91: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 92: diarchy.v1.UpgradeResponse
-	(*TrialReport)(nil),              // 93: diarchy.v1.TrialReport
-	(*UpgradePause)(nil),             // 94: diarchy.v1.UpgradePause
-	(*TrialStatus)(nil),              // 95: diarchy.v1.TrialStatus
-	(*KeptStatus)(nil),               // 96: diarchy.v1.KeptStatus
-	(*RevertRequest)(nil),            // 97: diarchy.v1.RevertRequest
-	(*RevertResponse)(nil),           // 98: diarchy.v1.RevertResponse
-	(*RebuildRequest)(nil),           // 99: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 100: diarchy.v1.RebuildResponse
-	(*AcceptRequest)(nil),            // 101: diarchy.v1.AcceptRequest
-	(*AcceptResponse)(nil),           // 102: diarchy.v1.AcceptResponse
-	(*ResolveRequest)(nil),           // 103: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 104: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 105: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 106: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 107: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 108: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 109: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 110: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),         // 111: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),        // 112: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                 // 113: diarchy.v1.StateCut
-	(*SelectRequest)(nil),            // 114: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),           // 115: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),              // 116: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),      // 117: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 118: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 119: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 120: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 121: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 122: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 123: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 124: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 125: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 126: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 127: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 128: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 129: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 130: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 131: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 132: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 133: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 134: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 135: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 136: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 137: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 138: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 139: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 140: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 141: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 142: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 143: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 144: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 145: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 146: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 147: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 148: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 149: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 150: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 151: diarchy.v1.RemoveAccessResponse
-	nil,                              // 152: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 153: diarchy.v1.EngineSettings.OptionsEntry
+	(*SetLeaderZonesRequest)(nil),    // 79: diarchy.v1.SetLeaderZonesRequest
+	(*SetLeaderZonesResponse)(nil),   // 80: diarchy.v1.SetLeaderZonesResponse
+	(*SetStandbyRequest)(nil),        // 81: diarchy.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),       // 82: diarchy.v1.SetStandbyResponse
+	(*TakeOverRequest)(nil),          // 83: diarchy.v1.TakeOverRequest
+	(*TakeOverResponse)(nil),         // 84: diarchy.v1.TakeOverResponse
+	(*TakenGroup)(nil),               // 85: diarchy.v1.TakenGroup
+	(*SetQuotaRequest)(nil),          // 86: diarchy.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),         // 87: diarchy.v1.SetQuotaResponse
+	(*SetOnCrashRequest)(nil),        // 88: diarchy.v1.SetOnCrashRequest
+	(*SetOnCrashResponse)(nil),       // 89: diarchy.v1.SetOnCrashResponse
+	(*SwitchEngineRequest)(nil),      // 90: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),     // 91: diarchy.v1.SwitchEngineResponse
+	(*DrainNodeRequest)(nil),         // 92: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),        // 93: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),           // 94: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),          // 95: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),          // 96: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),         // 97: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),           // 98: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 99: diarchy.v1.UpgradeResponse
+	(*TrialReport)(nil),              // 100: diarchy.v1.TrialReport
+	(*UpgradePause)(nil),             // 101: diarchy.v1.UpgradePause
+	(*TrialStatus)(nil),              // 102: diarchy.v1.TrialStatus
+	(*KeptStatus)(nil),               // 103: diarchy.v1.KeptStatus
+	(*RevertRequest)(nil),            // 104: diarchy.v1.RevertRequest
+	(*RevertResponse)(nil),           // 105: diarchy.v1.RevertResponse
+	(*RebuildRequest)(nil),           // 106: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 107: diarchy.v1.RebuildResponse
+	(*AcceptRequest)(nil),            // 108: diarchy.v1.AcceptRequest
+	(*AcceptResponse)(nil),           // 109: diarchy.v1.AcceptResponse
+	(*ResolveRequest)(nil),           // 110: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 111: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 112: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 113: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 114: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 115: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 116: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 117: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),         // 118: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),        // 119: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                 // 120: diarchy.v1.StateCut
+	(*SelectRequest)(nil),            // 121: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),           // 122: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),              // 123: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),      // 124: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 125: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 126: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 127: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 128: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 129: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 130: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 131: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 132: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 133: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 134: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 135: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 136: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 137: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 138: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 139: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 140: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 141: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 142: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 143: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 144: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 145: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 146: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 147: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 148: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 149: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 150: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 151: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 152: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 153: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 154: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 155: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 156: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 157: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 158: diarchy.v1.RemoveAccessResponse
+	nil,                              // 159: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 160: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -10732,16 +11124,16 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	152, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	159, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	153, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	160, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	95,  // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
-	96,  // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
+	102, // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
+	103, // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
 	48,  // 31: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
 	47,  // 32: diarchy.v1.MachineStatus.timers:type_name -> diarchy.v1.TimerStatus
 	46,  // 33: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
@@ -10759,141 +11151,148 @@ var file_diarchy_proto_depIdxs = []int32{
 	66,  // 45: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
 	71,  // 46: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
 	72,  // 47: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
-	41,  // 48: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
-	41,  // 49: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
-	41,  // 50: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	93,  // 51: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	94,  // 52: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
-	5,   // 53: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
-	108, // 54: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	107, // 55: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	113, // 56: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	116, // 57: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	106, // 58: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	121, // 59: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	125, // 60: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	124, // 61: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	135, // 62: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	134, // 63: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	134, // 64: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	121, // 65: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	50,  // 66: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	144, // 67: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	145, // 68: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	145, // 69: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 70: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 71: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 72: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 73: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 74: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 75: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 76: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 77: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 78: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 79: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 80: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 81: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	51,  // 82: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	53,  // 83: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	58,  // 84: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	60,  // 85: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	62,  // 86: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	87,  // 87: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	89,  // 88: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	91,  // 89: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	91,  // 90: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	97,  // 91: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
-	99,  // 92: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	101, // 93: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	103, // 94: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	105, // 95: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	109, // 96: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	111, // 97: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	114, // 98: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	117, // 99: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	118, // 100: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	120, // 101: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	122, // 102: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	126, // 103: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	128, // 104: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	130, // 105: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	132, // 106: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	136, // 107: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	138, // 108: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	140, // 109: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	142, // 110: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	64,  // 111: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	67,  // 112: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	85,  // 113: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	69,  // 114: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	73,  // 115: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	75,  // 116: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	77,  // 117: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	79,  // 118: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	81,  // 119: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	83,  // 120: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	146, // 121: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	148, // 122: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	150, // 123: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 124: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 125: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 126: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 127: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 128: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 129: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 130: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 131: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 132: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 133: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 134: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 135: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 136: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 137: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	59,  // 138: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	61,  // 139: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	63,  // 140: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	88,  // 141: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	90,  // 142: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	92,  // 143: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	92,  // 144: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	98,  // 145: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	100, // 146: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	102, // 147: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	104, // 148: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	106, // 149: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	110, // 150: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	112, // 151: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	115, // 152: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	119, // 153: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	119, // 154: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	106, // 155: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	123, // 156: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	127, // 157: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	129, // 158: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	131, // 159: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	133, // 160: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	137, // 161: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	139, // 162: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	141, // 163: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	143, // 164: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	65,  // 165: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	68,  // 166: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	86,  // 167: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	70,  // 168: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	74,  // 169: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	76,  // 170: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	78,  // 171: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	80,  // 172: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	82,  // 173: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	84,  // 174: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	147, // 175: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	149, // 176: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	151, // 177: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	124, // [124:178] is the sub-list for method output_type
-	70,  // [70:124] is the sub-list for method input_type
-	70,  // [70:70] is the sub-list for extension type_name
-	70,  // [70:70] is the sub-list for extension extendee
-	0,   // [0:70] is the sub-list for field type_name
+	85,  // 48: diarchy.v1.TakeOverResponse.groups:type_name -> diarchy.v1.TakenGroup
+	41,  // 49: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 50: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 51: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	100, // 52: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	101, // 53: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
+	5,   // 54: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
+	115, // 55: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	114, // 56: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	120, // 57: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	123, // 58: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	113, // 59: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	128, // 60: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	132, // 61: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	131, // 62: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	142, // 63: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	141, // 64: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	141, // 65: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	128, // 66: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 67: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	151, // 68: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	152, // 69: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	152, // 70: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 71: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 72: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 73: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 74: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 75: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 76: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 77: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 78: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 79: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 80: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 81: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 82: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 83: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 84: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 85: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	60,  // 86: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	62,  // 87: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	94,  // 88: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	96,  // 89: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	98,  // 90: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	98,  // 91: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	104, // 92: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	106, // 93: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	108, // 94: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	110, // 95: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	112, // 96: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	116, // 97: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	118, // 98: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	121, // 99: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	124, // 100: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	125, // 101: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	127, // 102: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	129, // 103: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	133, // 104: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	135, // 105: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	137, // 106: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	139, // 107: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	143, // 108: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	145, // 109: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	147, // 110: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	149, // 111: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	64,  // 112: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	67,  // 113: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	92,  // 114: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	69,  // 115: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	73,  // 116: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	75,  // 117: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	77,  // 118: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	79,  // 119: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	81,  // 120: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	83,  // 121: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	86,  // 122: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	88,  // 123: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	90,  // 124: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	153, // 125: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	155, // 126: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	157, // 127: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 128: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 129: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 130: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 131: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 132: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 133: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 134: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 135: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 136: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 137: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 138: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 139: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 140: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 141: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	59,  // 142: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	61,  // 143: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	63,  // 144: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	95,  // 145: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	97,  // 146: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	99,  // 147: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	99,  // 148: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	105, // 149: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	107, // 150: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	109, // 151: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	111, // 152: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	113, // 153: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	117, // 154: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	119, // 155: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	122, // 156: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	126, // 157: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	126, // 158: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	113, // 159: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	130, // 160: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	134, // 161: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	136, // 162: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	138, // 163: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	140, // 164: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	144, // 165: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	146, // 166: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	148, // 167: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	150, // 168: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	65,  // 169: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	68,  // 170: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	93,  // 171: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	70,  // 172: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	74,  // 173: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	76,  // 174: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	78,  // 175: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	80,  // 176: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	82,  // 177: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	84,  // 178: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	87,  // 179: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	89,  // 180: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	91,  // 181: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	154, // 182: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	156, // 183: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	158, // 184: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	128, // [128:185] is the sub-list for method output_type
+	71,  // [71:128] is the sub-list for method input_type
+	71,  // [71:71] is the sub-list for extension type_name
+	71,  // [71:71] is the sub-list for extension extendee
+	0,   // [0:71] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -10901,14 +11300,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[141].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[148].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   150,
+			NumMessages:   157,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -155,13 +155,21 @@ func groupTransferCommand() *cobra.Command {
 
 func groupPlaceLeaderCommand() *cobra.Command {
 	var node, zone string
-	var anywhere bool
+	var anywhere, byDefault bool
 	cmd := &cobra.Command{
 		Use: "place-leader GROUP", Short: "Set the preferred node or zone of a group's leader",
 		Long: "Say on which node or in which zone a group's leader should be. Leadership moves there\n" +
-			"whenever a member there is ready, and elsewhere while none is.",
-		Example: "  diarchy group place-leader orders --node n2\n  diarchy group place-leader orders --zone east\n  diarchy group place-leader orders --anywhere",
-		Args:    exactly("GROUP"),
+			"whenever a member there is ready, and elsewhere while none is. Several zones are an order,\n" +
+			"the best first. With --default in place of GROUP, the zones count for all groups without a\n" +
+			"place of their own.",
+		Example: "  diarchy group place-leader orders --node n2\n  diarchy group place-leader orders --zone east\n" +
+			"  diarchy group place-leader orders --anywhere\n  diarchy group place-leader --default --zone east,west",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if byDefault {
+				return exactly()(cmd, args)
+			}
+			return exactly("GROUP")(cmd, args)
+		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var where []string
 			if node != "" {
@@ -176,6 +184,9 @@ func groupPlaceLeaderCommand() *cobra.Command {
 			if len(where) != 1 {
 				return usagef("'diarchy group place-leader' needs one of --node, --zone and --anywhere")
 			}
+			if byDefault {
+				return placeLeadersByDefault(cmd, node, zone, where[0])
+			}
 			return call(cmd, func(ctx context.Context, t *target) error {
 				if err := t.Group(args[0]).PlaceLeader(ctx, node, zone); err != nil {
 					return err
@@ -185,8 +196,9 @@ func groupPlaceLeaderCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&node, "node", "", "the leader should be on this node")
-	cmd.Flags().StringVar(&zone, "zone", "", "the leader should be on a node of this zone")
-	cmd.Flags().BoolVar(&anywhere, "anywhere", false, "the leader may be anywhere")
+	cmd.Flags().StringVar(&zone, "zone", "", "the leader should be on a node of this zone, or of these in their order")
+	cmd.Flags().BoolVar(&anywhere, "anywhere", false, "the leader may be anywhere, unless the cluster has a default")
+	cmd.Flags().BoolVar(&byDefault, "default", false, "set the default for all groups")
 	return cmd
 }
 

@@ -83,6 +83,9 @@ var purposes = map[service.Purpose]string{
 	service.PromoteSystemLearners: "votes, to grow to three voters",
 	service.CoverZone:             "a learner in a zone without the catalogue",
 	service.EvenOut:               "to even out the nodes",
+	service.AddStandbyLearner:     "a learner on the standby",
+	service.VoteToActive:          "a vote for the active side",
+	service.LeaveOut:              "its zone is out",
 }
 
 func (m moveRow) why() string { return cmp.Or(purposes[m.Purpose], string(m.Purpose)) }

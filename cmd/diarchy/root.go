@@ -134,7 +134,8 @@ func newRoot(io stdio) *cobra.Command {
 	section(root, "Write and ship a state machine", pluginCommand(io), deployCommand(), groupCommand(io))
 	section(root, "Run nodes",
 		agentCommand(io), validateCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io),
-		forceLeaveCommand(io), nodeCommand(io), rebalanceCommand(), backupCommand(io), upgradeCommand(io), debugCommand(io))
+		forceLeaveCommand(io), nodeCommand(io), rebalanceCommand(), standbyCommand(),
+		backupCommand(io), upgradeCommand(io), debugCommand(io))
 	section(root, "Secure a cluster", accessCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io))
 	section(root, "Study the engines", compareCommand(io), simCommand(io), journalCommand(io))
 	parent(root, pluginServeCommand(io), lockGuardCommand()) // hidden

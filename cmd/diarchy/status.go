@@ -105,6 +105,7 @@ func printCluster(w io.Writer, h service.ClusterHealth) error {
 		if err := printZones(w, h.Zones); err != nil {
 			return err
 		}
+		printSites(w, h)
 		fmt.Fprintln(w)
 	}
 	return printGroups(w, h.Groups)
@@ -169,7 +170,7 @@ func printZones(w io.Writer, zones []service.ZoneHealth) error {
 		case len(z.NeededBy) > 0:
 			stop = "no: needed by " + someOf(z.NeededBy)
 		}
-		rows = append(rows, []string{z.Name, fmt.Sprintf("%d of %d", z.Reachable, z.Nodes), stop})
+		rows = append(rows, []string{zoneLabel(z), fmt.Sprintf("%d of %d", z.Reachable, z.Nodes), stop})
 	}
 	return writeTable(w, []string{"ZONE", "NODES UP", "CAN STOP NOW"}, rows)
 }

@@ -285,6 +285,23 @@ func TestBadlyPlacedAlert_monitoring(t *testing.T) {
 	f.await("the metric", `diarchy_group_survives_zone_losses{group="orders"} == 0`)
 }
 
+func TestStandbyAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	cl := startNodes(t, 4, func(node int) string { return fmt.Sprintf("zone = \"%c\"\n", "abcs"[node]) })
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	c := f.connect()
+	f.do(c.SetStandby(t.Context(), []string{"s"}, false))
+	_, err := c.CreateGroup(t.Context(), &pb.GroupSpec{Name: "orders"})
+	f.do(err)
+	f.await("a learner that keeps up", `diarchy_standby_lag_seconds{group="orders"} == 0`)
+	cl.Nodes[3].Process().Kill()
+	write(t, cl, "orders")
+	f.await("the lag", `diarchy_standby_lag_seconds{group="orders"} > 10`)
+	f.awaitAlert("StandbyBehind", `group="orders"`)
+}
+
 func TestArchiveAlert_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")

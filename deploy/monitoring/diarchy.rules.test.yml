@@ -143,6 +143,18 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBadlyPlaced", alertstate="firing", group="orders", job="diarchy", problem="needs-zone", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_standby_lag_seconds{job="diarchy",group="orders",instance="n1"}', values: '0+60x30'}
+      - {series: 'diarchy_standby_lag_seconds{job="diarchy",group="stock",instance="n1"}', values: '0.1+0x30'}
+      - {series: 'diarchy_group_problem{job="diarchy",group="new",instance="n1",problem="standby-incomplete",severity="warning"}', values: '1+0x30'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 10m} # it may still catch up
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples:
+          - {labels: 'ALERTS{alertname="DiarchyStandbyBehind", alertstate="firing", group="new", job="diarchy", severity="warning"}', value: 1}
+          - {labels: 'ALERTS{alertname="DiarchyStandbyBehind", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="past-rewritten",severity="critical"}', values: '1+0x10'}
       - {series: 'diarchy_group_problem{job="diarchy",group="stock",instance="n1",problem="build-changed",severity="note"}', values: '1+0x10'}
     promql_expr_test:

@@ -42,6 +42,14 @@ groups:
           summary: 'Group {{ $labels.group }} would survive more on other nodes'
           description: 'It has the problem {{ $labels.problem }}. ''diarchy rebalance --dry-run'' shows the moves that help.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-group-is-badly-placed
+      - alert: DiarchyStandbyBehind
+        expr: 'max by (job, group) (diarchy_standby_lag_seconds > 10 or diarchy_group_problem{problem="standby-incomplete"} == 1)'
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The standby of group {{ $labels.group }} is behind'
+          description: 'It lags, or lacks learners, so a take-over would lose more than it should. ''diarchy status'' says which.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#the-standby-is-behind
       - alert: DiarchyReplicaDown
         expr: 'min by (job, group, member) (diarchy_member_up) == 0 or min by (job, group, instance) (diarchy_replica_running) == 0'
         for: 5m

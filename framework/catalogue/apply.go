@@ -16,32 +16,35 @@ type Op string
 // Command that it uses. Nodes may send a command more than once, so every command is
 // idempotent: a repeated command changes nothing and gets the same answer as the first.
 const (
-	OpInit        Op = "init"        // Cluster, ID, Spec, Nodes, Level: the cluster and its system group
-	OpRegister    Op = "register"    // Node, Takeover, Level: the highest feature level at which the node can work
-	OpCreate      Op = "create"      // ID (a random number from the proposer), Spec, Nodes: the candidates for its replicas
-	OpPlace       Op = "place"       // ID, Target
-	OpUnplace     Op = "unplace"     // ID, Target; Tie, if an operator's choice has removed the replica
-	OpDestroy     Op = "destroy"     // ID
-	OpCleaned     Op = "cleaned"     // ID, Target: the node has removed its data of the destroyed group
-	OpUpgrade     Op = "upgrade"     // ID, Machine, At: the log position from which the group runs the machine
-	OpIncarnation Op = "incarnation" // ID, Incarnation, Nodes: the members left after a recovery; Spec and Eras: those of the survivors
-	OpPrefer      Op = "prefer"      // ID, Target or Zone: where the group's leader should be; with neither, anywhere
-	OpDrain       Op = "drain"       // Target, Cancel: the node gets no new replicas; with Cancel, it can get them again
-	OpForget      Op = "forget"      // Target: the node has left for good
-	OpRaise       Op = "raise"       // Level, Nodes: the nodes that are ready for the new feature level
-	OpGrant       Op = "grant"       // Grant: a new token or certificate with its rules, or new rules for an existing grant; Restored, if it is from a backup
-	OpLimit       Op = "limit"       // Grant: the name of an existing grant, and its new rate limit
-	OpRevoke      Op = "revoke"      // Grant: the grant's name
-	OpMove        Op = "move"        // ID, Move, Nodes: the group's Placed when the move was chosen
-	OpStage       Op = "stage"       // ID, Move, Stage
-	OpVote        Op = "vote"        // ID, Target, Cancel: an operator has promoted the replica; with Cancel, demoted it
-	OpQuota       Op = "quota"       // ID, Quota; QuotaAt, if the group has this quota already
-	OpOnCrash     Op = "on-crash"    // ID, OnCrash
-	OpSwitch      Op = "switch"      // ID, Incarnation, Eras, Stage: see switch.go
-	OpDeploy      Op = "deploy"      // Program, Nodes: those that have it
-	OpDiscard     Op = "discard"     // Program: it is no longer needed, unless it has changed since
-	OpTie         Op = "tie"         // ID, Tie
-	OpAutoMoves   Op = "auto-moves"  // Cancel: turns automatic moves on; with Cancel, off
+	OpInit        Op = "init"         // Cluster, ID, Spec, Nodes, Level: the cluster and its system group
+	OpRegister    Op = "register"     // Node, Takeover, Level: the highest feature level at which the node can work
+	OpCreate      Op = "create"       // ID (a random number from the proposer), Spec, Nodes: the candidates for its replicas
+	OpPlace       Op = "place"        // ID, Target
+	OpUnplace     Op = "unplace"      // ID, Target; Tie, if an operator's choice has removed the replica
+	OpDestroy     Op = "destroy"      // ID
+	OpCleaned     Op = "cleaned"      // ID, Target: the node has removed its data of the destroyed group
+	OpUpgrade     Op = "upgrade"      // ID, Machine, At: the log position from which the group runs the machine
+	OpIncarnation Op = "incarnation"  // ID, Incarnation, Nodes: the members left after a recovery; Spec and Eras: those of the survivors
+	OpPrefer      Op = "prefer"       // ID, Target or Zone: where the group's leader should be; with neither, anywhere
+	OpDrain       Op = "drain"        // Target, Cancel: the node gets no new replicas; with Cancel, it can get them again
+	OpForget      Op = "forget"       // Target: the node has left for good
+	OpRaise       Op = "raise"        // Level, Nodes: the nodes that are ready for the new feature level
+	OpGrant       Op = "grant"        // Grant: a new token or certificate with its rules, or new rules for an existing grant; Restored, if it is from a backup
+	OpLimit       Op = "limit"        // Grant: the name of an existing grant, and its new rate limit
+	OpRevoke      Op = "revoke"       // Grant: the grant's name
+	OpMove        Op = "move"         // ID, Move, Nodes: the group's Placed when the move was chosen
+	OpStage       Op = "stage"        // ID, Move, Stage
+	OpVote        Op = "vote"         // ID, Target, Cancel: an operator has promoted the replica; with Cancel, demoted it
+	OpQuota       Op = "quota"        // ID, Quota; QuotaAt, if the group has this quota already
+	OpOnCrash     Op = "on-crash"     // ID, OnCrash
+	OpSwitch      Op = "switch"       // ID, Incarnation, Eras, Stage: see switch.go
+	OpDeploy      Op = "deploy"       // Program, Nodes: those that have it
+	OpDiscard     Op = "discard"      // Program: it is no longer needed, unless it has changed since
+	OpTie         Op = "tie"          // ID, Tie
+	OpAutoMoves   Op = "auto-moves"   // Cancel: turns automatic moves on; with Cancel, off
+	OpStandby     Op = "standby"      // Zones; Nodes: those that are up; Tie, if tied groups may keep their votes there
+	OpTakeOver    Op = "take-over"    // Zones: the standby; Recoveries; Cancel, if the standby is the side that is lost
+	OpLeaderZones Op = "leader-zones" // Zones: where leaders should be by default, the best first
 )
 
 // Command is one command, as JSON.
@@ -71,6 +74,8 @@ type Command struct {
 	Eras        *service.Eras      `json:"eras,omitempty"`
 	Program     *Program           `json:"program,omitempty"`
 	Tie         Tie                `json:"tie,omitempty"`
+	Zones       []string           `json:"zones,omitempty"`
+	Recoveries  []Recovery         `json:"recoveries,omitempty"`
 }
 
 // Encode returns the command's bytes for the log.
@@ -153,6 +158,10 @@ func (s *State) applyByLevel(c Command) (any, error) {
 			s.AutoMoves = !c.Cancel
 			return nil, nil
 		}
+	case OpStandby, OpTakeOver, OpLeaderZones:
+		if s.FeatureLevel() >= level.Sites {
+			return nil, s.applySites(c)
+		}
 	case OpLimit:
 		if s.FeatureLevel() >= level.GrantSettings {
 			return nil, s.changeAccess(c)
@@ -200,7 +209,7 @@ func (s *State) register(c Command) error {
 		return engine.ErrInvalid.Because("register names no node")
 	}
 	n := *c.Node
-	n.Former, n.Draining = "", false
+	n.Former, n.Draining, n.Site = "", false, s.siteOfZone(n.Zone)
 	n.SmallSystem = n.SmallSystem && s.FeatureLevel() >= level.Rebalancing
 	if err := checkNode(n); err != nil {
 		return err
@@ -313,6 +322,8 @@ func (s *State) placeOne(g *Group, c Command) error {
 		return engine.ErrNoSuchNode.Because("node %s has not joined the cluster, or its name belongs to another node now", c.Target)
 	} else if n.Draining {
 		return engine.ErrConflict.Because("node %q is being drained", n.Name)
+	} else if n.Site == Out {
+		return isOut(n)
 	}
 	if err := g.checkNoSwitch(); err != nil && !slices.Contains(g.Placed, c.Target) {
 		return err
@@ -405,7 +416,7 @@ func (s *State) bumpIncarnation(g *Group, c Command) error {
 		g.takeEras(c)
 	}
 	// Nodes placed after a recovery join the recovered group. They must not form a new group.
-	g.Founders = nil
+	g.Founders, g.Survivors = nil, nil
 	for _, id := range gone {
 		s.dropFormer(id)
 	}

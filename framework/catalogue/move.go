@@ -25,6 +25,8 @@ type Move struct {
 	// Planned: the cluster has chosen the move, and no operator. Auto: none has asked for it either.
 	Planned bool `json:"planned,omitempty"`
 	Auto    bool `json:"auto,omitempty"`
+	// Sites: the cluster's sites call for the move. If it moves a vote, From stays as a learner.
+	Sites bool `json:"sites,omitempty"`
 	// Ties: an operator has chosen the new voter, so the finished move ties the group.
 	Ties bool `json:"ties,omitempty"`
 	// Force: the operator accepts steps that endanger the quorum.
@@ -41,6 +43,14 @@ func (m *Move) InPlace() bool { return m.From == m.To }
 
 // Promotes reports whether the move only gives learners a vote.
 func (m *Move) Promotes() bool { return m.From == "" && m.Vote && m.Planned }
+
+// Demotes reports whether the old replica stays as a learner.
+func (m *Move) Demotes() bool { return m.Sites && m.Vote }
+
+// HeedsTie reports whether a tie of the group forbids the move.
+func (m *Move) HeedsTie(s *State) bool {
+	return m.Planned && (!m.Sites || m.Vote && s.SiteOf(m.From) != Out)
+}
 
 // Targets returns To, and Second if there is one.
 func (m *Move) Targets() []engine.NodeID {
@@ -82,7 +92,7 @@ func (s *State) applyMove(g *Group, c Command) error {
 
 func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 	if s.FeatureLevel() < level.Rebalancing {
-		m.Second, m.Planned, m.Auto, m.Ties = "", false, false, false // as on the replicas of earlier releases
+		m.Second, m.Planned, m.Auto, m.Ties, m.Sites = "", false, false, false, false // as on the replicas of earlier releases
 	}
 	switch {
 	case g.Move != nil && g.Move.ID == m.ID:
@@ -91,9 +101,11 @@ func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 		return engine.ErrChangeInProgress.Because("another change of group %q came first", g.Name)
 	case g.Switch != nil:
 		return g.checkNoSwitch()
+	case g.Survivors != nil:
+		return engine.ErrChangeInProgress.Because("group %q is being taken over", g.Name)
 	case m.From == "" && m.To == "":
 		return engine.ErrInvalid.Because("a move needs a node")
-	case m.Planned && g.IsTied(), m.Auto && !s.AutoMoves:
+	case m.HeedsTie(s) && g.IsTied(), m.Auto && !s.AutoMoves:
 		return engine.ErrChangeInProgress.Because("an operator has meanwhile kept the cluster from moving group %q", g.Name)
 	}
 	m.Added, m.Cleared, m.Back = m.To != "" && !slices.Contains(g.Placed, m.To), false, false
@@ -139,7 +151,9 @@ func (s *State) reach(g *Group, stage Stage, votes bool) error {
 		if m.Ties {
 			s.tie(g)
 		}
-		if !m.InPlace() {
+		if m.Demotes() {
+			g.setVote(m.From, false)
+		} else if !m.InPlace() {
 			s.unplace(g, m.From)
 		}
 	default:
@@ -194,7 +208,9 @@ func (g *Group) votesOwed() int {
 func (s *State) WantedVoters(g *Group, members engine.Membership) int {
 	nodes := 0
 	for i := range s.Nodes {
-		if n := &s.Nodes[i]; n.IsFree() || n.Former == "" && slices.Contains(g.Placed, n.ID) {
+		n := &s.Nodes[i]
+		counts := slices.Contains(g.Placed, n.ID) && (n.Site == Active || !slices.Contains(g.Learners, n.ID))
+		if n.MayVote() || n.Former == "" && counts {
 			nodes++
 		}
 	}

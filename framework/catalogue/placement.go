@@ -16,11 +16,11 @@ func (s *State) place(spec service.GroupSpec, candidates []engine.NodeID) ([]eng
 				return nil, engine.ErrNoSuchNode.Because("group %q names node %s, which has not joined the cluster; see 'diarchy members'", spec.Name, id)
 			}
 		}
-		return service.SortedIDs(spec.Nodes), nil
+		return service.SortedIDs(spec.Nodes), s.CheckVotes(spec.Nodes...)
 	}
 	var free []engine.NodeID
 	for _, id := range service.SortedIDs(candidates) {
-		if n := s.Node(id); n != nil && n.IsFree() {
+		if n := s.Node(id); n != nil && n.MayVote() {
 			free = append(free, id)
 		}
 	}
@@ -36,14 +36,16 @@ func TooFewNodes(spec service.GroupSpec, have int) *engine.Error {
 		spec.Name, spec.Replicas, have)
 }
 
-// IsFree reports whether a node may get new replicas: it is not being drained, and has not been replaced.
-func (n *Node) IsFree() bool { return n.Former == "" && !n.Draining }
+// IsFree reports whether a node may get new replicas: it is not being drained, has not been replaced, and is not out.
+func (n *Node) IsFree() bool { return n.Former == "" && !n.Draining && n.Site != Out }
 
 // CheckFree returns an error if one of the nodes may get no new replicas.
 func (s *State) CheckFree(ids []engine.NodeID) error {
 	for _, id := range ids {
 		switch n := s.Node(id); {
 		case n == nil || n.IsFree():
+		case n.Site == Out:
+			return isOut(n)
 		case n.Draining:
 			return engine.ErrConflict.Because("node %q is being drained, and gets no new replicas: choose another, or keep it with 'diarchy node drain %[1]s --cancel'", n.Name)
 		default:
@@ -80,10 +82,15 @@ func (s *State) choose(have, free []engine.NodeID, count int) []engine.NodeID {
 }
 
 // Spare returns the candidate that should take over a group's replica from a node; "" if
-// there is none. For a voter's successor, only the zones of the other voters count.
+// there is none. For a voter's successor, only the zones of the other voters count. A learner of
+// the standby stays there, and no other replica goes there.
 func (s *State) Spare(g *Group, from engine.NodeID, candidates []engine.NodeID) engine.NodeID {
+	site := Active
+	if s.IsStandbyLearner(g, from) {
+		site = Standby
+	}
 	var free []engine.NodeID
-	for _, id := range candidates {
+	for _, id := range s.On(site, candidates) {
 		if n := s.Node(id); n != nil && n.IsFree() && !slices.Contains(g.Placed, id) {
 			free = append(free, id)
 		}
@@ -106,14 +113,5 @@ func (s *State) prefer(g *Group, c Command) error {
 	return nil
 }
 
-// MayLead reports whether a node may lead the group. The operator can choose one node or
-// one zone for the leader. Without such a choice, every node may lead.
-func (s *State) MayLead(g *Group, id engine.NodeID) bool {
-	switch n := s.Node(id); {
-	case g.LeaderNode != "":
-		return g.LeaderNode == id
-	case g.LeaderZone != "":
-		return n != nil && n.Zone == g.LeaderZone
-	}
-	return true
-}
+// MayLead reports whether a node is among the best places for the group's leader: see LeaderRank.
+func (s *State) MayLead(g *Group, id engine.NodeID) bool { return s.LeaderRank(g, id) == 0 }

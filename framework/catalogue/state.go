@@ -53,6 +53,11 @@ type State struct {
 	// AutoMoves: the cluster moves replicas by itself, so that groups survive more. It begins as true only in a
 	// cluster that was founded at level.Rebalancing or later. In others, nobody knows which voters operators have chosen.
 	AutoMoves bool `json:"auto_moves,omitempty"`
+	// Standby and Out are sorted, and have no zone in common. LeaderZones is the default of GroupInfo.LeaderZone. None of
+	// the three is ever modified. See sites.go.
+	Standby     []string `json:"standby,omitempty"`
+	Out         []string `json:"out,omitempty"`
+	LeaderZones []string `json:"leader_zones,omitempty"`
 }
 
 // Node is a node that has joined the cluster.
@@ -68,6 +73,8 @@ type Node struct {
 	Zone string `json:"zone,omitempty"`
 	// SmallSystem: the node is configured for a system group of fewer than SystemVoters voters.
 	SmallSystem bool `json:"small_system,omitempty"`
+	// Site follows from Zone, State.Standby and State.Out.
+	Site Site `json:"site,omitempty"`
 }
 
 // Group is what the catalogue stores about a group. Founders are the nodes in Placed that may
@@ -87,6 +94,8 @@ type Group struct {
 	Lost     int             `json:"lost,omitempty"`
 	// Tie is what operators have last done or said about the group's voters. See IsTied.
 	Tie Tie `json:"tie,omitempty"`
+	// Survivors are the nodes on which a take-over recovers the group, until that is done. It is never modified.
+	Survivors []engine.NodeID `json:"survivors,omitempty"`
 }
 
 // tombstone remembers a destroyed group until all nodes with a replica of that group have

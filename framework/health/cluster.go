@@ -98,9 +98,10 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 	}
 	slices.SortFunc(out.Nodes, func(a, b service.NodeHealth) int { return cmp.Compare(a.Name, b.Name) })
 	if out.AutoMoves = s.AutoMoves; HasZones(s) {
-		out.Zones, problems = zonesOf(out.Nodes, out.Groups), append(problems, nodesWithoutZone(s)...)
+		out.Zones, problems = zonesOf(s, out.Nodes, out.Groups), append(problems, nodesWithoutZone(s)...)
 	}
-	out.Problems = merge(problems)
+	out.Standby, out.LeaderZones = standbySummary(s, out.Groups), s.LeaderZones
+	out.Problems = merge(append(problems, outProblems(s)...))
 	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note
 	return out
 }
@@ -128,6 +129,7 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 	}
 	switch disk := a.Info.Disk; {
 	case n.Former != "": // its groups say what to do
+	case n.Site == catalogue.Out: // see outProblems
 	case !a.Reached:
 		add(unreachable, "cannot be reached: start it again, or repair the network")
 	case disk.Hangs > 0:

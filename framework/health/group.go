@@ -84,7 +84,7 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 	}
 	h.Voters, h.Wanted = gs.Membership.Voters(), s.WantedVoters(g, gs.Membership)
 	h.Serves = leader.Leads() && Of(&gs, leader.Status.Node).Condition.Works() && answering >= quorum(h.Voters)
-	h.Tied = g.IsTied()
+	h.Tied, h.Standby = g.IsTied(), standbyOf(s, g, &leader)
 	if h.Serves {
 		survives := Survives(h.Voters, working)
 		h.Survives = survives.Nodes

@@ -54,6 +54,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkRoom(leader.NoRoom)
 	e.checkVoters()
 	e.checkPlacement()
+	e.checkSites()
 	e.checkSwitch(leader.SwitchFor)
 	e.checkQuota()
 	e.postponeRefused()
@@ -262,7 +263,9 @@ func (e *examination) checkVoters() {
 		return
 	}
 	p := e.add(service.Warning, "too-few-voters", "", "the group has too few voters: %d, and should have %d", h.Voters, h.Wanted)
-	learner := slices.IndexFunc(e.Membership.Members, func(m engine.Member) bool { return m.Suffrage == engine.Learner })
+	learner := slices.IndexFunc(e.Membership.Members, func(m engine.Member) bool {
+		return m.Suffrage == engine.Learner && e.state.SiteOf(m.ID) == catalogue.Active
+	})
 	switch {
 	case e.group.Move != nil:
 	case learner >= 0 && !Stores(Of(e.GroupStatus, e.Membership.Members[learner].ID).Condition):
@@ -287,6 +290,8 @@ func DescribeMove(s *catalogue.State, m *catalogue.Move, gs *service.GroupStatus
 		text = "the learners on " + to + " and " + s.NameOf(m.Second) + " are being promoted"
 	case m.Promotes():
 		text = "the learner on " + to + " is being promoted"
+	case m.Demotes():
+		text = "a vote is moving from " + from + " to " + to
 	case m.From == "":
 		text = "a replica is being added on " + to
 	case m.To == "":

@@ -30,6 +30,9 @@ func (e *examination) checkPlacement() {
 	if !zoned && !e.System || e.group.Move != nil || !HasLeader(e.GroupStatus) || e.Health.Voters < e.Health.Wanted {
 		return
 	}
+	if len(e.state.StrayVoters(e.group)) > 0 {
+		return // the votes are about to move
+	}
 	var members, voters, others []engine.NodeID
 	for _, m := range e.Membership.Members {
 		if members = append(members, m.ID); m.Suffrage == engine.Voter {
@@ -40,7 +43,7 @@ func (e *examination) checkPlacement() {
 		return // the usual case, which need not look at all nodes
 	}
 	for i := range e.state.Nodes {
-		if n := &e.state.Nodes[i]; n.IsFree() && !slices.Contains(voters, n.ID) && !slices.Contains(e.away, n.ID) {
+		if n := &e.state.Nodes[i]; n.MayVote() && !slices.Contains(voters, n.ID) && !slices.Contains(e.away, n.ID) {
 			others = append(others, n.ID)
 		}
 	}
@@ -115,12 +118,12 @@ func nodesWithoutZone(s *catalogue.State) []service.Problem {
 }
 
 // zonesOf sums the nodes up by zone. A zone is needed by the groups that need it as a whole, or one of its nodes.
-func zonesOf(nodes []service.NodeHealth, groups []service.GroupSummary) (out []service.ZoneHealth) {
+func zonesOf(s *catalogue.State, nodes []service.NodeHealth, groups []service.GroupSummary) (out []service.ZoneHealth) {
 	zones := map[string]*service.ZoneHealth{}
 	for _, n := range nodes {
 		name := cmp.Or(n.Zone, service.NoZone)
 		if zones[name] == nil {
-			zones[name] = &service.ZoneHealth{Name: name, NeededBy: []string{}}
+			zones[name] = &service.ZoneHealth{Name: name, Site: string(s.SiteOf(n.ID)), NeededBy: []string{}}
 		}
 		z := zones[name]
 		z.Nodes++

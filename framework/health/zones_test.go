@@ -88,7 +88,7 @@ func TestWhichZoneCanStop(t *testing.T) {
 		sv[id].Reports[s.Groups[0].ID] = r
 	}
 	h := Cluster(s, sv)
-	if got, want := fmt.Sprint(h.Zones), "[{x 2 2 [g]} {y 1 1 []} {z 2 1 []}]"; got != want {
+	if got, want := fmt.Sprint(h.Zones), "[{x 2 2 [g] } {y 1 1 [] } {z 2 1 [] }]"; got != want {
 		t.Errorf("the zones are %s, want %s", got, want)
 	}
 	if !slices.ContainsFunc(h.Problems, func(p service.Problem) bool { return p.Name == needsZone }) {

@@ -27,6 +27,51 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type TakeOverStep struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// JSON of takeover.Request.
+	Request       []byte `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TakeOverStep) Reset() {
+	*x = TakeOverStep{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TakeOverStep) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TakeOverStep) ProtoMessage() {}
+
+func (x *TakeOverStep) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TakeOverStep.ProtoReflect.Descriptor instead.
+func (*TakeOverStep) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *TakeOverStep) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
 type ProgramRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of a group, which may not exist yet.
@@ -43,7 +88,7 @@ type ProgramRequest struct {
 
 func (x *ProgramRequest) Reset() {
 	*x = ProgramRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -55,7 +100,7 @@ func (x *ProgramRequest) String() string {
 func (*ProgramRequest) ProtoMessage() {}
 
 func (x *ProgramRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[0]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -68,7 +113,7 @@ func (x *ProgramRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ProgramRequest.ProtoReflect.Descriptor instead.
 func (*ProgramRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{0}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
 }
 
 func (x *ProgramRequest) GetGroup() string {
@@ -110,7 +155,7 @@ type TrialChunk struct {
 
 func (x *TrialChunk) Reset() {
 	*x = TrialChunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -122,7 +167,7 @@ func (x *TrialChunk) String() string {
 func (*TrialChunk) ProtoMessage() {}
 
 func (x *TrialChunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[1]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -135,7 +180,7 @@ func (x *TrialChunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialChunk.ProtoReflect.Descriptor instead.
 func (*TrialChunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{1}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *TrialChunk) GetGroup() []byte {
@@ -169,7 +214,7 @@ type TrialOutcome struct {
 
 func (x *TrialOutcome) Reset() {
 	*x = TrialOutcome{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -181,7 +226,7 @@ func (x *TrialOutcome) String() string {
 func (*TrialOutcome) ProtoMessage() {}
 
 func (x *TrialOutcome) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[2]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -194,7 +239,7 @@ func (x *TrialOutcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialOutcome.ProtoReflect.Descriptor instead.
 func (*TrialOutcome) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{2}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *TrialOutcome) GetFailure() string {
@@ -213,7 +258,7 @@ type Stamp struct {
 
 func (x *Stamp) Reset() {
 	*x = Stamp{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -225,7 +270,7 @@ func (x *Stamp) String() string {
 func (*Stamp) ProtoMessage() {}
 
 func (x *Stamp) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[3]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -238,7 +283,7 @@ func (x *Stamp) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Stamp.ProtoReflect.Descriptor instead.
 func (*Stamp) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{3}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Stamp) GetData() []byte {
@@ -257,7 +302,7 @@ type Padding struct {
 
 func (x *Padding) Reset() {
 	*x = Padding{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -269,7 +314,7 @@ func (x *Padding) String() string {
 func (*Padding) ProtoMessage() {}
 
 func (x *Padding) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[4]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -282,7 +327,7 @@ func (x *Padding) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Padding.ProtoReflect.Descriptor instead.
 func (*Padding) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{4}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Padding) GetData() []byte {
@@ -302,7 +347,7 @@ type MeasureRequest struct {
 
 func (x *MeasureRequest) Reset() {
 	*x = MeasureRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -314,7 +359,7 @@ func (x *MeasureRequest) String() string {
 func (*MeasureRequest) ProtoMessage() {}
 
 func (x *MeasureRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[5]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -327,7 +372,7 @@ func (x *MeasureRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureRequest.ProtoReflect.Descriptor instead.
 func (*MeasureRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{5}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *MeasureRequest) GetNodes() []string {
@@ -350,7 +395,7 @@ type MeasureReply struct {
 
 func (x *MeasureReply) Reset() {
 	*x = MeasureReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -362,7 +407,7 @@ func (x *MeasureReply) String() string {
 func (*MeasureReply) ProtoMessage() {}
 
 func (x *MeasureReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[6]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -375,7 +420,7 @@ func (x *MeasureReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasureReply.ProtoReflect.Descriptor instead.
 func (*MeasureReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{6}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MeasureReply) GetLinks() []*MeasuredLink {
@@ -405,7 +450,7 @@ type MeasuredLink struct {
 
 func (x *MeasuredLink) Reset() {
 	*x = MeasuredLink{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -417,7 +462,7 @@ func (x *MeasuredLink) String() string {
 func (*MeasuredLink) ProtoMessage() {}
 
 func (x *MeasuredLink) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[7]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -430,7 +475,7 @@ func (x *MeasuredLink) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MeasuredLink.ProtoReflect.Descriptor instead.
 func (*MeasuredLink) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{7}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MeasuredLink) GetTo() string {
@@ -472,7 +517,7 @@ type Greeting struct {
 
 func (x *Greeting) Reset() {
 	*x = Greeting{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -484,7 +529,7 @@ func (x *Greeting) String() string {
 func (*Greeting) ProtoMessage() {}
 
 func (x *Greeting) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[8]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -497,7 +542,7 @@ func (x *Greeting) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Greeting.ProtoReflect.Descriptor instead.
 func (*Greeting) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{8}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *Greeting) GetClockNs() int64 {
@@ -525,7 +570,7 @@ type Recovery struct {
 
 func (x *Recovery) Reset() {
 	*x = Recovery{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -537,7 +582,7 @@ func (x *Recovery) String() string {
 func (*Recovery) ProtoMessage() {}
 
 func (x *Recovery) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[9]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -550,7 +595,7 @@ func (x *Recovery) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Recovery.ProtoReflect.Descriptor instead.
 func (*Recovery) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{9}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *Recovery) GetGroup() []byte {
@@ -576,7 +621,7 @@ type PrepareLevelRequest struct {
 
 func (x *PrepareLevelRequest) Reset() {
 	*x = PrepareLevelRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -588,7 +633,7 @@ func (x *PrepareLevelRequest) String() string {
 func (*PrepareLevelRequest) ProtoMessage() {}
 
 func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[10]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -601,7 +646,7 @@ func (x *PrepareLevelRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PrepareLevelRequest.ProtoReflect.Descriptor instead.
 func (*PrepareLevelRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{10}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *PrepareLevelRequest) GetLevel() uint32 {
@@ -619,7 +664,7 @@ type Empty struct {
 
 func (x *Empty) Reset() {
 	*x = Empty{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -631,7 +676,7 @@ func (x *Empty) String() string {
 func (*Empty) ProtoMessage() {}
 
 func (x *Empty) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[11]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -644,7 +689,7 @@ func (x *Empty) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Empty.ProtoReflect.Descriptor instead.
 func (*Empty) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{11}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
 }
 
 // Error is framework.Error; it travels as a detail of the gRPC status, and in
@@ -663,7 +708,7 @@ type Error struct {
 
 func (x *Error) Reset() {
 	*x = Error{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -675,7 +720,7 @@ func (x *Error) String() string {
 func (*Error) ProtoMessage() {}
 
 func (x *Error) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[12]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -688,7 +733,7 @@ func (x *Error) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Error.ProtoReflect.Descriptor instead.
 func (*Error) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{12}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *Error) GetCode() string {
@@ -742,7 +787,7 @@ type Ops struct {
 
 func (x *Ops) Reset() {
 	*x = Ops{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -754,7 +799,7 @@ func (x *Ops) String() string {
 func (*Ops) ProtoMessage() {}
 
 func (x *Ops) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[13]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -767,7 +812,7 @@ func (x *Ops) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Ops.ProtoReflect.Descriptor instead.
 func (*Ops) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{13}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *Ops) GetOps() []*Op {
@@ -797,7 +842,7 @@ type Op struct {
 
 func (x *Op) Reset() {
 	*x = Op{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -809,7 +854,7 @@ func (x *Op) String() string {
 func (*Op) ProtoMessage() {}
 
 func (x *Op) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[14]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -822,7 +867,7 @@ func (x *Op) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Op.ProtoReflect.Descriptor instead.
 func (*Op) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{14}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *Op) GetRef() uint64 {
@@ -897,7 +942,7 @@ type Outcomes struct {
 
 func (x *Outcomes) Reset() {
 	*x = Outcomes{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -909,7 +954,7 @@ func (x *Outcomes) String() string {
 func (*Outcomes) ProtoMessage() {}
 
 func (x *Outcomes) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[15]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -922,7 +967,7 @@ func (x *Outcomes) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcomes.ProtoReflect.Descriptor instead.
 func (*Outcomes) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{15}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
 }
 
 func (x *Outcomes) GetOutcomes() []*Outcome {
@@ -949,7 +994,7 @@ type Outcome struct {
 
 func (x *Outcome) Reset() {
 	*x = Outcome{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1006,7 @@ func (x *Outcome) String() string {
 func (*Outcome) ProtoMessage() {}
 
 func (x *Outcome) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[16]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1019,7 @@ func (x *Outcome) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Outcome.ProtoReflect.Descriptor instead.
 func (*Outcome) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{16}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
 }
 
 func (x *Outcome) GetRef() uint64 {
@@ -1053,7 +1098,7 @@ type QueryRequest struct {
 
 func (x *QueryRequest) Reset() {
 	*x = QueryRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1065,7 +1110,7 @@ func (x *QueryRequest) String() string {
 func (*QueryRequest) ProtoMessage() {}
 
 func (x *QueryRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[17]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1078,7 +1123,7 @@ func (x *QueryRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryRequest.ProtoReflect.Descriptor instead.
 func (*QueryRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{17}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
 }
 
 func (x *QueryRequest) GetGroup() []byte {
@@ -1146,7 +1191,7 @@ type QueryBatch struct {
 
 func (x *QueryBatch) Reset() {
 	*x = QueryBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1158,7 +1203,7 @@ func (x *QueryBatch) String() string {
 func (*QueryBatch) ProtoMessage() {}
 
 func (x *QueryBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[18]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1171,7 +1216,7 @@ func (x *QueryBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryBatch.ProtoReflect.Descriptor instead.
 func (*QueryBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{18}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
 }
 
 func (x *QueryBatch) GetQueries() []*QueryRequest {
@@ -1190,7 +1235,7 @@ type QueryReplies struct {
 
 func (x *QueryReplies) Reset() {
 	*x = QueryReplies{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1202,7 +1247,7 @@ func (x *QueryReplies) String() string {
 func (*QueryReplies) ProtoMessage() {}
 
 func (x *QueryReplies) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[19]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1215,7 +1260,7 @@ func (x *QueryReplies) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReplies.ProtoReflect.Descriptor instead.
 func (*QueryReplies) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{19}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
 }
 
 func (x *QueryReplies) GetReplies() []*QueryReply {
@@ -1241,7 +1286,7 @@ type QueryReply struct {
 
 func (x *QueryReply) Reset() {
 	*x = QueryReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1253,7 +1298,7 @@ func (x *QueryReply) String() string {
 func (*QueryReply) ProtoMessage() {}
 
 func (x *QueryReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[20]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1266,7 +1311,7 @@ func (x *QueryReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use QueryReply.ProtoReflect.Descriptor instead.
 func (*QueryReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{20}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
 }
 
 func (x *QueryReply) GetValue() []byte {
@@ -1334,7 +1379,7 @@ type SessionRequest struct {
 
 func (x *SessionRequest) Reset() {
 	*x = SessionRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1346,7 +1391,7 @@ func (x *SessionRequest) String() string {
 func (*SessionRequest) ProtoMessage() {}
 
 func (x *SessionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[21]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1359,7 +1404,7 @@ func (x *SessionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SessionRequest.ProtoReflect.Descriptor instead.
 func (*SessionRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{21}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
 }
 
 func (x *SessionRequest) GetGroup() []byte {
@@ -1425,7 +1470,7 @@ type EventsRequest struct {
 
 func (x *EventsRequest) Reset() {
 	*x = EventsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1437,7 +1482,7 @@ func (x *EventsRequest) String() string {
 func (*EventsRequest) ProtoMessage() {}
 
 func (x *EventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[22]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1450,7 +1495,7 @@ func (x *EventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsRequest.ProtoReflect.Descriptor instead.
 func (*EventsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{22}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
 }
 
 func (x *EventsRequest) GetGroup() []byte {
@@ -1498,7 +1543,7 @@ type EventsReply struct {
 
 func (x *EventsReply) Reset() {
 	*x = EventsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1510,7 +1555,7 @@ func (x *EventsReply) String() string {
 func (*EventsReply) ProtoMessage() {}
 
 func (x *EventsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[23]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1523,7 +1568,7 @@ func (x *EventsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use EventsReply.ProtoReflect.Descriptor instead.
 func (*EventsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{23}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
 }
 
 func (x *EventsReply) GetEvents() []*Event {
@@ -1553,7 +1598,7 @@ type Event struct {
 
 func (x *Event) Reset() {
 	*x = Event{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1565,7 +1610,7 @@ func (x *Event) String() string {
 func (*Event) ProtoMessage() {}
 
 func (x *Event) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[24]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1578,7 +1623,7 @@ func (x *Event) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Event.ProtoReflect.Descriptor instead.
 func (*Event) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{24}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
 }
 
 func (x *Event) GetTopic() []byte {
@@ -1631,7 +1676,7 @@ type CallsRequest struct {
 
 func (x *CallsRequest) Reset() {
 	*x = CallsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1643,7 +1688,7 @@ func (x *CallsRequest) String() string {
 func (*CallsRequest) ProtoMessage() {}
 
 func (x *CallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[25]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1656,7 +1701,7 @@ func (x *CallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsRequest.ProtoReflect.Descriptor instead.
 func (*CallsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{25}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *CallsRequest) GetGroup() []byte {
@@ -1710,7 +1755,7 @@ type CallsReply struct {
 
 func (x *CallsReply) Reset() {
 	*x = CallsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1722,7 +1767,7 @@ func (x *CallsReply) String() string {
 func (*CallsReply) ProtoMessage() {}
 
 func (x *CallsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1735,7 +1780,7 @@ func (x *CallsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsReply.ProtoReflect.Descriptor instead.
 func (*CallsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *CallsReply) GetEnds() []*CallEnd {
@@ -1760,7 +1805,7 @@ type CallEnd struct {
 
 func (x *CallEnd) Reset() {
 	*x = CallEnd{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1772,7 +1817,7 @@ func (x *CallEnd) String() string {
 func (*CallEnd) ProtoMessage() {}
 
 func (x *CallEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1785,7 +1830,7 @@ func (x *CallEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEnd.ProtoReflect.Descriptor instead.
 func (*CallEnd) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *CallEnd) GetNumber() uint64 {
@@ -1840,7 +1885,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1852,7 +1897,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1865,7 +1910,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *TailRequest) GetGroup() []byte {
@@ -1891,7 +1936,7 @@ type TailBatch struct {
 
 func (x *TailBatch) Reset() {
 	*x = TailBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +1948,7 @@ func (x *TailBatch) String() string {
 func (*TailBatch) ProtoMessage() {}
 
 func (x *TailBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +1961,7 @@ func (x *TailBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailBatch.ProtoReflect.Descriptor instead.
 func (*TailBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *TailBatch) GetEntries() []*TailEntry {
@@ -1937,7 +1982,7 @@ type TailEntry struct {
 
 func (x *TailEntry) Reset() {
 	*x = TailEntry{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1949,7 +1994,7 @@ func (x *TailEntry) String() string {
 func (*TailEntry) ProtoMessage() {}
 
 func (x *TailEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1962,7 +2007,7 @@ func (x *TailEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEntry.ProtoReflect.Descriptor instead.
 func (*TailEntry) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *TailEntry) GetNumber() uint64 {
@@ -1997,7 +2042,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2009,7 +2054,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2022,7 +2067,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *InspectRequest) GetGroup() []byte {
@@ -2049,7 +2094,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2061,7 +2106,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2074,7 +2119,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *WaitRequest) GetGroup() []byte {
@@ -2100,7 +2145,7 @@ type WaitReply struct {
 
 func (x *WaitReply) Reset() {
 	*x = WaitReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2112,7 +2157,7 @@ func (x *WaitReply) String() string {
 func (*WaitReply) ProtoMessage() {}
 
 func (x *WaitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2125,7 +2170,7 @@ func (x *WaitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitReply.ProtoReflect.Descriptor instead.
 func (*WaitReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *WaitReply) GetNumber() uint64 {
@@ -2145,7 +2190,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2157,7 +2202,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2170,7 +2215,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *StatusRequest) GetGroups() [][]byte {
@@ -2191,7 +2236,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2203,7 +2248,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2216,7 +2261,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *StatusReply) GetNode() []byte {
@@ -2245,7 +2290,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2257,7 +2302,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2270,7 +2315,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *Replica) GetGroup() []byte {
@@ -2298,7 +2343,7 @@ type CatalogueRequest struct {
 
 func (x *CatalogueRequest) Reset() {
 	*x = CatalogueRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2310,7 +2355,7 @@ func (x *CatalogueRequest) String() string {
 func (*CatalogueRequest) ProtoMessage() {}
 
 func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2323,7 +2368,7 @@ func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueRequest.ProtoReflect.Descriptor instead.
 func (*CatalogueRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *CatalogueRequest) GetIncarnation() uint32 {
@@ -2359,7 +2404,7 @@ type CatalogueReply struct {
 
 func (x *CatalogueReply) Reset() {
 	*x = CatalogueReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2371,7 +2416,7 @@ func (x *CatalogueReply) String() string {
 func (*CatalogueReply) ProtoMessage() {}
 
 func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2384,7 +2429,7 @@ func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReply.ProtoReflect.Descriptor instead.
 func (*CatalogueReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *CatalogueReply) GetIncarnation() uint32 {
@@ -2422,7 +2467,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2434,7 +2479,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2447,7 +2492,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *MemberRequest) GetGroup() []byte {
@@ -2505,7 +2550,7 @@ type MachineRequest struct {
 
 func (x *MachineRequest) Reset() {
 	*x = MachineRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2517,7 +2562,7 @@ func (x *MachineRequest) String() string {
 func (*MachineRequest) ProtoMessage() {}
 
 func (x *MachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2530,7 +2575,7 @@ func (x *MachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRequest.ProtoReflect.Descriptor instead.
 func (*MachineRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *MachineRequest) GetGroup() []byte {
@@ -2592,7 +2637,7 @@ type MachineReply struct {
 
 func (x *MachineReply) Reset() {
 	*x = MachineReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2604,7 +2649,7 @@ func (x *MachineReply) String() string {
 func (*MachineReply) ProtoMessage() {}
 
 func (x *MachineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2617,7 +2662,7 @@ func (x *MachineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineReply.ProtoReflect.Descriptor instead.
 func (*MachineReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *MachineReply) GetName() string {
@@ -2644,7 +2689,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2656,7 +2701,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2669,7 +2714,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *RebuildRequest) GetGroup() []byte {
@@ -2695,7 +2740,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2707,7 +2752,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2720,7 +2765,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *AcceptRequest) GetGroup() []byte {
@@ -2739,7 +2784,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2751,7 +2796,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2764,7 +2809,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2788,7 +2833,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2800,7 +2845,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2813,7 +2858,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2868,7 +2913,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +2925,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +2938,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2920,7 +2965,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2932,7 +2977,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2945,7 +2990,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *RevertRequest) GetGroup() []byte {
@@ -2974,7 +3019,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2986,7 +3031,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2999,7 +3044,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -3036,7 +3081,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3048,7 +3093,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3061,7 +3106,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -3098,7 +3143,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3110,7 +3155,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3123,7 +3168,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -3170,7 +3215,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3182,7 +3227,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3195,7 +3240,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3243,7 +3288,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3255,7 +3300,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3268,7 +3313,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -3282,7 +3327,9 @@ var File_framework_peerpb_peer_proto protoreflect.FileDescriptor
 
 const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
-	"\x1bframework/peerpb/peer.proto\x12\x0fdiarchy.peer.v1\"l\n" +
+	"\x1bframework/peerpb/peer.proto\x12\x0fdiarchy.peer.v1\"(\n" +
+	"\fTakeOverStep\x12\x18\n" +
+	"\arequest\x18\x01 \x01(\fR\arequest\"l\n" +
 	"\x0eProgramRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x10\n" +
@@ -3513,7 +3560,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xef\x14\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xb8\x15\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3555,7 +3602,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05Probe\x12\x18.diarchy.peer.v1.Padding\x1a\x16.diarchy.peer.v1.Empty\x12I\n" +
 	"\aMeasure\x12\x1f.diarchy.peer.v1.MeasureRequest\x1a\x1d.diarchy.peer.v1.MeasureReply\x12D\n" +
 	"\aProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12F\n" +
-	"\vTakeProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.EmptyB-Z+github.com/diarchy/diarchy/framework/peerpbb\x06proto3"
+	"\vTakeProgram\x12\x1f.diarchy.peer.v1.ProgramRequest\x1a\x16.diarchy.peer.v1.Empty\x12G\n" +
+	"\bTakeOver\x12\x1d.diarchy.peer.v1.TakeOverStep\x1a\x1c.diarchy.peer.v1.ReportReplyB-Z+github.com/diarchy/diarchy/framework/peerpbb\x06proto3"
 
 var (
 	file_framework_peerpb_peer_proto_rawDescOnce sync.Once
@@ -3569,153 +3617,156 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 53)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
 var file_framework_peerpb_peer_proto_goTypes = []any{
-	(*ProgramRequest)(nil),      // 0: diarchy.peer.v1.ProgramRequest
-	(*TrialChunk)(nil),          // 1: diarchy.peer.v1.TrialChunk
-	(*TrialOutcome)(nil),        // 2: diarchy.peer.v1.TrialOutcome
-	(*Stamp)(nil),               // 3: diarchy.peer.v1.Stamp
-	(*Padding)(nil),             // 4: diarchy.peer.v1.Padding
-	(*MeasureRequest)(nil),      // 5: diarchy.peer.v1.MeasureRequest
-	(*MeasureReply)(nil),        // 6: diarchy.peer.v1.MeasureReply
-	(*MeasuredLink)(nil),        // 7: diarchy.peer.v1.MeasuredLink
-	(*Greeting)(nil),            // 8: diarchy.peer.v1.Greeting
-	(*Recovery)(nil),            // 9: diarchy.peer.v1.Recovery
-	(*PrepareLevelRequest)(nil), // 10: diarchy.peer.v1.PrepareLevelRequest
-	(*Empty)(nil),               // 11: diarchy.peer.v1.Empty
-	(*Error)(nil),               // 12: diarchy.peer.v1.Error
-	(*Ops)(nil),                 // 13: diarchy.peer.v1.Ops
-	(*Op)(nil),                  // 14: diarchy.peer.v1.Op
-	(*Outcomes)(nil),            // 15: diarchy.peer.v1.Outcomes
-	(*Outcome)(nil),             // 16: diarchy.peer.v1.Outcome
-	(*QueryRequest)(nil),        // 17: diarchy.peer.v1.QueryRequest
-	(*QueryBatch)(nil),          // 18: diarchy.peer.v1.QueryBatch
-	(*QueryReplies)(nil),        // 19: diarchy.peer.v1.QueryReplies
-	(*QueryReply)(nil),          // 20: diarchy.peer.v1.QueryReply
-	(*SessionRequest)(nil),      // 21: diarchy.peer.v1.SessionRequest
-	(*EventsRequest)(nil),       // 22: diarchy.peer.v1.EventsRequest
-	(*EventsReply)(nil),         // 23: diarchy.peer.v1.EventsReply
-	(*Event)(nil),               // 24: diarchy.peer.v1.Event
-	(*CallsRequest)(nil),        // 25: diarchy.peer.v1.CallsRequest
-	(*CallsReply)(nil),          // 26: diarchy.peer.v1.CallsReply
-	(*CallEnd)(nil),             // 27: diarchy.peer.v1.CallEnd
-	(*TailRequest)(nil),         // 28: diarchy.peer.v1.TailRequest
-	(*TailBatch)(nil),           // 29: diarchy.peer.v1.TailBatch
-	(*TailEntry)(nil),           // 30: diarchy.peer.v1.TailEntry
-	(*InspectRequest)(nil),      // 31: diarchy.peer.v1.InspectRequest
-	(*WaitRequest)(nil),         // 32: diarchy.peer.v1.WaitRequest
-	(*WaitReply)(nil),           // 33: diarchy.peer.v1.WaitReply
-	(*StatusRequest)(nil),       // 34: diarchy.peer.v1.StatusRequest
-	(*StatusReply)(nil),         // 35: diarchy.peer.v1.StatusReply
-	(*Replica)(nil),             // 36: diarchy.peer.v1.Replica
-	(*CatalogueRequest)(nil),    // 37: diarchy.peer.v1.CatalogueRequest
-	(*CatalogueReply)(nil),      // 38: diarchy.peer.v1.CatalogueReply
-	(*MemberRequest)(nil),       // 39: diarchy.peer.v1.MemberRequest
-	(*MachineRequest)(nil),      // 40: diarchy.peer.v1.MachineRequest
-	(*MachineReply)(nil),        // 41: diarchy.peer.v1.MachineReply
-	(*RebuildRequest)(nil),      // 42: diarchy.peer.v1.RebuildRequest
-	(*AcceptRequest)(nil),       // 43: diarchy.peer.v1.AcceptRequest
-	(*TakeStateRequest)(nil),    // 44: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 45: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 46: diarchy.peer.v1.PayloadRequest
-	(*RevertRequest)(nil),       // 47: diarchy.peer.v1.RevertRequest
-	(*StageRequest)(nil),        // 48: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 49: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 50: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 51: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 52: diarchy.peer.v1.ReportReply
+	(*TakeOverStep)(nil),        // 0: diarchy.peer.v1.TakeOverStep
+	(*ProgramRequest)(nil),      // 1: diarchy.peer.v1.ProgramRequest
+	(*TrialChunk)(nil),          // 2: diarchy.peer.v1.TrialChunk
+	(*TrialOutcome)(nil),        // 3: diarchy.peer.v1.TrialOutcome
+	(*Stamp)(nil),               // 4: diarchy.peer.v1.Stamp
+	(*Padding)(nil),             // 5: diarchy.peer.v1.Padding
+	(*MeasureRequest)(nil),      // 6: diarchy.peer.v1.MeasureRequest
+	(*MeasureReply)(nil),        // 7: diarchy.peer.v1.MeasureReply
+	(*MeasuredLink)(nil),        // 8: diarchy.peer.v1.MeasuredLink
+	(*Greeting)(nil),            // 9: diarchy.peer.v1.Greeting
+	(*Recovery)(nil),            // 10: diarchy.peer.v1.Recovery
+	(*PrepareLevelRequest)(nil), // 11: diarchy.peer.v1.PrepareLevelRequest
+	(*Empty)(nil),               // 12: diarchy.peer.v1.Empty
+	(*Error)(nil),               // 13: diarchy.peer.v1.Error
+	(*Ops)(nil),                 // 14: diarchy.peer.v1.Ops
+	(*Op)(nil),                  // 15: diarchy.peer.v1.Op
+	(*Outcomes)(nil),            // 16: diarchy.peer.v1.Outcomes
+	(*Outcome)(nil),             // 17: diarchy.peer.v1.Outcome
+	(*QueryRequest)(nil),        // 18: diarchy.peer.v1.QueryRequest
+	(*QueryBatch)(nil),          // 19: diarchy.peer.v1.QueryBatch
+	(*QueryReplies)(nil),        // 20: diarchy.peer.v1.QueryReplies
+	(*QueryReply)(nil),          // 21: diarchy.peer.v1.QueryReply
+	(*SessionRequest)(nil),      // 22: diarchy.peer.v1.SessionRequest
+	(*EventsRequest)(nil),       // 23: diarchy.peer.v1.EventsRequest
+	(*EventsReply)(nil),         // 24: diarchy.peer.v1.EventsReply
+	(*Event)(nil),               // 25: diarchy.peer.v1.Event
+	(*CallsRequest)(nil),        // 26: diarchy.peer.v1.CallsRequest
+	(*CallsReply)(nil),          // 27: diarchy.peer.v1.CallsReply
+	(*CallEnd)(nil),             // 28: diarchy.peer.v1.CallEnd
+	(*TailRequest)(nil),         // 29: diarchy.peer.v1.TailRequest
+	(*TailBatch)(nil),           // 30: diarchy.peer.v1.TailBatch
+	(*TailEntry)(nil),           // 31: diarchy.peer.v1.TailEntry
+	(*InspectRequest)(nil),      // 32: diarchy.peer.v1.InspectRequest
+	(*WaitRequest)(nil),         // 33: diarchy.peer.v1.WaitRequest
+	(*WaitReply)(nil),           // 34: diarchy.peer.v1.WaitReply
+	(*StatusRequest)(nil),       // 35: diarchy.peer.v1.StatusRequest
+	(*StatusReply)(nil),         // 36: diarchy.peer.v1.StatusReply
+	(*Replica)(nil),             // 37: diarchy.peer.v1.Replica
+	(*CatalogueRequest)(nil),    // 38: diarchy.peer.v1.CatalogueRequest
+	(*CatalogueReply)(nil),      // 39: diarchy.peer.v1.CatalogueReply
+	(*MemberRequest)(nil),       // 40: diarchy.peer.v1.MemberRequest
+	(*MachineRequest)(nil),      // 41: diarchy.peer.v1.MachineRequest
+	(*MachineReply)(nil),        // 42: diarchy.peer.v1.MachineReply
+	(*RebuildRequest)(nil),      // 43: diarchy.peer.v1.RebuildRequest
+	(*AcceptRequest)(nil),       // 44: diarchy.peer.v1.AcceptRequest
+	(*TakeStateRequest)(nil),    // 45: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 46: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 47: diarchy.peer.v1.PayloadRequest
+	(*RevertRequest)(nil),       // 48: diarchy.peer.v1.RevertRequest
+	(*StageRequest)(nil),        // 49: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 50: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 51: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 52: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 53: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
-	7,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
-	9,  // 1: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
-	14, // 2: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
-	16, // 3: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
-	12, // 4: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
-	17, // 5: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
-	20, // 6: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
-	12, // 7: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
-	24, // 8: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
-	27, // 9: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
-	30, // 10: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
-	36, // 11: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
-	13, // 12: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
-	17, // 13: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
-	18, // 14: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
-	21, // 15: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
-	28, // 16: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
-	32, // 17: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
-	22, // 18: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
-	25, // 19: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
-	25, // 20: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
-	21, // 21: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
-	34, // 22: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
-	37, // 23: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
-	39, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
-	40, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	40, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	47, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
-	40, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	40, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	31, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
-	42, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	43, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	44, // 33: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	45, // 34: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	46, // 35: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	48, // 36: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	49, // 37: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	49, // 38: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	50, // 39: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	51, // 40: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	1,  // 41: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
-	10, // 42: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	11, // 43: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	8,  // 44: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	3,  // 45: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	4,  // 46: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	5,  // 47: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	0,  // 48: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 49: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	15, // 50: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	20, // 51: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	19, // 52: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	11, // 53: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	29, // 54: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	33, // 55: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	23, // 56: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	26, // 57: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	26, // 58: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	11, // 59: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	35, // 60: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	38, // 61: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	11, // 62: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	52, // 63: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	52, // 64: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	52, // 65: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
-	41, // 66: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	41, // 67: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	52, // 68: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	11, // 69: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	11, // 70: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	11, // 71: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	11, // 72: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	51, // 73: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	11, // 74: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	51, // 75: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	51, // 76: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	51, // 77: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	52, // 78: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	2,  // 79: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
-	11, // 80: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	11, // 81: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	8,  // 82: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	3,  // 83: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	11, // 84: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	6,  // 85: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	51, // 86: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	11, // 87: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	50, // [50:88] is the sub-list for method output_type
-	12, // [12:50] is the sub-list for method input_type
+	8,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
+	10, // 1: diarchy.peer.v1.Greeting.recoveries:type_name -> diarchy.peer.v1.Recovery
+	15, // 2: diarchy.peer.v1.Ops.ops:type_name -> diarchy.peer.v1.Op
+	17, // 3: diarchy.peer.v1.Outcomes.outcomes:type_name -> diarchy.peer.v1.Outcome
+	13, // 4: diarchy.peer.v1.Outcome.error:type_name -> diarchy.peer.v1.Error
+	18, // 5: diarchy.peer.v1.QueryBatch.queries:type_name -> diarchy.peer.v1.QueryRequest
+	21, // 6: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
+	13, // 7: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
+	25, // 8: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
+	28, // 9: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
+	31, // 10: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
+	37, // 11: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
+	14, // 12: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
+	18, // 13: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
+	19, // 14: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
+	22, // 15: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
+	29, // 16: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
+	33, // 17: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
+	23, // 18: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
+	26, // 19: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
+	26, // 20: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
+	22, // 21: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
+	35, // 22: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
+	38, // 23: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
+	40, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
+	41, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
+	41, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	48, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
+	41, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	41, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	32, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	43, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	44, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	45, // 33: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	46, // 34: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	47, // 35: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	49, // 36: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	50, // 37: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	50, // 38: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	51, // 39: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	52, // 40: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 41: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
+	11, // 42: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	12, // 43: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	9,  // 44: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	4,  // 45: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	5,  // 46: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	6,  // 47: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	1,  // 48: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	1,  // 49: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 50: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
+	16, // 51: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	21, // 52: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	20, // 53: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	12, // 54: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	30, // 55: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	34, // 56: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	24, // 57: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	27, // 58: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	27, // 59: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	12, // 60: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	36, // 61: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	39, // 62: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	12, // 63: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	53, // 64: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	53, // 65: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	53, // 66: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	42, // 67: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	42, // 68: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	53, // 69: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	12, // 70: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	12, // 71: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	12, // 72: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	12, // 73: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	52, // 74: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	12, // 75: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	52, // 76: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	52, // 77: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	52, // 78: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	53, // 79: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 80: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
+	12, // 81: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	12, // 82: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	9,  // 83: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	4,  // 84: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	12, // 85: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	7,  // 86: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	52, // 87: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	12, // 88: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	53, // 89: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
+	51, // [51:90] is the sub-list for method output_type
+	12, // [12:51] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -3732,7 +3783,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   53,
+			NumMessages:   54,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

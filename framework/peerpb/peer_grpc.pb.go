@@ -63,6 +63,7 @@ const (
 	Peer_Measure_FullMethodName       = "/diarchy.peer.v1.Peer/Measure"
 	Peer_Program_FullMethodName       = "/diarchy.peer.v1.Peer/Program"
 	Peer_TakeProgram_FullMethodName   = "/diarchy.peer.v1.Peer/TakeProgram"
+	Peer_TakeOver_FullMethodName      = "/diarchy.peer.v1.Peer/TakeOver"
 )
 
 // PeerClient is the client API for Peer service.
@@ -156,6 +157,9 @@ type PeerClient interface {
 	Program(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
 	TakeProgram(ctx context.Context, in *ProgramRequest, opts ...grpc.CallOption) (*Empty, error)
+	// TakeOver is one step by which the nodes of a site agree on a take-over, and begin it.
+	// Older releases do not have this method.
+	TakeOver(ctx context.Context, in *TakeOverStep, opts ...grpc.CallOption) (*ReportReply, error)
 }
 
 type peerClient struct {
@@ -612,6 +616,16 @@ func (c *peerClient) TakeProgram(ctx context.Context, in *ProgramRequest, opts .
 	return out, nil
 }
 
+func (c *peerClient) TakeOver(ctx context.Context, in *TakeOverStep, opts ...grpc.CallOption) (*ReportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportReply)
+	err := c.cc.Invoke(ctx, Peer_TakeOver_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 // PeerServer is the server API for Peer service.
 // All implementations must embed UnimplementedPeerServer
 // for forward compatibility.
@@ -703,6 +717,9 @@ type PeerServer interface {
 	Program(*ProgramRequest, grpc.ServerStreamingServer[Chunk]) error
 	// TakeProgram makes this node fetch one from the caller, if it allows its signature.
 	TakeProgram(context.Context, *ProgramRequest) (*Empty, error)
+	// TakeOver is one step by which the nodes of a site agree on a take-over, and begin it.
+	// Older releases do not have this method.
+	TakeOver(context.Context, *TakeOverStep) (*ReportReply, error)
 	mustEmbedUnimplementedPeerServer()
 }
 
@@ -826,6 +843,9 @@ func (UnimplementedPeerServer) Program(*ProgramRequest, grpc.ServerStreamingServ
 }
 func (UnimplementedPeerServer) TakeProgram(context.Context, *ProgramRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method TakeProgram not implemented")
+}
+func (UnimplementedPeerServer) TakeOver(context.Context, *TakeOverStep) (*ReportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method TakeOver not implemented")
 }
 func (UnimplementedPeerServer) mustEmbedUnimplementedPeerServer() {}
 func (UnimplementedPeerServer) testEmbeddedByValue()              {}
@@ -1446,6 +1466,24 @@ func _Peer_TakeProgram_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_TakeOver_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TakeOverStep)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).TakeOver(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_TakeOver_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).TakeOver(ctx, req.(*TakeOverStep))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 // Peer_ServiceDesc is the grpc.ServiceDesc for Peer service.
 // It's only intended for direct use with grpc.RegisterService,
 // and not to be introspected or modified (even as a copy)
@@ -1564,6 +1602,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "TakeProgram",
 			Handler:    _Peer_TakeProgram_Handler,
+		},
+		{
+			MethodName: "TakeOver",
+			Handler:    _Peer_TakeOver_Handler,
 		},
 	},
 	Streams: []grpc.StreamDesc{

@@ -94,6 +94,8 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 	case from == to && g.isMember(from) && lacksOnlyItsMachine(health.Of(g.Status, from)):
 		return nil, engine.ErrConflict.Because("the replica on %s has not stopped, so it would stay as it is: only its machine does not run. "+
 			"'diarchy group rebuild %s %[1]s' gives that the leader's state", name(from), g.Name)
+	case from == to && g.State.IsStandbyLearner(g.Group, from): // the cluster then adds a new one
+		return &catalogue.Move{From: from}, nil
 	case from == to && g.isVoter(from) && runs(health.Of(g.Status, from)):
 		return nil, g.StaysInPlace(from)
 	case from == to:
@@ -104,6 +106,8 @@ func (g Group) Replace(from, to engine.NodeID) (*catalogue.Move, error) {
 		return nil, engine.ErrNoSuchNode.Because("group %q: neither %s nor %s is a member", g.Name, name(from), name(to))
 	case g.isVoter(from) && g.isVoter(to) && h.Voters <= h.Wanted:
 		return nil, engine.ErrConflict.Because("node %s is a voter of group %q already, so the group would have one voter fewer: choose another node, or use 'diarchy group remove'", name(to), g.Name)
+	case g.owesVote(from) && g.State.CheckVotes(to) != nil:
+		return nil, g.State.CheckVotes(to)
 	}
 	ties := g.owesVote(from) && g.State.Successor(from) == "" // to replace a lost disk is a repair, and no choice of nodes
 	return &catalogue.Move{From: from, To: to, Vote: g.owesVote(from), Ties: ties}, nil
@@ -133,6 +137,9 @@ func lacksOnlyItsMachine(r *service.ReplicaStatus) bool {
 // The learners of the system group are the cluster's own while automatic moves are on. They must not stand in the
 // way: one can take a voter's place, and one that has no other node in its zone just goes.
 func (g Group) successor(from engine.NodeID, candidates []engine.NodeID) (to engine.NodeID, dispensable bool) {
+	if g.State.IsStandbyLearner(g.Group, from) { // it has as many as its nodes allow
+		return g.State.Spare(g.Group, from, candidates), true
+	}
 	if !g.System || !g.State.AutoMoves {
 		return g.State.Spare(g.Group, from, candidates), false
 	}
@@ -143,7 +150,7 @@ func (g Group) successor(from engine.NodeID, candidates []engine.NodeID) (to eng
 	}
 	to = g.State.Spare(g.Group, from, candidates)
 	voters := health.SpreadOf(g.State, slices.DeleteFunc(g.Voters(), func(id engine.NodeID) bool { return id == from }))
-	for _, id := range g.Learners {
+	for _, id := range g.State.On(catalogue.Active, g.Learners) {
 		ready := g.isMember(id) && !g.isVoter(id) && !g.isLeaving(id) && health.Of(g.Status, id).Condition.Works()
 		if ready && (to == "" || voters[zone(id)] <= voters[zone(to)]) {
 			to = id
@@ -224,7 +231,9 @@ func (g Group) Repair(lost, candidates []engine.NodeID) *catalogue.Move {
 		return g.Move
 	}
 	for _, id := range lost {
-		if m, _ := g.Evacuate(id, candidates, false); m != nil && g.Move == nil {
+		m, _ := g.Evacuate(id, candidates, false)
+		// A standby that was only cut off keeps its learners.
+		if m != nil && g.Move == nil && (m.To != "" || !g.State.IsStandbyLearner(g.Group, id)) {
 			return m
 		}
 	}

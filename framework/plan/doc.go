@@ -1,6 +1,6 @@
 // Package plan decides how the members of a group change: which move begins (begin.go), what the next
-// step of a move is (next.go), which moves the cluster chooses itself (rebalance.go), and how long
-// those wait (waits.go).
+// step of a move is (next.go), which moves the cluster chooses itself (rebalance.go), how long
+// those wait (waits.go), which moves a standby calls for (standby.go), and what a take-over does (takeover.go).
 //
 // Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
 //

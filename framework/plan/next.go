@@ -50,7 +50,7 @@ func (g Group) Next(m *catalogue.Move, a Attempt) Step {
 		return g.promote(m)
 	case m.Back:
 		return g.undo(m)
-	case m.Planned && g.IsTied() && !g.isVoter(m.To):
+	case m.HeedsTie(g.State) && g.IsTied() && !g.isVoter(m.To):
 		return Step{Refusal: errTied}
 	case m.To == "":
 		return g.leave(m.From, a)
@@ -72,11 +72,23 @@ func (g Group) Next(m *catalogue.Move, a Attempt) Step {
 		return g.await(fresh)
 	case !g.isVoter(m.To) && (m.Vote || g.isVoter(m.From)):
 		if a.Full && g.isVoter(m.From) {
-			return change(engine.Remove, m.From)
+			return change(retirement(m), m.From)
 		}
 		return change(engine.Promote, m.To)
+	case m.Demotes() && g.isVoter(m.From):
+		return change(engine.Demote, m.From)
+	case m.Demotes():
+		return Step{Stage: catalogue.Finished}
 	}
 	return g.leave(m.From, a)
+}
+
+// retirement is the change that takes the vote from a move's old replica.
+func retirement(m *catalogue.Move) engine.ChangeOp {
+	if m.Demotes() {
+		return engine.Demote
+	}
+	return engine.Remove
 }
 
 var errTied = engine.ErrConflict.Because("an operator has tied the group to its nodes")
@@ -142,6 +154,12 @@ func (g Group) leave(from engine.NodeID, a Attempt) Step {
 // undo removes the new replica, unless it has taken the old one's place already.
 func (g Group) undo(m *catalogue.Move) Step {
 	switch {
+	case m.Demotes() && g.isVoter(m.To) && !g.isVoter(m.From):
+		return Step{Stage: catalogue.Finished}
+	case m.Demotes() && g.isVoter(m.To):
+		return change(engine.Demote, m.To)
+	case m.Demotes() && g.isMember(m.From) && !g.isVoter(m.From) && !g.isLeaving(m.From): // it has gone first, because the engine was full
+		return change(engine.Promote, m.From)
 	case m.From != "" && !m.InPlace() && !g.isMember(m.From) && (m.To == "" || g.isVoter(m.To) || g.isMember(m.To) && !m.Vote):
 		return Step{Stage: catalogue.Finished}
 	case m.Added && g.isMember(m.To):

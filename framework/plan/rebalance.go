@@ -41,10 +41,14 @@ func Improve(s *catalogue.State, groups []Group, takers Takers) []Proposal {
 	return d.proposals
 }
 
-// Rebalance returns the moves of Improve, and then those that even out the nodes' replicas. Of groups that
-// would do equally well for that, it prefers the earlier.
+// Rebalance returns the moves of Settle, those of Improve for the other groups, and then those that even out the
+// nodes' replicas. Of groups that would do equally well for that, it prefers the earlier.
 func Rebalance(s *catalogue.State, groups []Group, takers Takers) []Proposal {
 	d := newDraft(s, groups, takers)
+	d.settle(groups, takers)
+	d.layouts = slices.DeleteFunc(d.layouts, func(l *layout) bool { // their layouts are out of date now
+		return slices.ContainsFunc(d.proposals, func(p Proposal) bool { return p.Group.ID == l.ID })
+	})
 	d.improve()
 	d.evenOut()
 	return d.proposals
@@ -100,9 +104,9 @@ type layout struct {
 	takers           []engine.NodeID
 }
 
-// spare returns the takers that have no vote.
+// spare returns the takers that have no vote, and may get one.
 func (l *layout) spare() []engine.NodeID {
-	return slices.DeleteFunc(slices.Clone(l.takers), func(id engine.NodeID) bool { return slices.Contains(l.voters, id) })
+	return slices.DeleteFunc(l.State.On(catalogue.Active, l.takers), func(id engine.NodeID) bool { return slices.Contains(l.voters, id) })
 }
 
 // keepsLeaderPlace reports whether a voter is left where the leader should be, if one is there now.
@@ -129,7 +133,7 @@ func newDraft(s *catalogue.State, groups []Group, takers Takers) *draft {
 		}
 	}
 	for _, g := range groups {
-		if why, _ := g.Held(); why != "" {
+		if why, _ := g.Held(); why != "" || len(s.StrayVoters(g.Group)) > 0 {
 			continue
 		}
 		l := &layout{Group: g, takers: takers(g.Group)}
@@ -154,7 +158,7 @@ func (d *draft) zone(id engine.NodeID) string { return health.ZoneOf(d.state, id
 // propose adds a move, and applies it to the draft.
 func (d *draft) propose(l *layout, m catalogue.Move, why service.Purpose) {
 	m.Planned = true
-	copies := !slices.Contains(l.learners, m.To)
+	copies := m.To != "" && !slices.Contains(l.learners, m.To)
 	d.proposals = append(d.proposals, Proposal{Group: l.Group, Move: m, Purpose: why, Copies: copies})
 	if copies {
 		l.learners = append(l.learners, m.To)
@@ -164,8 +168,11 @@ func (d *draft) propose(l *layout, m catalogue.Move, why service.Purpose) {
 		l.learners = slices.DeleteFunc(l.learners, func(id engine.NodeID) bool { return slices.Contains(m.Targets(), id) })
 		l.voters = append(l.voters, m.Targets()...)
 	}
-	if m.From != "" {
-		l.voters = slices.DeleteFunc(l.voters, func(id engine.NodeID) bool { return id == m.From })
+	isOld := func(id engine.NodeID) bool { return id == m.From }
+	l.voters, l.learners = slices.DeleteFunc(l.voters, isOld), slices.DeleteFunc(l.learners, isOld)
+	if m.Demotes() {
+		l.learners = append(l.learners, m.From)
+	} else if m.From != "" {
 		d.load[m.From]--
 	}
 }

@@ -112,6 +112,8 @@ type GroupConfig struct {
 	// MayLead reports whether the group's leader may be on a node. The operator can limit the
 	// leader to one node or zone. nil allows every node.
 	MayLead func(engine.NodeID) bool
+	// LeaderRank orders the nodes that could take the leadership over, the lowest first. With nil, all are equal.
+	LeaderRank func(engine.NodeID) int
 	// SkipsCrashes reports whether the group has the setting service.Skip now. It is called for every batch
 	// of reads. nil means service.Halt.
 	SkipsCrashes func() bool
@@ -207,6 +209,9 @@ func (c *GroupConfig) WithDefaults() {
 	}
 	if c.ClusterTime == nil {
 		c.ClusterTime = func(now time.Time) (time.Time, bool) { return now, true }
+	}
+	if c.LeaderRank == nil {
+		c.LeaderRank = func(engine.NodeID) int { return 0 }
 	}
 	if c.SnapshotBytes == nil {
 		c.SnapshotBytes = func() int64 { return 0 }

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -121,7 +122,7 @@ func (v *survey) betterLeader(accepts func(service.ReplicaStatus) bool) (engine.
 }
 
 // bestVoter returns another voter that the given function accepts, or "". It prefers one that is
-// fit, and then the one that has applied most.
+// fit, then one in a better place, and then the one that has applied most.
 func (v *survey) bestVoter(accepts func(service.ReplicaStatus) bool) engine.NodeID {
 	var best service.ReplicaStatus
 	for _, m := range v.Membership.Members {
@@ -130,7 +131,8 @@ func (v *survey) bestVoter(accepts func(service.ReplicaStatus) bool) engine.Node
 		}
 		p := v.judged(m.ID)
 		fit, bestIsFit := p.Condition == service.Fit, best.Condition == service.Fit
-		if accepts(p) && (best.Node == "" || fit && !bestIsFit || fit == bestIsFit && p.Applied > best.Applied) {
+		order := cmp.Or(cmp.Compare(v.cfg.LeaderRank(best.Node), v.cfg.LeaderRank(m.ID)), cmp.Compare(p.Applied, best.Applied))
+		if accepts(p) && (best.Node == "" || fit && !bestIsFit || fit == bestIsFit && order > 0) {
 			best = p
 		}
 	}

@@ -233,7 +233,7 @@ type GroupInfo struct {
 	System bool            `json:"system,omitempty"`
 	// Level is the cluster's feature level when the group was created; 0 means 1.
 	Level int `json:"level,omitempty"`
-	// LeaderNode or LeaderZone is where the group's leader should be; empty for anywhere.
+	// LeaderNode or LeaderZone is where the group's leader should be, as in LeaderPlace.
 	LeaderNode engine.NodeID `json:"leader_node,omitempty"`
 	LeaderZone string        `json:"leader_zone,omitempty"`
 	// QuotaAt grows with each change of the quota, and is 0 before the first. From then on, FirstQuota

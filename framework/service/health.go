@@ -87,6 +87,8 @@ type GroupHealth struct {
 	NeedsZones    []string `json:"needs_zones,omitempty"`
 	// Tied is true if the group is tied to its nodes: see Rebalancer.
 	Tied bool `json:"tied,omitempty"`
+	// Standby is nil unless the cluster has a standby.
+	Standby *GroupStandby `json:"standby,omitempty"`
 	// Problems has the same problems as GroupStatus.Problems, the worst first.
 	Problems []Problem `json:"problems"`
 }
@@ -143,6 +145,10 @@ type ClusterHealth struct {
 	Zones []ZoneHealth `json:"zones,omitempty"`
 	// AutoMoves is true if the cluster moves replicas by itself, so that groups survive more.
 	AutoMoves bool `json:"auto_moves,omitempty"`
+	// Standby is nil unless the cluster has one.
+	Standby *StandbyHealth `json:"standby,omitempty"`
+	// LeaderZones is where the leaders of the groups without a place of their own should be, the best zone first.
+	LeaderZones []string `json:"leader_zones,omitempty"`
 }
 
 // NoZone stands for the nodes without a zone, in a cluster where others have one. They count as one more zone.
@@ -156,6 +162,8 @@ type ZoneHealth struct {
 	Reachable int `json:"reachable"`
 	// NeededBy are the groups that would lose their quorum if all these nodes stopped now.
 	NeededBy []string `json:"needed_by"`
+	// Site is "standby", "out" after a take-over by the other side, or "" for a zone that may have votes.
+	Site string `json:"site,omitempty"`
 }
 
 // NodeHealth is one node in ClusterHealth.

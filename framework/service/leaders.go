@@ -10,5 +10,6 @@ type LeaderPlacer interface {
 	PlaceLeader(ctx context.Context, group string, at LeaderPlace) error
 }
 
-// LeaderPlace is a node, by name or id, or a zone. Empty means anywhere.
+// LeaderPlace is a node, by name or id, or a zone, or several zones with commas between them, the best first.
+// Empty means the cluster's default (see Sites), and without one anywhere.
 type LeaderPlace struct{ Node, Zone string }

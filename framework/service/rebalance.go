@@ -54,6 +54,12 @@ const (
 	CoverZone Purpose = "cover-zone"
 	// EvenOut: a replica moves to a node that has fewer.
 	EvenOut Purpose = "even-out"
+	// AddStandbyLearner: the group gets a learner on the standby.
+	AddStandbyLearner Purpose = "add-standby-learner"
+	// VoteToActive: a vote leaves the standby, or a zone that is out. The old voter stays as a learner.
+	VoteToActive Purpose = "vote-to-active"
+	// LeaveOut: a learner is removed from a zone that is out since a take-over.
+	LeaveOut Purpose = "leave-out"
 )
 
 // A SkippedGroup is a group that Rebalance leaves as it is.

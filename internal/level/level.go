@@ -110,6 +110,8 @@ const (
 	// Rebalancing: the cluster can choose moves itself. The catalogue says whether it does so unasked, and which
 	// groups are tied to their nodes. The system group can grow.
 	Rebalancing = 6
+	// Sites: zones can be the standby, or out after a take-over. Leaders can have an order of zones, and a default.
+	Sites = 6
 	// LateTimers: timers that can be late fire only in ticks, whose entry says how many.
 	LateTimers = 6
 	// Untouched: a deployed program may have the signature of a security key that nobody has touched.

@@ -10,6 +10,7 @@
 //	lineage.json            lineage.Record: by which a copy of this directory is noticed
 //	catalogue.json          the newest catalogue seen: the node finds its groups and
 //	                        peers in it while the system group is down
+//	takeover.json           takeover.Record: the node's vote in its site's last take-over
 //	programs/               deployed programs: programs.Store
 //	trials/                 the data of programs that are tried for a new group
 //	groups/UUID/group.json  Record

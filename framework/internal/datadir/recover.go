@@ -31,8 +31,7 @@ type RecoverConfig struct {
 	Now        func() time.Time
 }
 
-// Recover is framework.RecoverGroup. recover_draft.go has the steps on the disk, and recover_eras.go the engines' part.
-func Recover(ctx context.Context, c RecoverConfig) error {
+func (c RecoverConfig) withDefaults() RecoverConfig {
 	if c.Logger == nil {
 		c.Logger = slog.New(slog.DiscardHandler)
 	}
@@ -45,6 +44,12 @@ func Recover(ctx context.Context, c RecoverConfig) error {
 	if c.Out == nil {
 		c.Out = io.Discard
 	}
+	return c
+}
+
+// Recover is framework.RecoverGroup. recover_draft.go has the steps on the disk, and recover_eras.go the engines' part.
+func Recover(ctx context.Context, c RecoverConfig) error {
+	c = c.withDefaults()
 	dir := At(c.FS, c.DataDir, c.Logger)
 	if _, err := dir.fs.Stat(dir.join(nodeFile)); err != nil { // Lock would create the directory
 		return fmt.Errorf("recover: %s is not a node's data directory: %w", c.DataDir, err)
@@ -191,6 +196,11 @@ func (r *recovery) run(ctx context.Context) error {
 	if !r.record.Started {
 		r.useOriginal()
 	}
+	return r.replace(ctx)
+}
+
+// replace recovers a copy of the replica, and puts that in its place unless this is a dry run.
+func (r *recovery) replace(ctx context.Context) error {
 	id := r.record.Group.ID
 	if r.dir.isSwitching(id) {
 		return engine.ErrConflict.Because("a recovery with other peers was interrupted: repeat that one with --i-accept-loss first")

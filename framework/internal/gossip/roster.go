@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
@@ -83,6 +84,11 @@ func (r Roster) Candidates() []engine.NodeID {
 		}
 	}
 	return service.SortedIDs(ids)
+}
+
+// VoteCandidates are those of the Candidates that may get a vote.
+func (r Roster) VoteCandidates() []engine.NodeID {
+	return r.view.State.On(catalogue.Active, r.Candidates())
 }
 
 // Absences has, for each node that is gone, the time at which this was first noticed.

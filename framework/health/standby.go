@@ -1,0 +1,112 @@
+package health
+
+import (
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file judges a cluster's standby, and what a take-over has left.
+
+const (
+	standbyBehind     = "standby-behind"
+	standbyIncomplete = "standby-incomplete"
+	votesOnStandby    = "votes-on-standby"
+	takingOver        = "taking-over"
+	siteOut           = "site-out"
+
+	// StandbyLagMax is the longest lag of a standby that is no problem.
+	StandbyLagMax = 10 * time.Second
+)
+
+// standbyOf returns nil in a cluster without a standby. A take-over goes on from the best replica, so that one counts.
+func standbyOf(s *catalogue.State, g *catalogue.Group, leader *Report) *service.GroupStandby {
+	if len(s.Standby) == 0 {
+		return nil
+	}
+	placed, wanted := s.StandbyReplicas(g)
+	out := &service.GroupStandby{Wanted: wanted, Lag: -1}
+	for _, id := range placed {
+		if _, member := leader.Membership.Find(id); !member {
+			continue
+		}
+		out.Replicas++
+		if lag := leader.Followers[id].CatchUp; leader.Leads() && (out.Lag < 0 || lag < out.Lag) {
+			out.Lag = lag
+		}
+	}
+	return out
+}
+
+func (e *examination) checkSites() {
+	if e.group.Survivors != nil {
+		var names []string
+		for _, id := range e.group.Survivors {
+			names = append(names, e.state.NameOf(id))
+		}
+		slices.Sort(names)
+		p := e.add(service.Warning, takingOver, "", "a take-over is recovering the group on %s, which must all run", series(names, "and"))
+		mention(p, "; if one is gone for good, see '%s'", "diarchy group recover --help")
+	}
+	h := e.Health.Standby
+	if h == nil || !HasLeader(e.GroupStatus) {
+		return
+	}
+	const rebalance = "diarchy rebalance --dry-run"
+	switch {
+	case len(e.state.On(catalogue.Standby, e.group.Voters())) == 0:
+	case e.group.IsTied():
+		p := e.add(service.Note, votesOnStandby, "", "the group has votes on the standby, because it is tied to its nodes")
+		mention(p, "; see '%s'", "diarchy group untie --help")
+	default:
+		p := e.add(service.Warning, votesOnStandby, "", "the group still has votes on the standby, which the cluster moves by itself")
+		mention(p, "; if that lasts, '%s' says why", rebalance)
+	}
+	if h.Replicas < h.Wanted {
+		p := e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, which the cluster adds by itself")
+		mention(p, "; if that lasts, '%s' says why", rebalance)
+	}
+	if h.Lag > StandbyLagMax {
+		e.add(service.Warning, standbyBehind, "", "the standby is behind: a take-over would lose the commands of the last %s or more",
+			h.Lag.Round(time.Second))
+	}
+}
+
+// standbySummary returns nil in a cluster without a standby.
+func standbySummary(s *catalogue.State, groups []service.GroupSummary) *service.StandbyHealth {
+	if len(s.Standby) == 0 {
+		return nil
+	}
+	out := &service.StandbyHealth{Zones: s.Standby}
+	for i, g := range s.AllGroups() {
+		h := groups[i].Health.Standby
+		if len(s.StrayVoters(g)) > 0 {
+			out.Moving++
+		}
+		if h.Replicas < h.Wanted {
+			out.Incomplete++
+		}
+		if h.Lag > out.Lag {
+			out.Lag, out.Slowest = h.Lag, g.Name
+		}
+	}
+	return out
+}
+
+// outProblems stands for all that is wrong with the nodes that are out. It ends when they are the standby, or drained.
+func outProblems(s *catalogue.State) []service.Problem {
+	zones := s.ZonesOf(catalogue.Out)
+	if len(zones) == 0 {
+		return nil
+	}
+	if zones[0] == "" {
+		zones[0] = service.NoZone
+	}
+	return []service.Problem{{
+		Name: siteOut, Severity: service.Warning, Command: "diarchy standby set --help",
+		Text: "zone " + series(zones, "and") + " is out since a take-over: keep clients away from its nodes until they are reachable, " +
+			"then make it the standby; or drain them if they are gone for good",
+	}}
+}

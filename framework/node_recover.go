@@ -1,0 +1,63 @@
+package framework
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"sync/atomic"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// This file recovers a replica of a running node, for a take-over. The replica's own loop does it (node_reopen.go): it
+// closes the replica, and recovers its directory before it opens it again. So a failure is retried and reported like
+// any other failure to start.
+
+var errRecovering = errors.New("a take-over recovers it")
+
+// recoveryOrder says that a replica is to be recovered. It is not stored, because whoever has given it gives it again.
+type recoveryOrder struct {
+	given chan struct{} // buffers one signal
+	terms atomic.Pointer[recoveryTerms]
+}
+
+type recoveryTerms struct {
+	incarnation uint32 // the one that ends
+	survivors   []engine.NodeID
+}
+
+// recoverWith makes the replica go on among the given survivors, unless it has left that incarnation. It does not wait.
+func (r *hosted) recoverWith(incarnation uint32, survivors []engine.NodeID) {
+	if r.info().Incarnation == incarnation {
+		r.recovery.terms.Store(&recoveryTerms{incarnation, survivors})
+		notify.Poke(r.recovery.given)
+	}
+}
+
+// dueRecovery returns nil unless the replica has yet to be recovered.
+func (r *hosted) dueRecovery() *recoveryTerms {
+	if t := r.recovery.terms.Load(); t != nil && t.incarnation == r.info().Incarnation {
+		return t
+	}
+	return nil
+}
+
+// recoverIfDue is called while the replica is closed.
+func (r *hosted) recoverIfDue(ctx context.Context) error {
+	t := r.dueRecovery()
+	if t == nil {
+		return nil
+	}
+	r.recordMu.Lock()
+	defer r.recordMu.Unlock()
+	record, err := r.dir.RecoverClosed(ctx, r.id, t.incarnation, t.survivors, r.cfg.Engines, r.cfg.Now)
+	if err != nil {
+		return fmt.Errorf("its recovery in a take-over: %w", err)
+	}
+	r.mu.Lock()
+	r.record = *record
+	r.mu.Unlock()
+	r.log.Warn("a take-over has recovered a replica", "group", record.Group.Name, "incarnation", record.Group.Incarnation)
+	return nil
+}

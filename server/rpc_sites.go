@@ -1,0 +1,40 @@
+package server
+
+import (
+	"context"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+func (p *rpc) SetLeaderZones(ctx context.Context, m *pb.SetLeaderZonesRequest) (*pb.SetLeaderZonesResponse, error) {
+	sites, err := p.opt.sites.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	return &pb.SetLeaderZonesResponse{}, toConnect(sites.SetLeaderZones(ctx, m.Zones))
+}
+
+func (p *rpc) SetStandby(ctx context.Context, m *pb.SetStandbyRequest) (*pb.SetStandbyResponse, error) {
+	sites, err := p.opt.sites.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	return &pb.SetStandbyResponse{}, toConnect(sites.SetStandby(ctx, m.Zones, m.KeepTied))
+}
+
+func (p *rpc) TakeOver(ctx context.Context, m *pb.TakeOverRequest) (*pb.TakeOverResponse, error) {
+	sites, err := p.opt.sites.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	r, err := sites.TakeOver(ctx, m.AcceptLoss)
+	return &pb.TakeOverResponse{Out: r.Out, Groups: each(r.Groups, func(g service.TakenGroup) *pb.TakenGroup {
+		out := &pb.TakenGroup{Name: g.Name, Outcome: string(g.Outcome), Survivors: g.Survivors, Number: g.Number}
+		out.SilenceNs = int64(g.Silence)
+		if !g.Time.IsZero() {
+			out.TimeNs = g.Time.UnixNano()
+		}
+		return out
+	})}, toConnect(err)
+}
