@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/spf13/cobra"
@@ -67,7 +68,7 @@ func agentCommand(io stdio) *cobra.Command {
 
 // settingFlags adds a flag for each configuration setting.
 func settingFlags(cmd *cobra.Command) {
-	for _, s := range config.Flags() {
+	for _, s := range configtext.Flags() {
 		if s.Bool {
 			cmd.Flags().Bool(s.Name, false, s.Help)
 		} else {
@@ -128,13 +129,13 @@ func reportProblems(cmd *cobra.Command, problems config.Problems) error {
 
 // readConfig loads and checks the configuration from files, environment and flags.
 func readConfig(cmd *cobra.Command, files []string) (*config.Config, config.Problems) {
-	src := config.Sources{Paths: files, Environ: os.Environ(), Known: clientVariables, Flags: map[string]string{}}
-	for _, s := range config.Flags() {
+	src := configtext.Sources{Paths: files, Environ: os.Environ(), Known: clientVariables, Flags: map[string]string{}}
+	for _, s := range configtext.Flags() {
 		if f := cmd.Flags().Lookup(s.Name); f.Changed {
 			src.Flags[s.Name] = f.Value.String()
 		}
 	}
-	c, problems := config.Load(src)
+	c, problems := configtext.Load(src)
 	if problems.Err() != nil {
 		return c, problems
 	}

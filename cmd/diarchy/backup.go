@@ -17,7 +17,7 @@ import (
 
 	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/internal/app/backup"
-	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/release"
 )
 
@@ -59,7 +59,7 @@ type backupPlace struct {
 func placeOf(cmd *cobra.Command, args []string) (backupPlace, error) {
 	var p backupPlace
 	if files, _ := cmd.Flags().GetStringArray("config-file"); len(files) > 0 {
-		c, problems := config.Load(config.Sources{Paths: files, Environ: os.Environ(), Known: clientVariables})
+		c, problems := configtext.Load(configtext.Sources{Paths: files, Environ: os.Environ(), Known: clientVariables})
 		if err := problems.Err(); err != nil {
 			return p, fmt.Errorf("the configuration is invalid:\n%w", err)
 		}

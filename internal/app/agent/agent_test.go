@@ -16,7 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
@@ -54,7 +54,7 @@ func optionsOfCluster(t *testing.T, n int) []Options {
 		if i > 0 {
 			join = fmt.Sprintf("%q", all[0].Config.Gossip.Bind)
 		}
-		c, problems := config.Parse("node.hcl", fmt.Appendf(nil, `
+		c, problems := configtext.Parse("node.hcl", fmt.Appendf(nil, `
 			name = "n%d"
 			data_dir = %q
 			gossip {

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/discovery"
-	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
 )
@@ -91,7 +91,7 @@ func TestValidateFindsWhatStopsAnAgent(t *testing.T) {
 		if !strings.HasPrefix(c.text, "data_dir") {
 			c.text = "data_dir = \"DIR/data\"\n" + c.text
 		}
-		conf, ps := config.Parse("node.hcl", []byte("name = \"n1\"\n"+strings.ReplaceAll(c.text, "DIR", dir)))
+		conf, ps := configtext.Parse("node.hcl", []byte("name = \"n1\"\n"+strings.ReplaceAll(c.text, "DIR", dir)))
 		err := append(ps, conf.Check(program.Known())...).Err()
 		want := "node.hcl:" + strings.ReplaceAll(c.want, "DIR", dir)
 		if err != nil && strings.Contains(err.Error(), "\nclient.") {

@@ -11,6 +11,7 @@ import (
 	"sync"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/release"
 )
 
@@ -106,5 +107,9 @@ func withoutUserData(_ []string, a slog.Attr) slog.Attr {
 func (a *Agent) debugFiles() map[string][]byte {
 	v := release.This()
 	version := fmt.Sprintf("diarchy %s, commit %s, %s\n%s %s, %d processors\n", v.Version, v.Commit, runtime.Version(), runtime.GOOS, runtime.GOARCH, runtime.NumCPU())
-	return map[string][]byte{"config.txt": []byte(a.c.WithoutSecrets()), "log.jsonl": []byte(a.c.Secrets.Hide(string(a.recent.text()))), "version.txt": []byte(version)}
+	return map[string][]byte{
+		"config.txt":  []byte(configtext.WithoutSecrets(a.c)),
+		"log.jsonl":   []byte(a.c.Secrets.Hide(string(a.recent.text()))),
+		"version.txt": []byte(version),
+	}
 }

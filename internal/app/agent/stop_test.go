@@ -13,7 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/app/member"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
@@ -33,7 +33,7 @@ func (noSockets) Shutdown() error                     { return nil }
 // alone starts a cluster of one agent in a bubble. The function sends a text on a new connection.
 func alone(t *testing.T, settings string) (*Agent, func(string) net.Conn) {
 	t.Helper()
-	c, problems := config.Parse("node.hcl", fmt.Appendf(nil, `
+	c, problems := configtext.Parse("node.hcl", fmt.Appendf(nil, `
 		name = "n1"
 		data_dir = %q
 		gossip { bootstrap_expect = 1 }

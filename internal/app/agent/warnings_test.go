@@ -15,6 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
@@ -53,7 +54,7 @@ func TestWhatIsUnwiseGetsAWarning(t *testing.T) {
 		{"", plugin, map[bool]string{true: `plugin "p" runs as root`}[os.Geteuid() == 0]},
 	} {
 		text := "name = \"n1\"\ndata_dir = \"DIR/d\"\ngossip {\nbootstrap_expect = 1\n" + c.gossip + "\n}\n" + c.text
-		conf, ps := config.Parse("node.hcl", []byte(strings.ReplaceAll(text, "DIR", dir)))
+		conf, ps := configtext.Parse("node.hcl", []byte(strings.ReplaceAll(text, "DIR", dir)))
 		known := program.Known()
 		if len(conf.Plugins) > 0 {
 			known.Checks = nil // the directory's name is too long for sockets
@@ -63,7 +64,7 @@ func TestWhatIsUnwiseGetsAWarning(t *testing.T) {
 			t.Errorf("%s %s: %v\nexpected %q", c.gossip, c.text, ps, c.want)
 		}
 	}
-	conf, _ := config.Parse("node.hcl", fmt.Appendf(nil, "name = \"n1\"\nzone = \"rack 1\"\ndata_dir = %q", dir))
+	conf, _ := configtext.Parse("node.hcl", fmt.Appendf(nil, "name = \"n1\"\nzone = \"rack 1\"\ndata_dir = %q", dir))
 	if ps := conf.Check(config.Known{}); ps.Err() != nil || !strings.Contains(fmt.Sprint(ps), "is refused by the cluster") {
 		t.Errorf("an invalid zone of an existing node: %v", ps)
 	}
@@ -114,7 +115,7 @@ func TestTheLogAndTheDebugBundleHideSecrets(t *testing.T) {
 func TestValidateChecksTheProtocolOfTraces(t *testing.T) {
 	t.Setenv("OTEL_EXPORTER_OTLP_ENDPOINT", "http://traces.invalid")
 	t.Setenv("OTEL_EXPORTER_OTLP_PROTOCOL", "grpc")
-	conf, _ := config.Parse("node.hcl", fmt.Appendf(nil, "name = \"n1\"\ndata_dir = %q", t.TempDir()))
+	conf, _ := configtext.Parse("node.hcl", fmt.Appendf(nil, "name = \"n1\"\ndata_dir = %q", t.TempDir()))
 	if err := conf.Check(program.Known()).Err(); err == nil || !strings.Contains(err.Error(), "use http/protobuf") {
 		t.Error(err)
 	}

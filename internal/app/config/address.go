@@ -50,7 +50,7 @@ func (k *checker) warnForeignAddress(path, addr, host string) {
 		return
 	}
 	if ips, err := k.addrs(); err == nil && !slices.ContainsFunc(ips, ip.Equal) {
-		k.ps.warn(k.at(path), "%s = %q: this machine does not have the address, so the node cannot start here", path, addr)
+		k.ps.Warn(k.at(path), "%s = %q: this machine does not have the address, so the node cannot start here", path, addr)
 	}
 }
 
@@ -98,7 +98,7 @@ func (k *checker) advertise(name string, l *Listener) {
 			k.refuse(path, "= %q: expected the one address at which other nodes reach this node", l.Advertise)
 		case name == "client": // a warning is enough: only clients use this address, and a pod's name resolves only after its node has started
 			if err := k.resolve(host); err != nil {
-				k.ps.warn(k.at(path), "%s = %q: the name does not resolve here (%s); clients must be able to resolve it", path, l.Advertise, err)
+				k.ps.Warn(k.at(path), "%s = %q: the name does not resolve here (%s); clients must be able to resolve it", path, l.Advertise, err)
 			}
 		default:
 			k.resolves(path, l.Advertise, host)

@@ -21,11 +21,11 @@ const deadlineMin = time.Second
 // plugin checks a plugin block and the executable that it names.
 func (k *checker) plugin(p *Plugin) {
 	refuse := func(key, format string, args ...any) {
-		at, ok := p.where[key]
+		at, ok := p.Where[key]
 		if !ok {
-			at = p.at
+			at = p.At
 		}
-		k.ps.add(at, "plugin %q: "+format, append([]any{p.label()}, args...)...)
+		k.ps.Add(at, "plugin %q: "+format, append([]any{p.Label()}, args...)...)
 	}
 	if !isName(p.Name) {
 		refuse("", "the name: expected %s", nameFormWords)
@@ -42,7 +42,7 @@ func (k *checker) plugin(p *Plugin) {
 	info, err := os.Stat(p.Path)
 	switch {
 	case err != nil:
-		refuse("path", "path = %q: %s; expected the executable of a state machine", p.Path, reason(err))
+		refuse("path", "path = %q: %s; expected the executable of a state machine", p.Path, Reason(err))
 		return
 	case !info.Mode().IsRegular():
 		refuse("path", "path = %q is not a file; expected the executable of a state machine", p.Path)
@@ -70,7 +70,7 @@ func (k *checker) checksum(p *Plugin, refuse func(key, format string, args ...an
 	have, err := filehash.SHA256(p.Path)
 	switch {
 	case err != nil:
-		refuse("path", "path = %q: %s", p.Path, reason(err))
+		refuse("path", "path = %q: %s", p.Path, Reason(err))
 	case p.SHA256 == "":
 		refuse("sha256", "sha256 is not set: the file has now\n    sha256 = %q", have)
 	case !valid:
@@ -78,20 +78,20 @@ func (k *checker) checksum(p *Plugin, refuse func(key, format string, args ...an
 	case !strings.EqualFold(have, p.SHA256):
 		refuse("sha256", "the checksum differs: expected %s, the file %s has %s; if the new file is the right one, set sha256 to its checksum", strings.ToLower(p.SHA256), p.Path, have)
 	case refused != nil:
-		k.ps.add(p.at, "%s", refused)
+		k.ps.Add(p.At, "%s", refused)
 	}
 }
 
 // group checks a group block against the available engines, state machines and plugins.
 func (k *checker) group(g *Group) {
 	at := func(key string) Place {
-		if p, ok := g.where[key]; ok {
+		if p, ok := g.Where[key]; ok {
 			return p
 		}
-		return g.at
+		return g.At
 	}
 	refuse := func(key, format string, args ...any) {
-		k.ps.add(at(key), "group %q: "+format, append([]any{g.Name}, args...)...)
+		k.ps.Add(at(key), "group %q: "+format, append([]any{g.Name}, args...)...)
 	}
 	switch {
 	case !isName(g.Name):
@@ -113,7 +113,7 @@ func (k *checker) group(g *Group) {
 		return
 	}
 	if err := k.known.CheckGroup(k.c, *g); err != nil && !k.hasError(g) {
-		k.ps.add(placeIn(g, err), "%s", err)
+		k.ps.Add(placeIn(g, err), "%s", err)
 	}
 }
 
@@ -127,12 +127,12 @@ func (k *checker) hasError(g *Group) bool {
 // placeIn returns the place of the setting that the error names. If the error names no
 // setting, placeIn returns the place of the group's block.
 func placeIn(g *Group, err error) Place {
-	for key, at := range g.where {
+	for key, at := range g.Where {
 		if strings.Contains(err.Error(), key+" = ") {
 			return at
 		}
 	}
-	return g.at
+	return g.At
 }
 
 func (k *checker) replicas(g *Group, at func(string) Place, refuse func(string, string, ...any)) {
@@ -143,7 +143,7 @@ func (k *checker) replicas(g *Group, at func(string) Place, refuse func(string, 
 	case expect > 0 && expect < g.Replicas:
 		refuse("replicas", "replicas = %d is more than gossip.bootstrap_expect = %d: the cluster would start with too few nodes for the group", g.Replicas, expect)
 	case g.Replicas%2 == 0:
-		k.ps.warn(at("replicas"), "group %q: replicas = %d: an even number survives no more failures than %d", g.Name, g.Replicas, g.Replicas-1)
+		k.ps.Warn(at("replicas"), "group %q: replicas = %d: an even number survives no more failures than %d", g.Name, g.Replicas, g.Replicas-1)
 	}
 }
 
@@ -179,7 +179,7 @@ func (k *checker) engine(g *Group, at func(string) Place, refuse func(string, st
 		}
 	}
 	if g.Durability == "memory" {
-		k.ps.warn(at("durability"), "group %q: %s", g.Name, MemoryRisk(g.Replicas))
+		k.ps.Warn(at("durability"), "group %q: %s", g.Name, MemoryRisk(g.Replicas))
 	}
 }
 

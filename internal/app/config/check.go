@@ -73,25 +73,25 @@ func (c *Config) Check(known Known) Problems {
 	for _, check := range known.Checks {
 		setting, err := check(c)
 		if w := Warning(""); errors.As(err, &w) {
-			k.ps.warn(k.at(setting), "%s: %s", setting, w)
+			k.ps.Warn(k.at(setting), "%s: %s", setting, w)
 		} else if err != nil && !k.refused[setting] {
-			k.ps.add(k.at(setting), "%s: %s", setting, err)
+			k.ps.Add(k.at(setting), "%s: %s", setting, err)
 		}
 	}
-	return c.withoutSecrets(k.ps)
+	return c.Redact(k.ps)
 }
 
 // at returns the place where a node setting was set, or the zero Place if it has its
 // default.
-func (k *checker) at(path string) Place { return k.c.where[path] }
+func (k *checker) at(path string) Place { return k.c.Where[path] }
 
 func (k *checker) refuse(path, format string, args ...any) {
 	k.refused[path] = true
-	k.ps.add(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
+	k.ps.Add(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
 }
 
 func (k *checker) warn(path, format string, args ...any) {
-	k.ps.warn(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
+	k.ps.Warn(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
 }
 
 // isName is the catalogue's own check of the names of nodes, zones and groups.
@@ -117,7 +117,7 @@ func (k *checker) node() {
 	}
 	switch {
 	case c.Zone == "" || isName(c.Zone):
-	case holdsNode(c.DataDir): // a node that the catalogue has already works without its zone
+	case HoldsNode(c.DataDir): // a node that the catalogue has already works without its zone
 		k.warn("zone", "= %q is refused by the cluster: expected %s", c.Zone, nameFormWords)
 	default:
 		k.refuse("zone", "= %q: expected %s", c.Zone, nameFormWords)
@@ -127,10 +127,10 @@ func (k *checker) node() {
 	}
 	expect := c.Gossip.BootstrapExpect
 	if expect > 0 && expect%2 == 0 {
-		k.ps.warn(k.at("gossip.bootstrap_expect"), "gossip.bootstrap_expect = %d: an even number of nodes survives no more failures than %d", expect, expect-1)
+		k.ps.Warn(k.at("gossip.bootstrap_expect"), "gossip.bootstrap_expect = %d: an even number of nodes survives no more failures than %d", expect, expect-1)
 	}
 	if expect == 0 && len(c.Gossip.Join) == 0 {
-		k.ps.warn(k.at("gossip.bootstrap_expect"), "neither gossip.join nor gossip.bootstrap_expect is set: the node waits until another one joins it; bootstrap_expect = 1 forms a cluster of one")
+		k.ps.Warn(k.at("gossip.bootstrap_expect"), "neither gossip.join nor gossip.bootstrap_expect is set: the node waits until another one joins it; bootstrap_expect = 1 forms a cluster of one")
 	}
 	for _, j := range c.Gossip.Join {
 		if k.known.CheckJoin == nil {
@@ -166,7 +166,7 @@ func (k *checker) security() {
 		case f.file != "":
 			k.readable(f.path, f.file, f.what)
 		case c.TLS.Enabled():
-			k.ps.add(k.tlsPlace(), "%s is not set: TLS needs ca_file, cert_file and key_file", f.path)
+			k.ps.Add(k.tlsPlace(), "%s is not set: TLS needs ca_file, cert_file and key_file", f.path)
 		}
 	}
 	if file := c.Gossip.EncryptFile; file != "" {
@@ -201,7 +201,7 @@ func (k *checker) exposed() {
 // tlsPlace returns the place of any setting in the tls block.
 func (k *checker) tlsPlace() Place {
 	for _, p := range []string{"tls.ca_file", "tls.cert_file", "tls.key_file"} {
-		if at, ok := k.c.where[p]; ok {
+		if at, ok := k.c.Where[p]; ok {
 			return at
 		}
 	}
@@ -212,7 +212,7 @@ func (k *checker) readable(path, file, what string) {
 	info, err := os.Stat(file)
 	switch {
 	case err != nil:
-		k.refuse(path, "= %q: %s; expected %s", file, reason(err), what)
+		k.refuse(path, "= %q: %s; expected %s", file, Reason(err), what)
 	case info.IsDir():
 		k.refuse(path, "= %q is a directory; expected %s", file, what)
 	}

@@ -1,10 +1,8 @@
-// Package config turns a node's configuration into checked values. The configuration comes
-// from files (HCL, or JSON of the same shape), environment variables and flags. Every error
-// names its place (file and line, variable or flag) and says what was expected.
+// Package config has a node's configuration and its checks. An agent's values come from package configtext, and an
+// embedded node's from the program. Every error names its setting and says what was expected.
 //
 // The package starts nothing and knows no engine: the caller passes the available engines
-// and state machines to Check. Read settings.go for all settings, load.go for how sources
-// are merged, and check.go for the checks.
+// and state machines to Check. Read this file for the values, and check.go for the checks.
 package config
 
 import (
@@ -44,8 +42,14 @@ type Config struct {
 	Groups         []Group
 	// Secrets has what looks like a secret in the sources. Problems are without it already.
 	Secrets display.Secrets
+	// Where has the place of each setting that a source has set.
+	Where map[string]Place
+}
 
-	where map[string]Place
+// Block has the place of a block such as a group, and those of its settings.
+type Block struct {
+	At    Place
+	Where map[string]Place
 }
 
 // Gossip configures how the node finds other nodes.
@@ -118,8 +122,7 @@ type Plugin struct {
 	// 0 means the default.
 	BatchDeadline, LoadDeadline time.Duration
 	Limits                      PluginLimits
-	at                          Place
-	where                       map[string]Place
+	Block
 }
 
 // PluginLimits limit a plugin's process. Zero fields take defaults.
@@ -128,8 +131,8 @@ type PluginLimits struct {
 	OpenFiles, Answer int   // OpenFiles is a number of file descriptors; Answer is the maximum size of one message in bytes
 }
 
-// label returns the block's label: NAME or NAME@VERSION.
-func (p Plugin) label() string {
+// Label returns the block's label: NAME or NAME@VERSION.
+func (p Plugin) Label() string {
 	if p.Exact {
 		return p.Name + "@" + p.Version
 	}
@@ -151,8 +154,7 @@ type Group struct {
 	Quota int64
 	// OnCrash is what a new group does with a command that crashes its machine: "halt" or "skip"; "" if not set.
 	OnCrash string
-	at      Place
-	where   map[string]Place
+	Block
 }
 
 // Limits affect how commands are executed, so the catalogue records them. Zero fields take
@@ -211,7 +213,7 @@ func New() *Config {
 		Peer:   Listener{Bind: DefaultPeer},
 		Client: Client{Listener: Listener{Bind: DefaultClient}},
 		Log:    Log{Level: "info", Format: "text"},
-		where:  map[string]Place{},
+		Where:  map[string]Place{},
 	}
 }
 
@@ -219,7 +221,7 @@ func New() *Config {
 // be the block NAME, if its version is VERSION. Without a block NAME, that name means NAME@1, as it does to the host of plugins.
 func (c *Config) Plugin(name string) (Plugin, bool) {
 	for _, p := range c.Plugins {
-		if p.label() == name || p.Version != "" && p.Name+"@"+p.Version == name {
+		if p.Label() == name || p.Version != "" && p.Name+"@"+p.Version == name {
 			return p, true
 		}
 	}

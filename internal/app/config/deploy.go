@@ -20,7 +20,7 @@ type Deploy struct {
 func (k *checker) deploy() {
 	d := k.c.Deploy
 	if d.SignersFile == "" {
-		for path := range k.c.where {
+		for path := range k.c.Where {
 			if strings.HasPrefix(path, "deploy.") && path != "deploy.signers_file" {
 				k.warn(path, "has no effect without deploy.signers_file")
 			}

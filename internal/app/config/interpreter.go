@@ -15,6 +15,6 @@ func (k *checker) interpreter(p *Plugin) {
 		return
 	}
 	if _, err := exec.LookPath(path); err != nil {
-		k.ps.warn(p.at, "plugin %q cannot start on this machine, which lacks its interpreter %s: install that, or build the plugin with another --interpreter", p.label(), path)
+		k.ps.Warn(p.At, "plugin %q cannot start on this machine, which lacks its interpreter %s: install that, or build the plugin with another --interpreter", p.Label(), path)
 	}
 }

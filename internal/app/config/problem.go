@@ -2,11 +2,11 @@ package config
 
 import (
 	"cmp"
+	"errors"
 	"fmt"
+	"io/fs"
 	"slices"
 	"strings"
-
-	"github.com/hashicorp/hcl/v2"
 )
 
 // Place is the place where a value was set: a file and line, a variable or a flag.
@@ -27,8 +27,6 @@ func (p Place) String() string {
 	}
 	return p.File
 }
-
-func placeOf(r hcl.Range) Place { return Place{File: r.Filename, Line: r.Start.Line} }
 
 // Problem is an error or a warning. A warning does not keep a node from starting.
 type Problem struct {
@@ -82,37 +80,14 @@ func (e *Error) Error() string {
 	return strings.Join(lines, "\n")
 }
 
-func (ps *Problems) add(at Place, format string, args ...any) {
+// Add adds an error.
+func (ps *Problems) Add(at Place, format string, args ...any) {
 	*ps = append(*ps, Problem{At: at, Message: fmt.Sprintf(format, args...)})
 }
 
-func (ps *Problems) warn(at Place, format string, args ...any) {
+// Warn adds a warning.
+func (ps *Problems) Warn(at Place, format string, args ...any) {
 	*ps = append(*ps, Problem{At: at, Warning: true, Message: fmt.Sprintf(format, args...)})
-}
-
-// addDiags adds the parser's messages. To messages about unknown names it appends the second
-// argument, a list of the valid names.
-func (ps *Problems) addDiags(diags hcl.Diagnostics, expected string) {
-	for _, d := range diags {
-		if len(diags) > 1 && d.Summary == "Root value must be object" {
-			continue // the parser of JSON adds this to the real cause
-		}
-		p := Problem{Warning: d.Severity == hcl.DiagWarning, Message: d.Summary}
-		if d.Subject != nil {
-			p.At = placeOf(*d.Subject)
-		}
-		if d.Detail != "" {
-			p.Message += ": " + d.Detail
-		}
-		if expected != "" && isUnknownName(d.Summary) {
-			p.Message += " Expected here: " + expected + "."
-		}
-		*ps = append(*ps, p)
-	}
-}
-
-func isUnknownName(summary string) bool {
-	return strings.HasPrefix(summary, "Unsupported ") || strings.HasPrefix(summary, "Extraneous ")
 }
 
 // sorted sorts the problems by file and line and removes duplicates.
@@ -121,4 +96,12 @@ func (ps Problems) sorted() Problems {
 		return cmp.Or(cmp.Compare(a.At.File, b.At.File), cmp.Compare(a.At.Line, b.At.Line))
 	})
 	return slices.Compact(ps)
+}
+
+// Reason returns an error's text without the path, which the message already names.
+func Reason(err error) string {
+	if pe, ok := errors.AsType[*fs.PathError](err); ok {
+		return pe.Err.Error()
+	}
+	return err.Error()
 }

@@ -19,8 +19,8 @@ func (c *Config) secretFiles() []struct{ path, file string } {
 	}
 }
 
-// withoutSecrets returns the sorted problems, with no secret in their places and messages.
-func (c *Config) withoutSecrets(ps Problems) Problems {
+// Redact returns the sorted problems, with no secret in their places and messages.
+func (c *Config) Redact(ps Problems) Problems {
 	for _, f := range c.secretFiles() {
 		c.Secrets.AddFileName(f.file)
 	}
@@ -38,7 +38,7 @@ func (k *checker) unwise() {
 	}
 	hasSecrets := false
 	for _, f := range c.secretFiles() {
-		if _, set := c.where[f.path]; set && f.file == "" {
+		if _, set := c.Where[f.path]; set && f.file == "" {
 			k.warn(f.path, "is set to nothing, which is the same as no file: if that is meant, leave it out")
 		}
 		info, err := os.Stat(f.file)
@@ -48,7 +48,7 @@ func (k *checker) unwise() {
 	}
 	for _, p := range c.Plugins {
 		if p.User == "" && os.Geteuid() == 0 && (hasSecrets || strings.HasPrefix(c.Backup.To, "s3://")) {
-			k.ps.warn(p.at, "plugin %q runs as root, like the node, so it can read the node's secrets: set its user", p.label())
+			k.ps.Warn(p.At, "plugin %q runs as root, like the node, so it can read the node's secrets: set its user", p.Label())
 		}
 	}
 }
@@ -64,7 +64,7 @@ func (k *checker) tokenFile(path, file, what string) {
 	tokens, err := textfile.ReadSecrets(file)
 	switch {
 	case err != nil:
-		k.refuse(path, "= %q: %s; expected %s", file, reason(err), what)
+		k.refuse(path, "= %q: %s; expected %s", file, Reason(err), what)
 	case len(tokens) == 0 && textfile.IsOneComment(file):
 		k.warn(path, "= %q has only a comment, which is no token and lets nobody in; expected %s", file, what)
 	case len(tokens) == 0:

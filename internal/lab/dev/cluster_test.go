@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/app/configtext"
 )
 
 func newCluster(t *testing.T, c ClusterConfig) *Cluster {
@@ -30,7 +31,7 @@ func TestConfigurationsAreValidForAnAgent(t *testing.T) {
 	}})
 	seen := map[string]bool{}
 	for _, n := range cl.Nodes {
-		c, problems := config.Load(config.Sources{Paths: []string{n.Config}})
+		c, problems := configtext.Load(configtext.Sources{Paths: []string{n.Config}})
 		problems = append(problems, c.Check(config.Known{Engines: map[string]func(string, map[string]string) error{"raft": nil}, Builtins: []string{"kv"}})...)
 		if len(problems) > 0 {
 			t.Fatalf("%s: %v", n.Config, problems)

@@ -1,4 +1,4 @@
-package config
+package configtext
 
 //test:norace it has no goroutines
 
@@ -14,13 +14,14 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
 )
 
 // known describes a program with two engines. One has no memory mode and accepts
 // one option; the other accepts every option.
-func known() Known {
-	return Known{
+func known() config.Known {
+	return config.Known{
 		Engines: map[string]func(string, map[string]string) error{
 			"raft": func(durability string, options map[string]string) error {
 				if durability == "memory" {
@@ -39,7 +40,7 @@ func known() Known {
 		Addrs:    func() ([]net.IP, error) { return []net.IP{net.IPv4(127, 0, 0, 1), net.IPv4(10, 1, 2, 3)}, nil },
 		Resolve:  func(host string) error { return errors.New("no such host") },
 		Hostname: func() (string, error) { return "", nil },
-		CheckPlugin: func(p Plugin) error {
+		CheckPlugin: func(p config.Plugin) error {
 			if p.Name == "bad" {
 				return errors.New("plugin bad: its directory may be written by everyone")
 			}
@@ -49,7 +50,7 @@ func known() Known {
 			return nil
 		},
 		CheckJoin: func(s string) error {
-			_, err := CheckAddress(s)
+			_, err := config.CheckAddress(s)
 			return err
 		},
 	}
@@ -69,7 +70,7 @@ func sum(text string) string {
 }
 
 // all returns the errors of both Load and Check for one file.
-func all(t *testing.T, dir, name, text string) (*Config, string) {
+func all(t *testing.T, dir, name, text string) (*config.Config, string) {
 	t.Helper()
 	t.Chdir(dir)
 	write(t, name, text, 0o600)
@@ -207,46 +208,46 @@ func TestEveryKeyIsRead(t *testing.T) {
 	if said != "" {
 		t.Fatalf("a good configuration is refused:\n%s", said)
 	}
-	c.where = nil
-	c.Plugins[0].where, c.Plugins[0].at = nil, Place{}
-	c.Groups[0].where, c.Groups[0].at = nil, Place{}
-	want := &Config{
+	c.Where = nil
+	c.Plugins[0].Where, c.Plugins[0].At = nil, config.Place{}
+	c.Groups[0].Where, c.Groups[0].At = nil, config.Place{}
+	want := &config.Config{
 		Name: "n1", DataDir: "data/n1", ManualUpgrade: true, Zone: "rack-7", ReplaceAfter: 10 * time.Minute, BalanceLeaders: true,
-		Gossip: Gossip{
-			Listener: Listener{Bind: "127.0.0.1:7946", Advertise: "127.0.0.1:7946"},
+		Gossip: config.Gossip{
+			Listener: config.Listener{Bind: "127.0.0.1:7946", Advertise: "127.0.0.1:7946"},
 			Join:     []string{"10.0.0.2:7946"}, BootstrapExpect: 3, EncryptFile: "gossip.key", Label: "blue", Timing: "wan",
 		},
-		Peer: Listener{Bind: "127.0.0.1:7950", Advertise: "127.0.0.1:7950"},
-		Client: Client{
-			Listener:  Listener{Bind: "127.0.0.1:7960", Advertise: "127.0.0.1:7960"},
+		Peer: config.Listener{Bind: "127.0.0.1:7950", Advertise: "127.0.0.1:7950"},
+		Client: config.Client{
+			Listener:  config.Listener{Bind: "127.0.0.1:7960", Advertise: "127.0.0.1:7960"},
 			TokenFile: "token", ReadonlyTokenFile: "rtoken", Pprof: true,
 		},
-		TLS: TLS{CAFile: "ca.pem", CertFile: "n1.pem", KeyFile: "n1-key.pem"},
-		Log: Log{Level: "warn", Format: "json", SlowCommand: 500 * time.Millisecond},
-		Plugins: []Plugin{{
+		TLS: config.TLS{CAFile: "ca.pem", CertFile: "n1.pem", KeyFile: "n1-key.pem"},
+		Log: config.Log{Level: "warn", Format: "json", SlowCommand: 500 * time.Millisecond},
+		Plugins: []config.Plugin{{
 			Name: "orders", Path: "orders", SHA256: sum("#!machine"), Version: "1.0",
 			Args: []string{"-x", "y"}, Env: map[string]string{"TZ": "UTC"}, Files: map[string]string{"lib/a": sum("#!machine")},
 			User: "orders", BatchDeadline: 10 * time.Second, LoadDeadline: time.Minute,
-			Limits: PluginLimits{Memory: 512 << 20, OpenFiles: 256, Answer: 8 << 20},
+			Limits: config.PluginLimits{Memory: 512 << 20, OpenFiles: 256, Answer: 8 << 20},
 		}},
-		Groups: []Group{{
+		Groups: []config.Group{{
 			Name: "orders", Engine: "raft", Machine: "plugin:orders", Replicas: 3, Durability: "disk",
 			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30, OnCrash: "skip",
-			Limits: Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5},
+			Limits: config.Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5},
 		}},
-		Timing: Timing{
+		Timing: config.Timing{
 			Heartbeat: 200 * time.Millisecond, Election: time.Second,
 			StallAfter: 3 * time.Second, MachineStallAfter: 4 * time.Second,
 		},
-		Snapshots: Snapshots{Entries: 1000, Bytes: 1 << 30, BytesPerSec: 10_000_000},
-		Backup: Backup{
+		Snapshots: config.Snapshots{Entries: 1000, Bytes: 1 << 30, BytesPerSec: 10_000_000},
+		Backup: config.Backup{
 			Continuous: true,
 			Schedule:   "@daily", To: "s3://backups/blue", Keep: 14, KeepFor: 720 * time.Hour, Recipients: []string{"age1x"},
-			S3: S3{Endpoint: "https://s3.example.org", Region: "eu-1", PathStyle: true, CredentialsFile: "keys"},
+			S3: config.S3{Endpoint: "https://s3.example.org", Region: "eu-1", PathStyle: true, CredentialsFile: "keys"},
 		},
-		Deploy: Deploy{SignersFile: "signers", Python: "/bin/sh", Node: "/bin/sh", Process: Plugin{
+		Deploy: config.Deploy{SignersFile: "signers", Python: "/bin/sh", Node: "/bin/sh", Process: config.Plugin{
 			User: "machines", Env: map[string]string{"REGION": "eu"}, BatchDeadline: 20 * time.Second, LoadDeadline: 2 * time.Minute,
-			Limits: PluginLimits{Memory: 4096, OpenFiles: 64, Answer: 2048},
+			Limits: config.PluginLimits{Memory: 4096, OpenFiles: 64, Answer: 2048},
 		}},
 	}
 	if !reflect.DeepEqual(c, want) {
@@ -263,17 +264,17 @@ func TestEverySettingIsInTheExample(t *testing.T) {
 	}
 	elsewhere := map[string]bool{"insecure": true, "gossip.advertise": true, "peer.advertise": true, "client.advertise": true}
 	for _, s := range nodeSettings {
-		if _, ok := c.where[s.path]; !ok && !elsewhere[s.path] {
+		if _, ok := c.Where[s.path]; !ok && !elsewhere[s.path] {
 			t.Errorf("%s is not in the example", s.path)
 		}
 	}
 	for _, s := range pluginSettings {
-		if _, ok := c.Plugins[0].where[s.path]; !ok {
+		if _, ok := c.Plugins[0].Where[s.path]; !ok {
 			t.Errorf("plugin key %s is not in the example", s.path)
 		}
 	}
 	for _, s := range groupSettings {
-		if _, ok := c.Groups[0].where[s.path]; !ok {
+		if _, ok := c.Groups[0].Where[s.path]; !ok {
 			t.Errorf("group key %s is not in the example", s.path)
 		}
 	}

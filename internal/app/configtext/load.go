@@ -1,9 +1,12 @@
-package config
+// Package configtext reads a node's configuration from files (HCL, or JSON of the same shape), environment variables
+// and flags, and shows it again. Every problem names its place: file and line, variable or flag. The values and their
+// checks are in package config, which an embedded node links without this parser.
+//
+// Read settings.go for all settings, and load.go for how sources are merged.
+package configtext
 
 import (
 	"bytes"
-	"errors"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -14,6 +17,7 @@ import (
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/json"
 
+	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
 )
 
@@ -40,46 +44,46 @@ const (
 // Load reads and merges all sources. The returned problems are only those of reading and
 // parsing; call Check for all others. The configuration is usable only if there are no
 // errors.
-func Load(src Sources) (*Config, Problems) {
-	c := New()
-	var ps Problems
+func Load(src Sources) (*config.Config, config.Problems) {
+	c := config.New()
+	var ps config.Problems
 	c.Secrets.Add(strings.Join(src.Paths, "\n"))
 	for _, path := range expand(src.Paths, &ps) {
 		text, err := textfile.Read(path, fileBytesMax)
 		if err != nil {
-			ps.add(Place{File: path}, "cannot be read: %s", reason(err))
+			ps.Add(config.Place{File: path}, "cannot be read: %s", config.Reason(err))
 			continue
 		}
-		c.merge(path, []byte(text), &ps)
+		merge(c, path, []byte(text), &ps)
 	}
 	ofFiles := c.DataDir
-	c.environment(src, &ps)
+	environment(c, src, &ps)
 	root := c.DataDir
 	c.DataDir = dataDirIn(root, ofFiles)
-	c.flags(src.Flags, &ps)
-	c.expandHomes(&ps)
-	if c.DataDir == root && isIn(root, ofFiles) && holdsNode(root) && holdsNode(ofFiles) {
-		ps.warn(c.where["data_dir"], "both %s and %s hold a node's data, and this node uses the first: remove the data that is out of date", root, ofFiles)
+	flags(c, src.Flags, &ps)
+	expandHomes(c, &ps)
+	if c.DataDir == root && isIn(root, ofFiles) && config.HoldsNode(root) && config.HoldsNode(ofFiles) {
+		ps.Warn(c.Where["data_dir"], "both %s and %s hold a node's data, and this node uses the first: remove the data that is out of date", root, ofFiles)
 	}
-	return c, c.withoutSecrets(ps)
+	return c, c.Redact(ps)
 }
 
 // Parse parses the text of one file, like Load.
-func Parse(name string, text []byte) (*Config, Problems) {
-	c := New()
-	var ps Problems
-	c.merge(name, text, &ps)
-	return c, c.withoutSecrets(ps)
+func Parse(name string, text []byte) (*config.Config, config.Problems) {
+	c := config.New()
+	var ps config.Problems
+	merge(c, name, text, &ps)
+	return c, c.Redact(ps)
 }
 
 // expand lists the files that the paths refer to.
-func expand(paths []string, ps *Problems) []string {
+func expand(paths []string, ps *config.Problems) []string {
 	var out []string
 	for _, path := range paths {
 		info, err := os.Stat(path)
 		switch {
 		case err != nil:
-			ps.add(Place{File: path}, "cannot be read: %s; expected an HCL or JSON file, or a directory of them", reason(err))
+			ps.Add(config.Place{File: path}, "cannot be read: %s; expected an HCL or JSON file, or a directory of them", config.Reason(err))
 		case info.IsDir():
 			out = append(out, directory(path, ps)...)
 		default:
@@ -89,10 +93,10 @@ func expand(paths []string, ps *Problems) []string {
 	return out
 }
 
-func directory(path string, ps *Problems) []string {
+func directory(path string, ps *config.Problems) []string {
 	entries, err := os.ReadDir(path)
 	if err != nil {
-		ps.add(Place{File: path}, "cannot be read: %s", reason(err))
+		ps.Add(config.Place{File: path}, "cannot be read: %s", config.Reason(err))
 		return nil
 	}
 	var out []string
@@ -103,7 +107,7 @@ func directory(path string, ps *Problems) []string {
 		}
 	}
 	if len(out) == 0 {
-		ps.add(Place{File: path}, "holds no *.hcl or *.json file")
+		ps.Add(config.Place{File: path}, "holds no *.hcl or *.json file")
 	}
 	slices.Sort(out)
 	return out
@@ -111,23 +115,15 @@ func directory(path string, ps *Problems) []string {
 
 func extension(name string) string { return strings.ToLower(filepath.Ext(name)) }
 
-// reason returns an error's text without the path, which the message already names.
-func reason(err error) string {
-	if pe, ok := errors.AsType[*fs.PathError](err); ok {
-		return pe.Err.Error()
-	}
-	return err.Error()
-}
-
 // merge applies the settings of a file. They override the settings of earlier files.
-func (c *Config) merge(name string, text []byte, ps *Problems) {
+func merge(c *config.Config, name string, text []byte, ps *config.Problems) {
 	c.Secrets.Add(strings.ReplaceAll(string(text), `\n`, "\n"))
 	if line, deep := tooDeep(text); deep {
-		ps.add(Place{File: name, Line: line}, "brackets are nested more than %d deep", nestingMax)
+		ps.Add(config.Place{File: name, Line: line}, "brackets are nested more than %d deep", nestingMax)
 		return
 	}
 	if line, ok := notUTF8(text); ok {
-		ps.add(Place{File: name, Line: line}, "is not UTF-8: save the file as UTF-8")
+		ps.Add(config.Place{File: name, Line: line}, "is not UTF-8: save the file as UTF-8")
 		return
 	}
 	var file *hcl.File
@@ -137,17 +133,17 @@ func (c *Config) merge(name string, text []byte, ps *Problems) {
 	} else {
 		file, diags = hclsyntax.ParseConfig(text, name, hcl.InitialPos)
 	}
-	ps.addDiags(diags, "")
+	addDiags(ps, diags, "")
 	if diags.HasErrors() {
 		return
 	}
-	blocks := decode(file.Body, "", nodeSettings, c, c.where, ps, "plugin", "group")
+	blocks := decode(file.Body, "", nodeSettings, c, c.Where, ps, "plugin", "group")
 	for _, b := range blocks {
 		switch b.Type {
 		case "plugin":
-			c.addPlugin(b, ps)
+			addPlugin(c, b, ps)
 		case "group":
-			c.addGroup(b, ps)
+			addGroup(c, b, ps)
 		}
 	}
 }
@@ -183,32 +179,36 @@ func tooDeep(text []byte) (line int, deep bool) {
 	return 0, false
 }
 
-func (c *Config) addPlugin(b *hcl.Block, ps *Problems) {
-	p := Plugin{at: placeOf(b.DefRange), where: map[string]Place{}}
+func blockAt(b *hcl.Block) config.Block {
+	return config.Block{At: placeOf(b.DefRange), Where: map[string]config.Place{}}
+}
+
+func addPlugin(c *config.Config, b *hcl.Block, ps *config.Problems) {
+	p := config.Plugin{Block: blockAt(b)}
 	var version string
 	p.Name, version, p.Exact = strings.Cut(b.Labels[0], "@")
 	p.Version = version
-	decode(b.Body, "", pluginSettings, &p, p.where, ps)
+	decode(b.Body, "", pluginSettings, &p, p.Where, ps)
 	if p.Exact && (version == "" || p.Version != version) {
-		ps.add(p.at, "plugin %q: version = %q: expected the one in the block's name, or none", b.Labels[0], p.Version)
+		ps.Add(p.At, "plugin %q: version = %q: expected the one in the block's name, or none", b.Labels[0], p.Version)
 		return
 	}
-	old, ok := c.Plugin(p.label())
+	old, ok := c.Plugin(p.Label())
 	if !ok && p.Version != "" {
 		old, ok = c.Plugin(p.Name + "@" + p.Version)
 	}
 	if ok {
-		ps.add(p.at, "plugin %q already exists at %s: give each its own name, or a version: plugin \"%s@VERSION\"", p.label(), old.at, p.Name)
+		ps.Add(p.At, "plugin %q already exists at %s: give each its own name, or a version: plugin \"%s@VERSION\"", p.Label(), old.At, p.Name)
 		return
 	}
 	c.Plugins = append(c.Plugins, p)
 }
 
-func (c *Config) addGroup(b *hcl.Block, ps *Problems) {
-	g := Group{Name: b.Labels[0], Replicas: 3, Durability: "disk", at: placeOf(b.DefRange), where: map[string]Place{}}
-	decode(b.Body, "", groupSettings, &g, g.where, ps)
+func addGroup(c *config.Config, b *hcl.Block, ps *config.Problems) {
+	g := config.Group{Name: b.Labels[0], Replicas: 3, Durability: "disk", Block: blockAt(b)}
+	decode(b.Body, "", groupSettings, &g, g.Where, ps)
 	if old, ok := c.Group(g.Name); ok {
-		ps.add(g.at, "group %q already exists at %s: give each its own name", g.Name, old.at)
+		ps.Add(g.At, "group %q already exists at %s: give each its own name", g.Name, old.At)
 		return
 	}
 	c.Groups = append(c.Groups, g)
@@ -217,10 +217,10 @@ func (c *Config) addGroup(b *hcl.Block, ps *Problems) {
 // decode applies the settings of a body, and of the unlabelled blocks in it. prefix is the path of
 // the block that has this body, with a dot at the end. It is "" for a file and for a labelled
 // block. decode returns the labelled blocks, such as groups.
-func decode[T any](body hcl.Body, prefix string, all []setting[T], to *T, where map[string]Place, ps *Problems, labelled ...string) hcl.Blocks {
+func decode[T any](body hcl.Body, prefix string, all []setting[T], to *T, where map[string]config.Place, ps *config.Problems, labelled ...string) hcl.Blocks {
 	schema, expected := schemaOf(prefix, all, labelled)
 	content, diags := body.Content(schema)
-	ps.addDiags(diags, expected)
+	addDiags(ps, diags, expected)
 	for _, s := range all {
 		attr, ok := content.Attributes[strings.TrimPrefix(s.path, prefix)]
 		if !ok || !strings.HasPrefix(s.path, prefix) {
@@ -228,12 +228,12 @@ func decode[T any](body hcl.Body, prefix string, all []setting[T], to *T, where 
 		}
 		where[s.path] = placeOf(attr.Expr.Range())
 		v, diags := attr.Expr.Value(nil)
-		ps.addDiags(diags, "")
+		addDiags(ps, diags, "")
 		if diags.HasErrors() {
 			continue
 		}
 		if err := setValue(s.into(to), v); err != nil {
-			ps.add(where[s.path], "%s %s", s.path, err)
+			ps.Add(where[s.path], "%s %s", s.path, err)
 		}
 	}
 	var out hcl.Blocks
@@ -244,7 +244,7 @@ func decode[T any](body hcl.Body, prefix string, all []setting[T], to *T, where 
 			continue
 		}
 		if first, twice := seen[b.Type]; twice {
-			ps.add(placeOf(b.DefRange), "block %s already exists at %s: merge the two", b.Type, placeOf(first))
+			ps.Add(placeOf(b.DefRange), "block %s already exists at %s: merge the two", b.Type, placeOf(first))
 			continue
 		}
 		seen[b.Type] = b.DefRange
@@ -281,7 +281,7 @@ func schemaOf[T any](prefix string, all []setting[T], labelled []string) (*hcl.B
 }
 
 // environment applies the DIARCHY_ variables. They override the settings of the files.
-func (c *Config) environment(src Sources, ps *Problems) {
+func environment(c *config.Config, src Sources, ps *config.Problems) {
 	values := map[string]string{}
 	for _, pair := range src.Environ {
 		if name, value, ok := strings.Cut(pair, "="); ok && strings.HasPrefix(name, "DIARCHY_") && !slices.Contains(src.Known, name) {
@@ -292,27 +292,27 @@ func (c *Config) environment(src Sources, ps *Problems) {
 		name := variableName(s.path)
 		// Kubernetes gives a pod that lacks the label of its zone an empty variable.
 		if value, ok := values[name]; ok && (value != "" || s.path != "zone") {
-			c.override(s, value, Place{File: "environment", Name: name}, ps)
+			override(c, s, value, config.Place{File: "environment", Name: name}, ps)
 		}
 		delete(values, name)
 	}
 	for name := range values {
-		ps.warn(Place{File: "environment", Name: name}, "no setting has this name; it is ignored")
+		ps.Warn(config.Place{File: "environment", Name: name}, "no setting has this name; it is ignored")
 	}
 }
 
-func (c *Config) flags(flags map[string]string, ps *Problems) {
+func flags(c *config.Config, flags map[string]string, ps *config.Problems) {
 	for _, s := range nodeSettings {
 		if value, ok := flags[flagName(s.path)]; ok {
-			c.override(s, value, Place{File: "flag", Name: "--" + flagName(s.path)}, ps)
+			override(c, s, value, config.Place{File: "flag", Name: "--" + flagName(s.path)}, ps)
 		}
 	}
 }
 
-func (c *Config) override(s setting[Config], value string, at Place, ps *Problems) {
-	c.where[s.path] = at
+func override(c *config.Config, s setting[config.Config], value string, at config.Place, ps *config.Problems) {
+	c.Where[s.path] = at
 	c.Secrets.Add(value)
 	if err := setText(s.into(c), value); err != nil {
-		ps.add(at, "%s", err)
+		ps.Add(at, "%s", err)
 	}
 }

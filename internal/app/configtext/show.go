@@ -1,4 +1,4 @@
-package config
+package configtext
 
 import (
 	"fmt"
@@ -6,6 +6,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/app/config"
 )
 
 // WithoutSecrets lists the settings, one in a line. It leaves out settings that are empty, 0
@@ -13,7 +15,7 @@ import (
 // The arguments and the environment of plugins are only counted, and the sources of
 // addresses are shown by their kind, because arguments, variables and sources may all
 // contain passwords.
-func (c *Config) WithoutSecrets() string {
+func WithoutSecrets(c *config.Config) string {
 	b := &strings.Builder{}
 	node := *c
 	if n := len(c.Deploy.Process.Env); n > 0 {
@@ -23,7 +25,7 @@ func (c *Config) WithoutSecrets() string {
 	for i := range c.Plugins {
 		p := c.Plugins[i]
 		p.Args, p.Env = hidden(p.Args), map[string]string{"number of variables": fmt.Sprint(len(p.Env))}
-		show(b, "plugin "+p.label()+" ", pluginSettings, &p)
+		show(b, "plugin "+p.Label()+" ", pluginSettings, &p)
 	}
 	for i := range c.Groups {
 		show(b, "group "+c.Groups[i].Name+" ", groupSettings, &c.Groups[i])
