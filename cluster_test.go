@@ -259,17 +259,17 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 	}
 	defer taken.Close()
 	for want, change := range map[string]func(*diarchy.Config){
-		"Config.Name: ":                           func(c *diarchy.Config) { c.Name = "" },
+		"Config.Name is not set":                  func(c *diarchy.Config) { c.Name = "" },
 		"Config.Dir is not set":                   func(c *diarchy.Config) { c.Dir = "" },
 		"Config.Machines is empty":                func(c *diarchy.Config) { c.Machines = nil },
 		"Config.Gossip = \"here\": expected":      func(c *diarchy.Config) { c.Gossip = "here" },
 		"is in use by another program":            func(c *diarchy.Config) { c.Gossip = taken.Addr().String() },
-		"give Config.Peer a free port":            func(c *diarchy.Config) { c.Peer = taken.Addr().String() },
+		"Config.Peer: listen tcp":                 func(c *diarchy.Config) { c.Peer = taken.Addr().String() },
 		"beyond loopback without TLS":             func(c *diarchy.Config) { c.Gossip = "0.0.0.0:0" },
 		"Config.Peer = \":0\" is beyond loopback": func(c *diarchy.Config) { c.Peer = ":0" },
-		"Config.TLS: ":                            func(c *diarchy.Config) { c.TLS.CAFile = "missing" },
-		"Config.GossipKeyFile: ":                  func(c *diarchy.Config) { c.GossipKeyFile = "missing" },
-		"Config.Join: ":                           func(c *diarchy.Config) { c.Join = []string{"a:b:c"} },
+		"Config.TLS.CAFile = \"missing\"":         func(c *diarchy.Config) { c.TLS.CAFile = "missing" },
+		"Config.GossipKeyFile = ":                 func(c *diarchy.Config) { c.GossipKeyFile = "missing" },
+		"Config.Join \"a:b:c\"":                   func(c *diarchy.Config) { c.Join = []string{"a:b:c"} },
 	} {
 		c := config(t.TempDir(), "a", 1)
 		change(&c)

@@ -1,27 +1,20 @@
 package diarchy
 
 import (
-	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
-	"net"
 	"slices"
 	"strings"
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/app/member"
-	"github.com/diarchy/diarchy/internal/base/certs"
-	"github.com/diarchy/diarchy/internal/base/system/loopback"
-	"github.com/diarchy/diarchy/internal/base/text/display"
+	"github.com/diarchy/diarchy/internal/app/assembly"
+	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -44,6 +37,9 @@ type Config struct {
 	// Peer is the "host:port" for all other traffic between nodes. The default is a free
 	// port on Gossip's host. The other nodes learn the port by gossip.
 	Peer string
+	// AdvertiseGossip and AdvertisePeer are the "host:port" at which other nodes reach these two ports, if that differs, as
+	// behind NAT. The host may be a name. Gossip or Peer must then have a fixed port.
+	AdvertiseGossip, AdvertisePeer string
 	// Join lists gossip addresses of other nodes. The node keeps trying them until it reaches
 	// another node; one live node is enough. The list may contain the node's own address, so
 	// that all nodes can use the same list.
@@ -51,6 +47,14 @@ type Config struct {
 	// Nodes is how many nodes form the cluster; it must be the same on every node. If it is
 	// 0, the node joins an existing cluster, or forms a cluster of one if Join is empty.
 	Nodes int
+
+	// Zone names what the node can fail together with, such as its rack. The replicas of a group are spread over zones.
+	Zone string
+	// ReplaceAfter is how long a node may be gone before its replicas move to other nodes; 0 waits for ever. Use the same
+	// on every node.
+	ReplaceAfter time.Duration
+	// Timing suits the node to the distance between nodes. The default is for one data centre.
+	Timing Timing
 
 	// TLS is required for addresses that are not loopback. Insecure turns this
 	// requirement off: then everyone who can reach the node can also write.
@@ -60,6 +64,8 @@ type Config struct {
 	// a key. The file is reloaded when it changes.
 	GossipKeyFile string
 
+	// Parts add a port for clients and commands, and backups.
+	Parts []Part
 	// Engines are offered to groups in addition to "raft" and "vsr".
 	Engines map[string]engine.Driver
 	// Logger is slog.Default() if nil.
@@ -75,19 +81,28 @@ type TLS struct {
 	CAFile, CertFile, KeyFile string
 }
 
-const (
-	defaultGossip = "127.0.0.1:7946"
-	// closeWithin bounds Close. drainWithin bounds how long Close waits for calls in
-	// progress.
-	closeWithin = 30 * time.Second
-	drainWithin = 5 * time.Second
-)
+// Timing has a node's timeouts. Use the same on every node.
+type Timing struct {
+	// Gossip is the network that gossip is tuned for: "lan", "wan" or "local". The default is "local" on loopback, and
+	// otherwise "lan".
+	Gossip string
+	// Heartbeat and Election are the base timeouts of the node's replicas on every engine; 0 is the engine's own.
+	Heartbeat, Election time.Duration
+}
+
+// A Part is something that a node has only if the program asks for it, so that other programs do not link it. Parts
+// come from [github.com/diarchy/diarchy/embedded/clientport.New] and [github.com/diarchy/diarchy/embedded/backups.New].
+// The node opens and closes them.
+type Part = assembly.Addon
+
+// drainWithin bounds how long Close waits for calls in progress.
+const drainWithin = 5 * time.Second
 
 // Node is this process's node of a cluster. It is safe for concurrent use.
 type Node struct {
-	cfg    Config
-	member *member.Member
-	close  func() error
+	cfg   Config
+	parts *assembly.Node
+	close func() error
 	// The context "closing" ends when Close begins. The context "retrying" ends when calls in
 	// progress must stop their retries.
 	closing, retrying context.Context
@@ -102,107 +117,46 @@ type Node struct {
 // Open starts a node. It does not wait for other nodes, so a program can open several nodes one
 // after the other. ctx bounds only Open itself. A node that turns out to be a copy of one that runs logs that, and closes.
 func Open(ctx context.Context, c Config) (*Node, error) {
-	conf, err := c.member()
-	if err != nil {
-		return nil, c.secrets().HideIn(fmt.Errorf("open node %q: %w", c.Name, err))
-	}
 	n := &Node{cfg: c, groups: map[string]*group{}}
+	conf := n.cfg.settings()
+	failed, fail := context.WithCancelCause(context.Background())
+	if err := n.open(ctx, conf, fail); err != nil {
+		return nil, conf.Secrets.HideIn(fmt.Errorf("open node %q: %w", c.Name, err))
+	}
 	n.close = sync.OnceValue(n.shut)
 	n.closing, n.end = context.WithCancel(context.Background())
 	n.retrying, n.endRetries = context.WithCancel(context.Background())
-	failed, fail := context.WithCancelCause(context.Background())
-	conf.Node.Fail = fail
-	if n.member, err = member.Open(ctx, conf); err != nil {
-		return nil, fmt.Errorf("open node %q: %w", c.Name, err)
-	}
-	if err := n.member.Join(); err != nil {
-		return nil, errors.Join(fmt.Errorf("open node %q: %w", c.Name, err), n.Close())
-	}
-	context.AfterFunc(failed, func() { _ = n.Close() }) // the program's own Close gets the same result
+	context.AfterFunc(failed, func() {
+		n.cfg.Logger.Error("the node closes", "err", context.Cause(failed))
+		_ = n.Close() // the program's own Close gets the same result
+	})
 	return n, nil
 }
 
-// member checks the configuration, sets defaults and returns the configuration of package
-// member.
-func (c *Config) member() (conf member.Config, err error) {
-	c.Gossip = cmp.Or(c.Gossip, defaultGossip)
-	host, _, err := net.SplitHostPort(c.Gossip)
+// The method "open" checks the settings and assembles the node, both as an agent does.
+func (n *Node) open(ctx context.Context, conf *config.Config, fail func(error)) error {
+	c := &n.cfg
+	checks, parts, err := assembly.Add(conf, c.Parts)
 	if err != nil {
-		return conf, fmt.Errorf("Config.Gossip = %q: expected \"host:port\"", c.Gossip)
+		return fmt.Errorf("Config.Parts: %w", err)
 	}
-	c.Peer = cmp.Or(c.Peer, net.JoinHostPort(host, "0"))
-	c.Logger = cmp.Or(c.Logger, slog.Default())
-	if c.Nodes == 0 && len(c.Join) == 0 {
-		c.Nodes = 1
-	}
-	if err := c.check(); err != nil {
-		return conf, err
-	}
-	conf = member.Config{
-		Node: framework.NodeConfig{
-			Name: c.Name, DataDir: c.Dir, Machines: c.machine, GossipAddr: c.Gossip, Logger: c.Logger, Metrics: c.Metrics,
-			Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
-		},
-		Gossip: discovery.Config{Bind: c.Gossip, Join: c.Join, KeyFile: c.GossipKeyFile, Timing: discovery.LAN()},
-		Expect: c.Nodes, Listen: c.listen,
-	}
-	maps.Copy(conf.Node.Engines, c.Engines)
-	if loopback.Addr(c.Gossip) {
-		conf.Gossip.Timing = discovery.Local()
-	}
-	if !loopback.Addr(c.Gossip) && c.GossipKeyFile == "" {
-		c.Logger.Warn("gossip is beyond loopback without Config.GossipKeyFile: whoever reaches the port can list the nodes, join the pool, and report nodes as failed")
-	}
-	if _, err = discovery.LoadKeys("", c.GossipKeyFile); err != nil {
-		return conf, fmt.Errorf("Config.GossipKeyFile: %w", err)
-	}
-	if c.TLS != (TLS{}) {
-		files := certs.Files{CA: c.TLS.CAFile, Cert: c.TLS.CertFile, Key: c.TLS.KeyFile}
-		if conf.Certs, err = certs.LoadNode(files, c.Name, c.Logger); err != nil {
-			return conf, fmt.Errorf("Config.TLS: %w", err)
-		}
-	}
-	return conf, nil
-}
-
-// secrets returns the keys that were given in place of their files, and passwords in addresses.
-func (c *Config) secrets() *display.Secrets {
-	s := new(display.Secrets)
-	s.AddFileName(c.GossipKeyFile)
-	s.AddFileName(c.TLS.KeyFile)
-	s.Add(strings.Join(append([]string{c.Gossip, c.Peer, c.TLS.CAFile, c.TLS.CertFile}, c.Join...), "\n"))
-	return s
-}
-
-func (c *Config) listen(ctx context.Context) (net.Listener, error) {
-	l, err := new(net.ListenConfig).Listen(ctx, "tcp", c.Peer)
-	if err != nil {
-		return nil, fmt.Errorf("listen for other nodes: %w: give Config.Peer a free port of this machine", err)
-	}
-	return l, nil
-}
-
-func (c *Config) check() error {
-	if err := service.ValidName(c.Name); err != nil {
-		return fmt.Errorf("Config.Name: %w", err)
-	}
-	if c.Dir == "" {
-		return errors.New("Config.Dir is not set: expected a directory of this node's own")
+	engines := map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()}
+	maps.Copy(engines, c.Engines)
+	problems := conf.Check(assembly.Known(engines, checks...))
+	for _, w := range problems.Warnings() {
+		c.Logger.Warn(w.Message)
 	}
 	if len(c.Machines) == 0 {
-		return errors.New("Config.Machines is empty: expected the state machines that groups run, by name")
+		problems.Add(config.Place{}, "Config.Machines is empty: expected the state machines that groups run, by name")
 	}
-	for _, addr := range c.Join {
-		if _, err := discovery.ParseSource(addr); err != nil {
-			return fmt.Errorf("Config.Join: %w", err)
-		}
+	if err := slices.DeleteFunc(problems, func(p config.Problem) bool { return p.Warning }).Err(); err != nil {
+		return err
 	}
-	for name, addr := range map[string]string{"Config.Gossip": c.Gossip, "Config.Peer": c.Peer} {
-		if !loopback.Addr(addr) && c.TLS == (TLS{}) && !c.Insecure {
-			return fmt.Errorf("%s = %q is beyond loopback without TLS: set Config.TLS, or Insecure on a network where everyone may write", name, addr)
-		}
+	if c.Metrics == nil && len(parts) > 0 {
+		c.Metrics = prometheus.NewRegistry()
 	}
-	return nil
+	n.parts = &assembly.Node{Config: conf, Engines: engines, Machines: c.machine, Parts: parts, Log: c.Logger, Metrics: c.Metrics, Fail: fail}
+	return n.parts.Open(ctx)
 }
 
 // builtin is the prefix for machines that run within the node's process. The catalogue,
@@ -219,7 +173,7 @@ func (c *Config) machine(_, machine string) (fsm.Factory, error) {
 
 // Addr returns the node's gossip address, for Config.Join of other nodes.
 func (n *Node) Addr() string {
-	for _, m := range n.member.Members() {
+	for _, m := range n.parts.Member.Members() {
 		if m.Self {
 			return m.GossipAddr
 		}
@@ -228,9 +182,9 @@ func (n *Node) Addr() string {
 }
 
 // Framework returns the framework's node. That node offers status, membership changes,
-// backups and upgrades, and is the [service.Service] with which package server serves
-// clients in other processes.
-func (n *Node) Framework() *framework.Node { return n.member.Node() }
+// backups and upgrades. It is also a Service for package server, if a program needs more of
+// that than package clientport has.
+func (n *Node) Framework() *framework.Node { return n.parts.Member.Node() }
 
 // Close stops the node in order: calls in progress get their answers, unless those come later.
 // Sessions are closed, leadership is handed over, and the other nodes are told. Close takes at
@@ -238,7 +192,7 @@ func (n *Node) Framework() *framework.Node { return n.member.Node() }
 func (n *Node) Close() error { return n.close() }
 
 func (n *Node) shut() error {
-	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), assembly.CloseWithin)
 	defer cancel()
 	n.mu.Lock()
 	n.end()
@@ -254,7 +208,7 @@ func (n *Node) shut() error {
 	}
 	n.endRetries()
 	n.closeSessions(ctx, sessions)
-	err := n.member.Close(ctx)
+	err := n.parts.Close(ctx)
 	<-drained
 	n.lines.Wait()
 	return err

@@ -42,7 +42,9 @@
 //   - [github.com/diarchy/diarchy/client]: the Go client
 //
 // The other packages are for fewer readers. Start here:
-//   - [github.com/diarchy/diarchy/server] serves [Node.Framework] to clients
+//   - [github.com/diarchy/diarchy/embedded/clientport] and [github.com/diarchy/diarchy/embedded/backups] give
+//     a node the port for clients and the backups that an agent has
+//   - [github.com/diarchy/diarchy/server] serves [Node.Framework] to clients, on the program's own terms
 //   - [github.com/diarchy/diarchy/framework] is the node, for programs that assemble one themselves
 //   - [github.com/diarchy/diarchy/framework/engine] is the contract for authors of engines, and
 //     [github.com/diarchy/diarchy/compare] compares engines under load and faults

@@ -9,9 +9,12 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/diarchy/diarchy"
 	"github.com/diarchy/diarchy/discovery"
+	"github.com/diarchy/diarchy/embedded/backups"
+	"github.com/diarchy/diarchy/embedded/clientport"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -47,20 +50,28 @@ func runNode(ctx context.Context, name, address string, all []string) error {
 	return nil
 }
 
-// The Go code in docs/embedding.md must be the function above.
+// operated adds what operators need to a node's configuration. On the first machine, the last arguments are "rack-1" and
+// "10.0.0.1:7960".
+func operated(c diarchy.Config, zone, forClients string) diarchy.Config {
+	c.Zone, c.ReplaceAfter = zone, 10*time.Minute
+	c.Parts = []diarchy.Part{
+		clientport.New(clientport.Config{Bind: forClients, TokenFile: "token"}),
+		backups.New(backups.Config{Schedule: "@daily", To: "backups", Keep: 14, Continuous: true}),
+	}
+	return c
+}
+
+// The Go code in docs/embedding.md must be the two functions above.
 func TestEmbeddingPageHasTheTestedCode(t *testing.T) {
-	page, err := os.ReadFile("docs/embedding.md")
-	if err != nil {
-		t.Fatal(err)
+	blocks := strings.Split(textOf(t, "docs/embedding.md"), "```go\n")[1:]
+	if len(blocks) != 2 {
+		t.Errorf("docs/embedding.md has %d blocks of Go", len(blocks))
 	}
-	tested, err := os.ReadFile("embedding_test.go")
-	if err != nil {
-		t.Fatal(err)
-	}
-	_, code, _ := strings.Cut(string(page), "```go\n")
-	code, _, _ = strings.Cut(code, "```")
-	if !strings.Contains(code, "func runNode(") || !strings.HasSuffix(code, "\n}\n") || !strings.Contains(string(tested), code) {
-		t.Errorf("docs/embedding.md has code that is not in embedding_test.go:\n%s", code)
+	for _, code := range blocks {
+		code, _, _ = strings.Cut(code, "```")
+		if !strings.Contains(code, "\nfunc ") || !strings.HasSuffix(code, "\n}\n") || !strings.Contains(textOf(t, "embedding_test.go"), code) {
+			t.Errorf("docs/embedding.md has code that is not in embedding_test.go:\n%s", code)
+		}
 	}
 }
 

@@ -129,9 +129,9 @@ func (n *Node) openGroup(ctx context.Context, spec GroupSpec) (*group, error) {
 	ctx, release := n.untilClosing(ctx)
 	defer release()
 	select {
-	case <-n.member.Formed():
+	case <-n.parts.Member.Formed():
 	case <-ctx.Done():
-		return nil, fmt.Errorf("open group %q: %w: %s", spec.Name, context.Cause(ctx), strings.Join(n.member.Missing(), "; "))
+		return nil, fmt.Errorf("open group %q: %w: %s", spec.Name, context.Cause(ctx), strings.Join(n.parts.Member.Missing(), "; "))
 	}
 	info, err := n.Framework().Ensure(ctx, n.complete(ctx, spec))
 	if cause := context.Cause(ctx); err != nil && cause != nil {

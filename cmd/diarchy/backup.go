@@ -15,8 +15,8 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
-	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/app/backupjobs"
 	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/release"
 )
@@ -63,7 +63,7 @@ func placeOf(cmd *cobra.Command, args []string) (backupPlace, error) {
 		if err := problems.Err(); err != nil {
 			return p, fmt.Errorf("the configuration is invalid:\n%w", err)
 		}
-		p = backupPlace{location: c.Backup.To, s3: agent.S3Options(c.Backup), recipients: c.Backup.Recipients}
+		p = backupPlace{location: c.Backup.To, s3: backupjobs.S3Options(c.Backup), recipients: c.Backup.Recipients}
 	}
 	if len(args) > 0 {
 		p.location = args[0]

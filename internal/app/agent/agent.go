@@ -3,8 +3,8 @@
 // groups. It has no flags, no signals and no engines; cmd/diarchy adds those. A process may
 // run several agents.
 //
-// Read this file first. parts.go opens the parts. check.go finds the settings at which they
-// would fail.
+// Read this file first. parts.go opens the parts, and leaves those that an embedded node may
+// have too to package assembly. check.go finds the settings at which they would fail.
 package agent
 
 import (
@@ -23,13 +23,14 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/app/assembly"
+	"github.com/diarchy/diarchy/internal/app/backupjobs"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/app/member"
+	"github.com/diarchy/diarchy/internal/app/port"
 	"github.com/diarchy/diarchy/internal/app/tracing"
-	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/plugins"
-	"github.com/diarchy/diarchy/server"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -94,13 +95,11 @@ type Agent struct {
 	level   slog.LevelVar
 	recent  recentLog
 	metrics *prometheus.Registry
-	certs   *certs.Source   // nil without TLS
 	tracer  *tracing.Tracer // nil if the environment asks for no traces
 	host    *plugins.Host
-	member  *member.Member
-	server  *server.Server
-	tokens  *tokens
-	backups backups
+	node    *assembly.Node
+	port    port.Port
+	backups backupjobs.Jobs
 	// pendingGroups has the configured groups that do not exist yet, each with the reason
 	// why.
 	pendingGroups sync.Map
@@ -113,10 +112,7 @@ type Agent struct {
 	failure error
 }
 
-// closeWithin is the time limit for a graceful stop.
-const closeWithin = 30 * time.Second
-
-// closeGrace is how long Close still waits after closeWithin. Then it returns, even if parts
+// closeGrace is how long Close still waits after assembly.CloseWithin. Then it returns, even if parts
 // are still open.
 const closeGrace = 5 * time.Second
 
@@ -137,14 +133,11 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 	for _, g := range a.c.Groups {
 		a.pendingGroups.Store(g.Name, "waiting for the cluster to form")
 	}
-	for _, part := range []func(context.Context) error{
-		a.openCertificates, a.openMetrics, a.openTracer, a.openPlugins, a.openMember, a.openServer, a.joinCluster, a.openBackups, a.openGroups,
-	} {
+	for _, part := range []func(context.Context) error{a.openMetrics, a.openTracer, a.openPlugins, a.openNode, a.openGroups} {
 		if err := part(ctx); err != nil {
 			return nil, a.c.Secrets.HideIn(errors.Join(err, a.closeParts()))
 		}
 	}
-	a.onClose(a.stopServing)
 	return a, nil
 }
 
@@ -176,10 +169,10 @@ func (a *Agent) hideFromPlugins(c *config.Config) {
 }
 
 // ID returns the node's id.
-func (a *Agent) ID() engine.NodeID { return a.member.Node().ID() }
+func (a *Agent) ID() engine.NodeID { return a.node.Member.Node().ID() }
 
 // Node returns the framework's node.
-func (a *Agent) Node() *framework.Node { return a.member.Node() }
+func (a *Agent) Node() *framework.Node { return a.node.Member.Node() }
 
 // Metrics returns what the node's /metrics shows.
 func (a *Agent) Metrics() prometheus.Gatherer { return a.metrics }
@@ -219,10 +212,10 @@ func (a *Agent) askToLeave() {
 // like [Options.Config]. If a setting cannot be applied, Reload logs why and keeps the previous
 // value. Do not call it during another Reload, or during or after Close.
 func (a *Agent) Reload(c *config.Config) {
-	if err := a.tokens.reload(c.Client); err != nil {
+	if err := a.port.Reload(c.Client); err != nil {
 		a.log.Error("the changed tokens are invalid; keeping the previous ones", "err", err)
 	}
-	if err := a.member.Pool().SetKeyFile(c.Gossip.EncryptFile); err != nil {
+	if err := a.node.Member.Pool().SetKeyFile(c.Gossip.EncryptFile); err != nil {
 		a.log.Error("the changed gossip keys are invalid; keeping the previous ones", "err", err)
 	}
 	a.hideFromPlugins(c)
@@ -230,7 +223,7 @@ func (a *Agent) Reload(c *config.Config) {
 	if err != nil {
 		a.log.Error("the added plugins are invalid; keeping the previous ones", "err", err)
 	}
-	if err := a.setBackups(c.Backup); err != nil {
+	if err := a.backups.Set(c.Backup); err != nil {
 		a.log.Error("the changed backups are invalid; keeping the previous ones", "err", err)
 	}
 	a.level.Set(levelOf(c.Log.Level))
@@ -239,7 +232,7 @@ func (a *Agent) Reload(c *config.Config) {
 }
 
 // Close stops everything in order: refuse new requests, transfer leaderships, finish accepted
-// requests, leave the gossip pool (see stop.go). If a part hangs, Close gives up with an error and leaves
+// requests, leave the gossip pool (see [assembly.Node.Close]). If a part hangs, Close gives up with an error and leaves
 // that part and the remaining ones open. Call it once.
 func (a *Agent) Close() error {
 	closed := make(chan error, 1)
@@ -250,8 +243,8 @@ func (a *Agent) Close() error {
 			a.log.Info("stopped")
 		}
 		return err
-	case <-time.After(closeWithin + closeGrace): // a hung disk call does not end with its context, so closing needs this second time limit
-		return fmt.Errorf("gave up waiting for a graceful stop after %v; no acknowledged write is lost", closeWithin+closeGrace)
+	case <-time.After(assembly.CloseWithin + closeGrace): // a hung disk call does not end with its context
+		return fmt.Errorf("gave up waiting for a graceful stop after %v; no acknowledged write is lost", assembly.CloseWithin+closeGrace)
 	}
 }
 
@@ -259,7 +252,7 @@ func (a *Agent) onClose(f func(context.Context) error) { a.undo = append(a.undo,
 
 func (a *Agent) closeParts() error {
 	a.end(nil)
-	ctx, cancel := context.WithTimeout(context.Background(), closeWithin)
+	ctx, cancel := context.WithTimeout(context.Background(), assembly.CloseWithin)
 	defer cancel()
 	var errs []error
 	for _, undo := range slices.Backward(a.undo) {

@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/app/assembly"
 	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -174,7 +175,7 @@ func TestShutdownHasATimeLimit(t *testing.T) {
 		a.onClose(func(context.Context) error { <-hung; return nil })
 		begun := time.Now()
 		err := a.Close()
-		if took := time.Since(begun); err == nil || took != closeWithin+closeGrace {
+		if took := time.Since(begun); err == nil || took != assembly.CloseWithin+closeGrace {
 			t.Errorf("ended after %v: %v", took, err)
 		}
 		close(hung)

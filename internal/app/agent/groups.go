@@ -20,7 +20,7 @@ func (a *Agent) openGroups(context.Context) error {
 
 // The method "missing" lists the reasons why /readyz reports that the node is not ready yet.
 func (a *Agent) missing() []string {
-	if missing := a.member.Missing(); missing != nil {
+	if missing := a.node.Member.Missing(); missing != nil {
 		return missing
 	}
 	return a.missingGroups()
@@ -40,7 +40,7 @@ func (a *Agent) missingGroups() []string {
 // If a group exists with other settings, the node stops.
 func (a *Agent) ensureGroups(ctx context.Context) {
 	select {
-	case <-a.member.Formed():
+	case <-a.node.Member.Formed():
 	case <-ctx.Done():
 		return
 	}
@@ -59,7 +59,7 @@ func (a *Agent) ensureGroups(ctx context.Context) {
 func (a *Agent) ensureGroup(ctx context.Context, spec service.GroupSpec) error {
 	for {
 		try, cancel := context.WithTimeout(ctx, ensureTry)
-		_, err := a.member.Node().Ensure(try, spec)
+		_, err := a.node.Member.Node().Ensure(try, spec)
 		late := try.Err() != nil
 		cancel()
 		if err == nil || ctx.Err() != nil || !late {

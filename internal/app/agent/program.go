@@ -6,10 +6,9 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/app/assembly"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/plugins"
 )
@@ -28,21 +27,11 @@ type Program struct {
 // Known returns the engines and machines that a configuration may name, and the checks of its
 // settings. The result is for [config.Config.Check].
 func (p Program) Known() config.Known {
-	k := config.Known{
-		Engines: map[string]func(string, map[string]string) error{}, DefaultEngine: "raft",
-		Builtins: slices.Sorted(maps.Keys(p.Builtins)), ReservedGroups: []string{service.SystemGroup},
-		CheckJoin: func(s string) error {
-			_, err := discovery.ParseSource(s)
-			return err
-		},
-		CheckPlugin: func(plugin config.Plugin) error {
-			_, err := plugins.Verify(specOf(plugin))
-			return err
-		},
-		CheckGroup: p.checkGroup, Checks: p.checks(),
-	}
-	for name, d := range p.Engines {
-		k.Engines[name] = d.Check
+	k := assembly.Known(p.Engines, checks()...)
+	k.Builtins, k.CheckGroup = slices.Sorted(maps.Keys(p.Builtins)), p.checkGroup
+	k.CheckPlugin = func(plugin config.Plugin) error {
+		_, err := plugins.Verify(specOf(plugin))
+		return err
 	}
 	return k
 }

@@ -20,15 +20,34 @@ func (k *checker) addresses() {
 		l    *Listener
 	}{{"gossip", &c.Gossip.Listener}, {"peer", &c.Peer}, {"client", &c.Client.Listener}}
 	for i, p := range ports {
-		if !k.bind(p.path+".bind", p.l.Bind) {
+		if c.Embedded && p.path != "client" {
+			k.embeddedPort(p.path, p.l)
+			continue
+		}
+		if c.Embedded && p.l.Bind == "" || !k.bind(p.path+".bind", p.l.Bind) {
 			continue
 		}
 		k.advertise(p.path, p.l)
 		for _, q := range ports[:i] {
 			if clash(p.l.Bind, q.l.Bind) {
-				k.refuse(p.path+".bind", "= %q is also %s.bind: give each its own port", p.l.Bind, q.path)
+				k.refuse(p.path+".bind", "= %q is also %s: give each its own port", p.l.Bind, c.Spell(q.path+".bind"))
 			}
 		}
+	}
+}
+
+// embeddedPort leaves it to the operating system to judge an address, because the node opens the port at once.
+func (k *checker) embeddedPort(name string, l *Listener) {
+	_, port, err := net.SplitHostPort(l.Bind)
+	switch {
+	case err != nil:
+		k.refuse(name+".bind", `= %q: expected "host:port"`, l.Bind)
+	case l.Advertise == "":
+	case strings.Trim(port, "0") == "":
+		k.refuse(name+".advertise", "= %q cannot lead to a port that is chosen at random: give %s a port",
+			l.Advertise, k.c.Spell(name+".bind"))
+	default:
+		k.advertise(name, l)
 	}
 }
 
@@ -50,7 +69,7 @@ func (k *checker) warnForeignAddress(path, addr, host string) {
 		return
 	}
 	if ips, err := k.addrs(); err == nil && !slices.ContainsFunc(ips, ip.Equal) {
-		k.ps.Warn(k.at(path), "%s = %q: this machine does not have the address, so the node cannot start here", path, addr)
+		k.warn(path, "= %q: this machine does not have the address, so the node cannot start here", addr)
 	}
 }
 
@@ -98,7 +117,7 @@ func (k *checker) advertise(name string, l *Listener) {
 			k.refuse(path, "= %q: expected the one address at which other nodes reach this node", l.Advertise)
 		case name == "client": // a warning is enough: only clients use this address, and a pod's name resolves only after its node has started
 			if err := k.resolve(host); err != nil {
-				k.ps.Warn(k.at(path), "%s = %q: the name does not resolve here (%s); clients must be able to resolve it", path, l.Advertise, err)
+				k.warn(path, "= %q: the name does not resolve here (%s); clients must be able to resolve it", l.Advertise, err)
 			}
 		default:
 			k.resolves(path, l.Advertise, host)
@@ -112,7 +131,8 @@ func (k *checker) advertise(name string, l *Listener) {
 	}
 	ip, err := k.onlyAddress(host)
 	if err != nil {
-		k.refuse(name+".bind", "= %q means all addresses, and %s is not set: %s; set %s to the address at which other nodes reach this node", l.Bind, path, err, path)
+		k.refuse(name+".bind", "= %q means all addresses, and %s is not set: %s; set %s to the address at which other nodes reach this node",
+			l.Bind, k.c.Spell(path), err, k.c.Spell(path))
 		return
 	}
 	l.Advertise = net.JoinHostPort(ip, port)

@@ -28,10 +28,8 @@ type Known struct {
 	// also compare the executable's checksum.
 	CheckPlugin func(Plugin) error
 	CheckGroup  func(*Config, Group) error
-	// Checks are further checks, for example that files can be read. Each returns the first
-	// error and the name of the setting that caused it. If the error is a Warning, the node
-	// can still start.
-	Checks []func(*Config) (setting string, err error)
+	// Checks are further checks, for example that files can be read.
+	Checks []Check
 	// CheckJoin checks one entry of gossip.join; nil accepts everything.
 	CheckJoin func(string) error
 	// Addrs lists this computer's addresses, Resolve looks up a host name, and Hostname
@@ -41,7 +39,11 @@ type Known struct {
 	Hostname func() (string, error)
 }
 
-// Warning is a result of [Known.Checks].
+// A Check returns its first error and the name of the setting that caused it. If the error is a Warning, the node can
+// still start.
+type Check func(*Config) (setting string, err error)
+
+// Warning is a result of a [Check].
 type Warning string
 
 func (w Warning) Error() string { return string(w) }
@@ -63,6 +65,7 @@ func (c *Config) Check(known Known) Problems {
 	k.addresses()
 	k.security()
 	k.choices()
+	k.amounts()
 	k.deploy()
 	for i := range c.Plugins {
 		k.plugin(&c.Plugins[i])
@@ -73,9 +76,10 @@ func (c *Config) Check(known Known) Problems {
 	for _, check := range known.Checks {
 		setting, err := check(c)
 		if w := Warning(""); errors.As(err, &w) {
-			k.ps.Warn(k.at(setting), "%s: %s", setting, w)
+			k.ps.Warn(k.at(setting), "%s: %s", c.Spell(setting), w)
 		} else if err != nil && !k.refused[setting] {
-			k.ps.Add(k.at(setting), "%s: %s", setting, err)
+			k.ps.Add(k.at(setting), "%s: %s", c.Spell(setting), err)
+			k.because(err)
 		}
 	}
 	return c.Redact(k.ps)
@@ -87,11 +91,14 @@ func (k *checker) at(path string) Place { return k.c.Where[path] }
 
 func (k *checker) refuse(path, format string, args ...any) {
 	k.refused[path] = true
-	k.ps.Add(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
+	k.ps.Add(k.at(path), "%s", k.c.Spell(path)+" "+fmt.Sprintf(format, args...))
 }
 
+// because gives the newest problem its cause.
+func (k *checker) because(err error) { k.ps[len(k.ps)-1].cause = err }
+
 func (k *checker) warn(path, format string, args ...any) {
-	k.ps.Warn(k.at(path), "%s", path+" "+fmt.Sprintf(format, args...))
+	k.ps.Warn(k.at(path), "%s", k.c.Spell(path)+" "+fmt.Sprintf(format, args...))
 }
 
 // isName is the catalogue's own check of the names of nodes, zones and groups.
@@ -101,10 +108,12 @@ const nameFormWords = "1 to 63 letters, digits, dots, dashes and underscores, be
 
 func (k *checker) node() {
 	c := k.c
-	if c.Name == "" {
+	if c.Name == "" && !c.Embedded {
 		c.Name = k.hostName()
 	}
 	switch {
+	case c.Name == "" && c.Embedded:
+		k.refuse("name", "is not set: expected this node's name, unique in the pool (%s)", nameFormWords)
 	case c.Name == "":
 		k.refuse("name", "is not set, and this machine's name cannot be used: expected this node's name, unique in the pool (%s)", nameFormWords)
 	case !isName(c.Name):
@@ -123,11 +132,11 @@ func (k *checker) node() {
 		k.refuse("zone", "= %q: expected %s", c.Zone, nameFormWords)
 	}
 	if t := c.Timing; t.Heartbeat > 0 && t.Election > 0 && t.Election < t.Heartbeat {
-		k.refuse("timing.election", "= %s is less than timing.heartbeat = %s: expected at least as much", t.Election, t.Heartbeat)
+		k.refuse("timing.election", "= %s is less than %s = %s: expected at least as much", t.Election, c.Spell("timing.heartbeat"), t.Heartbeat)
 	}
 	expect := c.Gossip.BootstrapExpect
 	if expect > 0 && expect%2 == 0 {
-		k.ps.Warn(k.at("gossip.bootstrap_expect"), "gossip.bootstrap_expect = %d: an even number of nodes survives no more failures than %d", expect, expect-1)
+		k.warn("gossip.bootstrap_expect", "= %d: an even number of nodes survives no more failures than %d", expect, expect-1)
 	}
 	if expect == 0 && len(c.Gossip.Join) == 0 {
 		k.ps.Warn(k.at("gossip.bootstrap_expect"), "neither gossip.join nor gossip.bootstrap_expect is set: the node waits until another one joins it; bootstrap_expect = 1 forms a cluster of one")
@@ -166,7 +175,7 @@ func (k *checker) security() {
 		case f.file != "":
 			k.readable(f.path, f.file, f.what)
 		case c.TLS.Enabled():
-			k.ps.Add(k.tlsPlace(), "%s is not set: TLS needs ca_file, cert_file and key_file", f.path)
+			k.ps.Add(k.tlsPlace(), "%s is not set: TLS needs %s", c.Spell(f.path), k.words().tlsFiles)
 		}
 	}
 	if file := c.Gossip.EncryptFile; file != "" {
@@ -175,7 +184,7 @@ func (k *checker) security() {
 	k.tokenFile("client.token_file", c.Client.TokenFile, "the administrator's token ('diarchy keygen' makes one)")
 	k.tokenFile("client.readonly_token_file", c.Client.ReadonlyTokenFile, "the read-only token ('diarchy keygen' makes one)")
 	if c.Client.ReadonlyTokenFile != "" && c.Client.TokenFile == "" {
-		k.refuse("client.readonly_token_file", "is set but client.token_file is not: without it everyone is an administrator")
+		k.refuse("client.readonly_token_file", "is set but %s is not: without it everyone is an administrator", c.Spell("client.token_file"))
 	}
 	k.exposed()
 	k.unwise()
@@ -187,15 +196,27 @@ func (k *checker) exposed() {
 	if c.Insecure {
 		return
 	}
-	if !loopback.Addr(c.Peer.Bind) && !c.TLS.Enabled() {
-		k.refuse("peer.bind", "= %q is beyond loopback without TLS: set tls { ca_file, cert_file, key_file }, or insecure = true on a network where everyone may write", c.Peer.Bind)
+	w := k.words()
+	orInsecure := fmt.Sprintf("or %s on a network where everyone may write", w.insecure)
+	if !loopback.Addr(c.Gossip.Bind) && !c.TLS.Enabled() && c.Embedded { // its port for nodes is on the same host by default
+		k.refuse("gossip.bind", "= %q is beyond loopback without TLS: set %s, %s", c.Gossip.Bind, w.tls, orInsecure)
+	} else if !loopback.Addr(c.Peer.Bind) && !c.TLS.Enabled() {
+		k.refuse("peer.bind", "= %q is beyond loopback without TLS: set %s, %s", c.Peer.Bind, w.tls, orInsecure)
 	}
-	if loopback.Addr(c.Client.Bind) {
-		return
+	if !loopback.Addr(c.Client.Bind) && (!c.TLS.Enabled() || c.Client.TokenFile == "") {
+		k.refuse("client.bind", "= %q is beyond loopback without TLS and a token: set %s and %s, %s",
+			c.Client.Bind, w.tlsInShort, c.Spell("client.token_file"), orInsecure)
 	}
-	if !c.TLS.Enabled() || c.Client.TokenFile == "" {
-		k.refuse("client.bind", "= %q is beyond loopback without TLS and a token: set tls { … } and client.token_file, or insecure = true on a network where everyone may write", c.Client.Bind)
+}
+
+// words are the parts of advice that differ between a file and a program in more than the name of a setting.
+type words struct{ tls, tlsInShort, tlsFiles, insecure string }
+
+func (k *checker) words() words {
+	if c := k.c; c.Embedded {
+		return words{c.Spell("tls"), c.Spell("tls"), "all three files", c.Spell("insecure")}
 	}
+	return words{"tls { ca_file, cert_file, key_file }", "tls { … }", "ca_file, cert_file and key_file", "insecure = true"}
 }
 
 // tlsPlace returns the place of any setting in the tls block.
@@ -213,6 +234,7 @@ func (k *checker) readable(path, file, what string) {
 	switch {
 	case err != nil:
 		k.refuse(path, "= %q: %s; expected %s", file, Reason(err), what)
+		k.because(err)
 	case info.IsDir():
 		k.refuse(path, "= %q is a directory; expected %s", file, what)
 	}
@@ -230,6 +252,22 @@ func (k *checker) choices() {
 	} {
 		if !slices.Contains(s.of, s.value) {
 			k.refuse(s.path, "= %q: expected %s", s.value, strings.Join(s.of, ", "))
+		}
+	}
+}
+
+// amounts refuses negative values. Only a program can give them: the parser takes none.
+func (k *checker) amounts() {
+	c := k.c
+	for _, a := range []struct {
+		path     string
+		negative bool
+	}{
+		{"replace_after", c.ReplaceAfter < 0}, {"timing.heartbeat", c.Timing.Heartbeat < 0}, {"timing.election", c.Timing.Election < 0},
+		{"backup.keep", c.Backup.Keep < 0}, {"backup.keep_for", c.Backup.KeepFor < 0},
+	} {
+		if a.negative {
+			k.refuse(a.path, "is negative: expected 0 or more")
 		}
 	}
 }

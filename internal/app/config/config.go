@@ -6,6 +6,7 @@
 package config
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 	"time"
@@ -42,6 +43,10 @@ type Config struct {
 	Groups         []Group
 	// Secrets has what looks like a secret in the sources. Problems are without it already.
 	Secrets display.Secrets
+	// Embedded says that the node is part of another program. Such a node needs no client port, may ask for free ports,
+	// and leaves it to gossip to choose among the machine's addresses. Fields has that program's names for the settings.
+	Embedded bool
+	Fields   map[string]string
 	// Where has the place of each setting that a source has set.
 	Where map[string]Place
 }
@@ -216,6 +221,9 @@ func New() *Config {
 		Where:  map[string]Place{},
 	}
 }
+
+// Spell returns the name under which the user knows a setting, such as "gossip.bind".
+func (c *Config) Spell(setting string) string { return cmp.Or(c.Fields[setting], setting) }
 
 // Plugin finds the plugin block for NAME or NAME@VERSION. For NAME@VERSION, the result may also
 // be the block NAME, if its version is VERSION. Without a block NAME, that name means NAME@1, as it does to the host of plugins.

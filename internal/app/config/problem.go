@@ -33,6 +33,7 @@ type Problem struct {
 	At      Place
 	Warning bool
 	Message string
+	cause   error // may be nil
 }
 
 func (p Problem) String() string {
@@ -80,6 +81,16 @@ func (e *Error) Error() string {
 	return strings.Join(lines, "\n")
 }
 
+// Unwrap returns the causes, such as a file that does not exist.
+func (e *Error) Unwrap() (causes []error) {
+	for _, p := range e.Problems {
+		if p.cause != nil {
+			causes = append(causes, p.cause)
+		}
+	}
+	return causes
+}
+
 // Add adds an error.
 func (ps *Problems) Add(at Place, format string, args ...any) {
 	*ps = append(*ps, Problem{At: at, Message: fmt.Sprintf(format, args...)})
@@ -95,7 +106,7 @@ func (ps Problems) sorted() Problems {
 	slices.SortStableFunc(ps, func(a, b Problem) int {
 		return cmp.Or(cmp.Compare(a.At.File, b.At.File), cmp.Compare(a.At.Line, b.At.Line))
 	})
-	return slices.Compact(ps)
+	return slices.CompactFunc(ps, func(a, b Problem) bool { return a.String() == b.String() })
 }
 
 // Reason returns an error's text without the path, which the message already names.

@@ -34,7 +34,8 @@ func (c *Config) Redact(ps Problems) Problems {
 func (k *checker) unwise() {
 	c := k.c
 	if !loopback.Addr(c.Gossip.Bind) && c.Gossip.EncryptFile == "" {
-		k.warn("gossip.bind", "= %q is beyond loopback without gossip.encrypt_file: %s; 'diarchy keygen' makes a key", c.Gossip.Bind, OpenGossipRisk)
+		k.warn("gossip.bind", "= %q is beyond loopback without %s: %s; 'diarchy keygen' makes a key",
+			c.Gossip.Bind, c.Spell("gossip.encrypt_file"), OpenGossipRisk)
 	}
 	hasSecrets := false
 	for _, f := range c.secretFiles() {

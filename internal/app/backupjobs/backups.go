@@ -1,9 +1,12 @@
-package agent
+// Package backupjobs runs a node's backups as a part of its assembly: the scheduled ones, which package backup takes, and the
+// continuous one, which package archive writes. Read this file first.
+package backupjobs
 
 import (
 	"context"
 	"errors"
 	"fmt"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"reflect"
@@ -13,13 +16,20 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/app/assembly"
 	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/release"
 )
 
-// backups runs the scheduled backups and the continuous one. Its zero value has neither.
-type backups struct {
+// Jobs runs the scheduled backups and the continuous one. It implements [assembly.Part].
+type Jobs struct {
+	// Simulated is nil on a real computer.
+	Simulated *Simulated
+
+	node              *framework.Node
+	log               *slog.Logger
+	dataDir           string
 	metrics           backup.Metrics
 	archiveMetrics    archive.Metrics
 	conf              config.Backup
@@ -27,52 +37,70 @@ type backups struct {
 	writer            *archive.Writer // of the job "archive"
 }
 
-func (a *Agent) openBackups(context.Context) error {
-	// The archive stops after the replicas, so that it gets their last commands.
-	a.onClose(func(context.Context) error { a.stopBackups(); a.stop(&a.backups.archive); return nil })
-	if s := a.simulated; s != nil {
+// Simulated replaces the configuration on a computer without real files. Archive, if set, gets a continuous backup.
+type Simulated struct {
+	Archive archive.Store
+	Pace    archive.Pace
+}
+
+// Open implements [assembly.Part].
+func (b *Jobs) Open(_ context.Context, n *assembly.Node) error {
+	b.node, b.log, b.dataDir = n.Member.Node(), n.Log, n.Config.DataDir
+	if s := b.Simulated; s != nil {
 		if s.Archive != nil {
-			a.startArchive(func() (archive.Store, error) { return s.Archive, nil }, s.ArchivePace)
+			b.startArchive(func() (archive.Store, error) { return s.Archive, nil }, s.Pace)
 		}
 		return nil
 	}
-	if err := errors.Join(a.metrics.Register(&a.backups.metrics), a.metrics.Register(&a.backups.archiveMetrics)); err != nil {
+	if err := errors.Join(n.PartMetrics().Register(&b.metrics), n.PartMetrics().Register(&b.archiveMetrics)); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(a.uploadDir()); err != nil { // if the node was killed during an upload, the backup is still in this directory
-		a.log.Warn("an unfinished backup cannot be removed", "err", err)
+	if err := os.RemoveAll(b.uploadDir()); err != nil { // if the node was killed during an upload, the backup is still in this directory
+		b.log.Warn("an unfinished backup cannot be removed", "err", err)
 	}
-	return a.setBackups(a.c.Backup)
+	return b.Set(n.Config.Backup)
+}
+
+// Drain implements [assembly.Part]. The archive goes on, so that it gets the replicas' last commands.
+func (b *Jobs) Drain(context.Context) error {
+	b.stop(&b.schedule)
+	return nil
+}
+
+// Close implements [assembly.Part].
+func (b *Jobs) Close(context.Context) error {
+	b.stop(&b.schedule)
+	b.stop(&b.archive)
+	return nil
 }
 
 // uploadDir returns the directory for backups on their way to S3.
-func (a *Agent) uploadDir() string { return filepath.Join(a.c.DataDir, "upload") }
+func (b *Jobs) uploadDir() string { return filepath.Join(b.dataDir, "upload") }
 
-// setBackups changes the schedule. A running backup is stopped, and begins again if it is
+// Set changes the schedule. A running backup is stopped, and begins again if it is
 // still due.
-func (a *Agent) setBackups(c config.Backup) error {
-	b := &a.backups
+func (b *Jobs) Set(c config.Backup) error {
 	if reflect.DeepEqual(c, b.conf) {
 		return nil
 	}
-	s, err := scheduleOf(c, a.uploadDir())
+	s, err := scheduleOf(c, b.uploadDir())
 	if err != nil {
 		return err
 	}
-	a.stopBackups()
+	b.stop(&b.schedule)
 	if s == nil || !c.Continuous || c.To != b.conf.To && !backup.IsS3(b.conf.To) { // calls to the former directory may hang for ever
-		a.stop(&b.archive)
+		b.stop(&b.archive)
 	}
 	if b.conf = c; s == nil {
 		return nil
 	}
-	node := a.member.Node()
-	s.Cluster, s.Logger, s.Metrics = node, a.log, &b.metrics
+	node := b.node
+	s.Cluster, s.Logger, s.Metrics = node, b.log, &b.metrics
 	s.Leads = func() bool { return takesBackups(node) }
 	s.Save.Try, s.Report = node.TryBackup, node.ReportUnloadable
 	if c.Continuous {
 		s.Continuous = node.Cluster
-		a.startArchive(archiveStoreOf(s), archive.Pace{})
+		b.startArchive(archiveStoreOf(s), archive.Pace{})
 	}
 	b.schedule.start(s.Run)
 	return nil
@@ -88,11 +116,8 @@ func takesBackups(node *framework.Node) bool {
 // backupStopWithin limits how long the node waits for a running backup to stop.
 const backupStopWithin = 5 * time.Second
 
-// stopBackups ends the schedule.
-func (a *Agent) stopBackups() { a.stop(&a.backups.schedule) }
-
 // stop does not wait for ever, because a call to a network drive whose server has failed may never return.
-func (a *Agent) stop(j *job) {
+func (b *Jobs) stop(j *job) {
 	if j.cancel == nil {
 		return
 	}
@@ -101,7 +126,7 @@ func (a *Agent) stop(j *job) {
 	select {
 	case <-j.ended:
 	case <-time.After(backupStopWithin):
-		a.log.Warn("a backup does not stop, because its disk does not answer", "to", a.backups.conf.To)
+		b.log.Warn("a backup does not stop, because its disk does not answer", "to", b.conf.To)
 	}
 }
 
@@ -134,9 +159,12 @@ func S3Options(b config.Backup) backup.S3Options {
 	return backup.S3Options{Endpoint: b.S3.Endpoint, Region: b.S3.Region, PathStyle: b.S3.PathStyle, CredentialsFile: b.S3.CredentialsFile}
 }
 
-func checkBackup(c *config.Config) (string, error) {
+// Check checks the settings of backups.
+func Check(c *config.Config) (string, error) {
 	b := c.Backup
-	if b.Schedule == "" && b.Continuous {
+	if b.Schedule == "" && c.Embedded { // the program has asked for backups, and would get none
+		return "backup.schedule", errors.New(`is not set: expected the times of backups, such as "@daily"`)
+	} else if b.Schedule == "" && b.Continuous {
 		return "backup.continuous", errors.New("backup.schedule is not set: the scheduled backups say how long the continuous one is kept; \"@daily\" will do")
 	} else if b.Schedule == "" {
 		return "", nil // the node itself takes no backups: only 'diarchy backup' uses these settings
@@ -149,7 +177,7 @@ func checkBackup(c *config.Config) (string, error) {
 		return "backup.recipients", err
 	}
 	if b.To == "" {
-		return "backup.schedule", errors.New("backup.to is not set: expected a directory or s3://BUCKET/PREFIX")
+		return "backup.schedule", fmt.Errorf("%s is not set: expected a directory or s3://BUCKET/PREFIX", c.Spell("backup.to"))
 	}
 	if backup.IsS3(b.To) {
 		_, err := backup.OpenS3(b.To, S3Options(b))

@@ -1,4 +1,4 @@
-package agent
+package backupjobs
 
 import (
 	"sync/atomic"

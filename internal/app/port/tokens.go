@@ -1,7 +1,8 @@
-package agent
+package port
 
 import (
 	"context"
+	"crypto/rand"
 	"fmt"
 	"log/slog"
 	"slices"
@@ -11,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
+	"github.com/diarchy/diarchy/server"
 )
 
 const (
@@ -35,17 +37,6 @@ type tokenFile struct {
 	valid   string // the tokens in effect
 	seen    string // the result of the last reading
 	problem string // the last problem that was logged
-}
-
-func (a *Agent) followTokens(admin, reader string) {
-	a.tokens = &tokens{set: a.server.SetTokens, log: a.log}
-	a.tokens.use(a.c.Client, admin, reader)
-	if admin == "" {
-		return // a running server cannot get its first token
-	}
-	ctx, cancel := context.WithCancel(context.Background())
-	go a.tokens.follow(ctx)
-	a.onClose(func(context.Context) error { cancel(); return nil }) // no waiting: the files' disk may hang
 }
 
 func (t *tokens) use(c config.Client, admin, reader string) {
@@ -113,7 +104,7 @@ func (f *tokenFile) read() (string, error) {
 		begins := func(v string) bool { return strings.HasPrefix(v, token) }
 		if !slices.Contains(valid, token) && (len(token) < tokenBytesMin || slices.ContainsFunc(valid, begins)) {
 			return f.valid, fmt.Errorf("%s may be half written: a new token has fewer than %d characters, or is the beginning of a previous one; "+
-				"if that is intended, send SIGHUP or restart the node", f.path, tokenBytesMin)
+				"if that is intended, restart the node or send an agent SIGHUP", f.path, tokenBytesMin)
 		}
 	}
 	return text, nil
@@ -127,4 +118,49 @@ func (f *tokenFile) report(err error, log *slog.Logger) {
 		f.problem = err.Error()
 		log.Warn("the changed tokens cannot be used; keeping the previous ones", "err", err)
 	}
+}
+
+// Check checks that the tokens go together.
+func Check(c *config.Config) (string, error) {
+	for _, file := range []string{c.Client.TokenFile, c.Client.ReadonlyTokenFile} {
+		if _, err := tokensOf(file); err != nil {
+			return "", nil // already reported under its own setting
+		}
+	}
+	_, _, err := tokensIn(c.Client)
+	return "client.readonly_token_file", err
+}
+
+// tokensIn returns the tokens for a node's start. For a file with only a comment it makes a token
+// that nobody knows, so the port stays closed until the file has one.
+func tokensIn(c config.Client) (admin, reader string, err error) {
+	return readTokens(c, func(file string) (string, error) {
+		if textfile.IsOneComment(file) {
+			return rand.Text(), nil
+		}
+		return tokensOf(file)
+	})
+}
+
+// readTokens reads the tokens from the two token files, which have one token per line. It
+// returns "" for a file that is not configured.
+func readTokens(c config.Client, read func(file string) (string, error)) (admin, reader string, err error) {
+	if admin, err = read(c.TokenFile); err != nil {
+		return "", "", err
+	}
+	if reader, err = read(c.ReadonlyTokenFile); err != nil {
+		return "", "", err
+	}
+	return admin, reader, server.CheckTokens(admin, reader)
+}
+
+func tokensOf(file string) (string, error) {
+	if file == "" {
+		return "", nil
+	}
+	tokens, err := textfile.ReadSecrets(file)
+	if err == nil && len(tokens) == 0 {
+		err = fmt.Errorf("%s contains no token", file)
+	}
+	return strings.Join(tokens, "\n"), err
 }

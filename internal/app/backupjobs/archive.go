@@ -1,4 +1,4 @@
-package agent
+package backupjobs
 
 import (
 	"context"
@@ -8,13 +8,12 @@ import (
 )
 
 // startArchive begins the continuous backup, or lets it go on with another store.
-func (a *Agent) startArchive(open func() (archive.Store, error), pace archive.Pace) {
-	b := &a.backups
+func (b *Jobs) startArchive(open func() (archive.Store, error), pace archive.Pace) {
 	if b.archive.cancel != nil {
 		b.writer.Move(open)
 		return
 	}
-	b.writer = &archive.Writer{Node: a.member.Node(), Open: open, Pace: pace, Ignores: backup.IsScratch, Metrics: &b.archiveMetrics, Logger: a.log}
+	b.writer = &archive.Writer{Node: b.node, Open: open, Pace: pace, Ignores: backup.IsScratch, Metrics: &b.archiveMetrics, Logger: b.log}
 	b.archive.start(b.writer.Run)
 }
 

@@ -1,4 +1,4 @@
-package agent
+package backupjobs
 
 import (
 	"errors"
@@ -9,21 +9,31 @@ import (
 	"testing"
 	"testing/synctest"
 
-	"github.com/prometheus/client_golang/prometheus"
-
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/app/assembly"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/raftengine"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 // TestUnfinishedUploadIsRemoved: a node was killed during an upload to S3. When it starts again, it
 // deletes the unfinished backup from its disk.
 func TestUnfinishedUploadIsRemoved(t *testing.T) {
-	a := &Agent{c: &config.Config{DataDir: t.TempDir()}, metrics: prometheus.NewRegistry(), log: slog.New(slog.DiscardHandler)}
-	if err := os.Mkdir(a.uploadDir(), 0o700); err != nil {
+	n := &assembly.Node{
+		Config: config.New(), Engines: map[string]engine.Driver{"raft": raftengine.Driver()}, Parts: []assembly.Part{&Jobs{}},
+		Metrics: prometheus.NewRegistry(), Log: slog.New(slog.DiscardHandler),
+	}
+	c := n.Config
+	c.Name, c.DataDir, c.Gossip.Bind, c.Peer.Bind = "n1", filepath.Join(t.TempDir(), "n1"), "127.0.0.1:0", "127.0.0.1:0"
+	if err := os.MkdirAll(filepath.Join(c.DataDir, "upload"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	left := write(t, filepath.Join(a.uploadDir(), "diarchy-1.partial"), "a backup")
-	if err := a.openBackups(t.Context()); err != nil {
+	left := write(t, filepath.Join(c.DataDir, "upload", "diarchy-1.partial"), "a backup")
+	if err := n.Open(t.Context()); err != nil {
 		t.Fatal(err)
+	}
+	if err := n.Close(t.Context()); err != nil {
+		t.Error(err)
 	}
 	if _, err := os.Stat(left); err == nil {
 		t.Error("the backup is still there")
@@ -35,7 +45,7 @@ func TestUnfinishedUploadIsRemoved(t *testing.T) {
 func TestMissingKeysForBackups(t *testing.T) {
 	keys := filepath.Join(t.TempDir(), "keys")
 	c := &config.Config{Backup: config.Backup{Schedule: "@daily", To: "s3://b", S3: config.S3{CredentialsFile: keys}}}
-	_, err := checkBackup(c)
+	_, err := Check(c)
 	if w := config.Warning(""); !errors.As(err, &w) || !strings.Contains(err.Error(), keys) {
 		t.Errorf("expected a warning about %s: %v", keys, err)
 	}
@@ -62,12 +72,20 @@ func TestBackupDiskDoesNotAnswer(t *testing.T) {
 		if isDirectory("/mnt/backups", func(string) (os.FileInfo, error) { <-answer; return nil, os.ErrNotExist }) {
 			t.Error("a directory that does not answer is usable")
 		}
-		a := &Agent{log: slog.New(slog.DiscardHandler)}
+		b := &Jobs{log: slog.New(slog.DiscardHandler)}
 		cancelled := false
-		a.backups.schedule = job{func() { cancelled = true }, make(chan struct{})}
-		a.stopBackups() // synctest reports a deadlock if this hangs
-		if a.stopBackups(); !cancelled {
+		b.schedule = job{func() { cancelled = true }, make(chan struct{})}
+		b.stop(&b.schedule) // synctest reports a deadlock if this hangs
+		if b.stop(&b.schedule); !cancelled {
 			t.Error("the schedule was not cancelled")
 		}
 	})
+}
+
+func write(t *testing.T, path, text string) string {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	return path
 }
