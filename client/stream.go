@@ -33,6 +33,8 @@ type stream struct {
 	batch  []request
 	arena  []byte // the data of batch
 	failed bool
+	// abandoned has the ids of sent requests for which nobody waits any more.
+	abandoned []uint64
 }
 
 // request is one command or query.
@@ -106,6 +108,7 @@ func (s *stream) start(t transport, buffered int) {
 		RequestsMax: s.n.c.cfg.InFlightMax, BytesMax: s.n.c.cfg.InFlightBytes, BufferBytes: buffered,
 		Size: func(r *request) int { return len(r.data) },
 		Send: s.send, Expired: abandoned,
+		Cancel: func(id uint64) { s.abandoned = append(s.abandoned, id) },
 	})
 	s.wg.Go(func() { s.calls.Run(s.dead) })
 	s.wg.Go(s.receive)
@@ -156,10 +159,12 @@ func (s *stream) send() {
 		s.batch = append(s.batch, r)
 		return true
 	})
-	if len(s.batch) == 0 && !ping {
+	if len(s.batch) == 0 && len(s.abandoned) == 0 && !ping {
 		return
 	}
-	err := s.t.Send(encode(s.batch))
+	m := encode(s.batch)
+	m.Abandoned, s.abandoned = s.abandoned, nil
+	err := s.t.Send(m)
 	clear(s.batch)
 	if s.batch, s.arena = s.batch[:0], s.arena[:0]; cap(s.arena) > 2*messageBytes {
 		s.arena = nil

@@ -1,6 +1,8 @@
 package server
 
 import (
+	"slices"
+
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -64,6 +66,33 @@ func (r *run) ask(queries []service.ReadQuery, index []int, sure bool) {
 		queries, index = queries[n:], index[n:]
 	}
 }
+
+// abandon ends reads for which the client no longer waits, so that slow ones keep no others waiting. The calls of a run
+// share its context, so that ends only when no other call needs it.
+func (b *batches) abandon(ids []uint64) {
+	slices.Sort(ids)
+	var unwanted []*run
+	b.mu.Lock()
+	for r := range b.reading {
+		for i := range r.calls {
+			c := &r.calls[i]
+			if _, found := slices.BinarySearch(ids, c.id); found && c.isRead && !c.answered && !c.isAbandoned {
+				c.isAbandoned = true
+				r.abandoned++
+			}
+		}
+		if r.isUnwanted() {
+			unwanted = append(unwanted, r)
+		}
+	}
+	b.mu.Unlock()
+	for _, r := range unwanted {
+		r.cancel()
+	}
+}
+
+// isUnwanted reports whether the client waits for no call of the run. The caller holds b.mu.
+func (r *run) isUnwanted() bool { return r.left == r.abandoned }
 
 // repeat is a read whose answer was longer than its room.
 type repeat struct {

@@ -49,6 +49,7 @@ type run struct {
 	group        string
 	calls        []call // under b.mu
 	left         int    // under b.mu
+	abandoned    int    // under b.mu: the reads among them for which nobody waits
 	ctx          context.Context
 	cancel       context.CancelFunc
 	cancelExpiry func() bool
@@ -59,6 +60,8 @@ type call struct {
 	size     int
 	part     *part // nil unless the framework executes the call
 	answered bool
+	// isRead and isAbandoned are for batches.abandon.
+	isRead, isAbandoned bool
 }
 
 // part holds the room for the answers of some calls until they are sent. It is under batches.mu.
@@ -87,6 +90,9 @@ func (b *batches) take(in *pb.StreamRequest) {
 	b.tab.request = nil
 	if len(in.Runs) == 0 {
 		b.ping()
+	}
+	if len(in.Abandoned) > 0 {
+		b.abandon(in.Abandoned)
 	}
 	timeout := b.s.timeoutFor(time.Duration(in.TimeoutMs) * time.Millisecond)
 	deadline := time.Now().Add(leaveTimeToAnswer(timeout))
@@ -128,15 +134,18 @@ func (b *batches) takeRun(from *message, m *pb.Run, deadline time.Time) {
 		size += len(p.Data)
 	}
 	for _, q := range m.Reads {
-		r.calls = append(r.calls, call{id: q.Id, size: len(q.Data)})
+		r.calls = append(r.calls, call{id: q.Id, size: len(q.Data), isRead: true})
 		size += len(q.Data)
 	}
+	r.ctx, r.cancel = context.WithDeadline(b.ctx, deadline)
 	b.mu.Lock()
 	b.inFlight += n
 	b.bytes += size
 	from.open++
+	if len(m.Reads) > 0 {
+		b.reading[r] = struct{}{}
+	}
 	b.mu.Unlock()
-	r.ctx, r.cancel = context.WithDeadline(b.ctx, deadline)
 	r.cancelExpiry = context.AfterFunc(r.ctx, func() { time.AfterFunc(expiryGrace, r.expire) })
 	if len(m.Proposals) > 0 {
 		r.propose(m)
@@ -277,12 +286,15 @@ func (r *run) finish(i int, o outcome) {
 	b.mu.Lock()
 	first := b.done == nil
 	last := r.finishLocked(i, o)
+	isUnwanted := r.isUnwanted()
 	b.mu.Unlock()
 	if first {
 		notify.Poke(b.wake)
 	}
 	if last {
 		r.cancelExpiry()
+	}
+	if isUnwanted {
 		r.cancel()
 	}
 }
@@ -293,6 +305,9 @@ func (r *run) finishLocked(i int, o outcome) (last bool) {
 		return false
 	}
 	c.answered = true
+	if c.isAbandoned {
+		r.abandoned--
+	}
 	if p := c.part; p != nil && (o.err == nil || p.kind == readCall) { // the error of a read may have a machine's text
 		b.findRoom(p, &o)
 	}
@@ -314,6 +329,7 @@ func (r *run) finishLocked(i int, o outcome) (last bool) {
 	if r.left--; r.left > 0 {
 		return false
 	}
+	delete(b.reading, r)
 	r.message.end()
 	return true
 }

@@ -912,7 +912,11 @@ type StreamRequest struct {
 	Runs  []*Run                 `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
 	// How long the client waits for the last of these requests, in milliseconds; 0 means
 	// the server's default.
-	TimeoutMs     uint32 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	TimeoutMs uint32 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// The ids of earlier reads for which the client no longer waits. The node ends them once
+	// their run has no other open call, and still answers each. It ignores other ids, and nodes
+	// of earlier releases ignore all.
+	Abandoned     []uint64 `protobuf:"fixed64,3,rep,packed,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -959,6 +963,13 @@ func (x *StreamRequest) GetTimeoutMs() uint32 {
 		return x.TimeoutMs
 	}
 	return 0
+}
+
+func (x *StreamRequest) GetAbandoned() []uint64 {
+	if x != nil {
+		return x.Abandoned
+	}
+	return nil
 }
 
 // Outcome answers one Proposal or Read by its id.
@@ -10175,11 +10186,12 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"no_forward\x18\x04 \x01(\bR\tnoForward\x122\n" +
 	"\tproposals\x18\x05 \x03(\v2\x14.diarchy.v1.ProposalR\tproposals\x12&\n" +
-	"\x05reads\x18\x06 \x03(\v2\x10.diarchy.v1.ReadR\x05reads\"S\n" +
+	"\x05reads\x18\x06 \x03(\v2\x10.diarchy.v1.ReadR\x05reads\"q\n" +
 	"\rStreamRequest\x12#\n" +
 	"\x04runs\x18\x01 \x03(\v2\x0f.diarchy.v1.RunR\x04runs\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\"\xce\x01\n" +
+	"timeout_ms\x18\x02 \x01(\rR\ttimeoutMs\x12\x1c\n" +
+	"\tabandoned\x18\x03 \x03(\x06R\tabandoned\"\xce\x01\n" +
 	"\aOutcome\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12+\n" +
 	"\afailure\x18\x02 \x01(\v2\x11.diarchy.v1.ErrorR\afailure\x12\x14\n" +
