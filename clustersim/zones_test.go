@@ -1,6 +1,7 @@
 package clustersim
 
 import (
+	"fmt"
 	"testing"
 	"time"
 
@@ -24,4 +25,22 @@ func TestAGroupThatNeedsAZoneIsFound(t *testing.T) {
 	p := smallPlan("vsr", plan.Step{Kind: planted.FalseZones, At: plan.BeforeStart}, plan.Step{Kind: operator.ZoneKind, For: time.Second})
 	p.Length, p.Setup.Zones = time.Second, 2
 	expect(t, operator.ZoneIsOutlived, p, planted.Zones()...)
+}
+
+func TestASiteIsLost_long(t *testing.T) {
+	for _, engine := range []string{"raft", "vsr"} {
+		for seed := range uint64(4) {
+			t.Run(fmt.Sprint(engine, "-", seed), func(t *testing.T) {
+				p := smallPlan(engine, plan.Step{Kind: operator.SiteKind, Seed: seed + 1})
+				p.Length, p.Setup.Nodes, p.Setup.Zones = time.Second, 6, 2+int(seed)/3
+				expect(t, "", p)
+			})
+		}
+	}
+}
+
+func TestAStandbyThatLacksACommandIsFound(t *testing.T) {
+	p := smallPlan("vsr", plan.Step{Kind: planted.StandbyMisses, At: plan.BeforeStart}, plan.Step{Kind: operator.SiteKind, Seed: 1})
+	p.Length, p.Setup.Nodes, p.Setup.Zones = time.Second, 6, 2
+	expect(t, operator.StandbyTakesOver, p, planted.Zones()...)
 }

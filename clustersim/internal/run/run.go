@@ -37,7 +37,8 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
 		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(),
-		operator.TakeoverKinds(), planted)
+		operator.TakeoverKinds(),
+		operator.SiteKinds(o), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -57,6 +58,7 @@ func Counters() []string {
 	names = append(names, operator.Reverted)
 	names = append(names, operator.HalfwayCounters()...)
 	names = append(names, operator.ZoneCounters()...)
+	names = append(names, operator.SiteCounters()...)
 	names = append(names, clients.Counters()...)
 	return names
 }
