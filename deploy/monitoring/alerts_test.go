@@ -292,6 +292,7 @@ func TestStandbyAlert_monitoring(t *testing.T) {
 	cl := startNodes(t, 4, func(node int) string { return fmt.Sprintf("zone = \"%c\"\n", "abcs"[node]) })
 	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
 	c := f.connect()
+	f.do(c.Group("system").ChangeMembership(t.Context(), pb.ChangeOp_CHANGE_OP_DEMOTE, cl.Nodes[3].Name, 0, false)) // a founder
 	f.do(c.SetStandby(t.Context(), []string{"s"}, false))
 	_, err := c.CreateGroup(t.Context(), &pb.GroupSpec{Name: "orders"})
 	f.do(err)
