@@ -86,7 +86,11 @@ func withTwoNotes(t *testing.T, test func(t *testing.T, r *rig, n *rigNode)) {
 
 func TestUnsafeUpgradeIsRefused(t *testing.T) {
 	withTwoNotes(t, func(t *testing.T, r *rig, n *rigNode) {
-		for version, want := range map[string]string{"renamed": "the field Notes (2 of 2", "one": "an invariant is broken: 2 notes", "late": ErrNotUpgraded.Error()} {
+		for version, want := range map[string]string{
+			"renamed": "the field Notes (2 of 2",
+			"one":     "an invariant is broken: 2 notes",
+			"late":    "at the switch, on the state of that moment: an invariant is broken: 2 notes",
+		} {
 			_, err := n.UpgradeWith(r.ctx(time.Minute), "notes", "plugin:notes@"+version, service.UpgradeOptions{})
 			if err == nil || HappenedOf(err) != No || !strings.Contains(err.Error(), want) {
 				t.Errorf("%s: %v", version, err)

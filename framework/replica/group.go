@@ -186,6 +186,7 @@ type Group struct {
 	following  followerReads
 	lookout    lookout
 	trials     trialBoard
+	calledOff  atomic.Pointer[upgradeFailure] // the last upgrade that has failed under this leader
 	unregister func()
 	closing    atomic.Bool
 	closed     chan struct{} // closed when Close has finished

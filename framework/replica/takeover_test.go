@@ -174,11 +174,12 @@ func TestAbortedTakeoverEndsTheHeirFirst(t *testing.T) {
 	for name, c := range map[string]struct {
 		call string
 		hook func(context.Context) error
+		says string
 	}{
-		"a migration fails":       {"2 prepare", func(context.Context) error { return errors.New("it has failed") }},
-		"the invariant is broken": {"2 invariant", func(context.Context) error { return errors.New("it is broken") }},
-		"the invariant hangs":     {"2 invariant", hang},
-		"the start hangs":         {"2 open", hang},
+		"a migration fails":       {"2 prepare", func(context.Context) error { return errors.New("it has failed") }, "it has failed"},
+		"the invariant is broken": {"2 invariant", func(context.Context) error { return errors.New("it is broken") }, "it is broken"},
+		"the invariant hangs":     {"2 invariant", hang, "in time"},
+		"the start hangs":         {"2 open", hang, "in time"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			withHeirs(t, func(t *testing.T, h *heirs) {
@@ -188,7 +189,8 @@ func TestAbortedTakeoverEndsTheHeirFirst(t *testing.T) {
 					return nil
 				})
 				before := h.state()
-				if err := h.commit("2"); !errors.Is(err, engine.ErrNotUpgraded) || h.state() != before {
+				err := h.commit("2")
+				if !errors.Is(err, engine.ErrNotUpgraded) || !strings.Contains(err.Error(), c.says) || h.state() != before {
 					t.Errorf("%v, and the state is %+v", err, h.state())
 				}
 				h.count()

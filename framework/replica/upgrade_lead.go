@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"sync/atomic"
 	"time"
@@ -35,8 +36,21 @@ func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uin
 		return 0, err
 	}
 	defer g.trials.showSwitch(t.Machine)()
+	g.calledOff.Store(nil)
 	r, err := g.proposer.control(ctx, encodeUpgrade(to, timeout))
-	return r.Token.Number, err
+	return r.Token.Number, g.calledOff.Load().explain(t.Machine, err)
+}
+
+// An upgradeFailure is why a leader has called an upgrade off. The log has only the outcome.
+type upgradeFailure struct{ machine, cause string }
+
+// explain adds the cause to the error of an upgrade to a machine, if that error names none.
+func (f *upgradeFailure) explain(machine string, err error) error {
+	if f == nil || err == nil || f.machine != machine || engine.AsError(err).Message != engine.ErrNotUpgraded.Message {
+		return err
+	}
+	return engine.ErrNotUpgraded.Because("the new machine has failed at the switch, on the state of that moment: %s; "+
+		"the old one keeps running, and nothing was changed", f.cause)
 }
 
 // ConfirmedMachine, called on the leader, describes the machine that the group runs after all that was committed before
@@ -70,7 +84,7 @@ func (j *upgradeAttempt) decide(ctx context.Context, l *leader, s *engine.Status
 	if j.at != up.At {
 		*j = upgradeAttempt{at: up.At, since: time.Now(), asked: map[engine.NodeID]*atomic.Bool{}}
 	}
-	ready, failed := l.countReady(s, &up.UpgradeStatus, time.Since(j.since) > ContactBound)
+	ready, failed, cause := l.countReady(s, &up.UpgradeStatus, time.Since(j.since) > ContactBound)
 	voters := s.Membership.Voters()
 	if l.cfg.PeerState == nil {
 		voters = 1 // the state of the other voters is not known: this replica decides alone
@@ -81,6 +95,9 @@ func (j *upgradeAttempt) decide(ctx context.Context, l *leader, s *engine.Status
 		j.askPeers(ctx, l, s)
 		return true
 	}
+	if ready < need && cause != "" {
+		l.group.calledOff.Store(&upgradeFailure{up.Machine, cause})
+	}
 	if err := l.group.proposer.controlBriefly(ctx, encodeUpgradeOutcome(up.At, ready >= need)); err != nil {
 		l.cfg.Logger.Debug("outcome of an upgrade", "err", err)
 	}
@@ -89,8 +106,8 @@ func (j *upgradeAttempt) decide(ctx context.Context, l *leader, s *engine.Status
 
 // countReady counts the voters whose new machine is ready, and those whose new machine
 // has failed. The parameter "heard" is true when every voter has had time to report: a
-// voter without a running machine then counts as failed.
-func (l *leader) countReady(s *engine.Status, own *service.UpgradeStatus, heard bool) (ready, failed int) {
+// voter without a running machine then counts as failed. "cause" is the first error that a voter reports.
+func (l *leader) countReady(s *engine.Status, own *service.UpgradeStatus, heard bool) (ready, failed int, cause string) {
 	for _, m := range s.Membership.Members {
 		if m.Suffrage != engine.Voter {
 			continue
@@ -113,9 +130,10 @@ func (l *leader) countReady(s *engine.Status, own *service.UpgradeStatus, heard 
 			ready++
 		case up.Err != "":
 			failed++
+			cause = cmp.Or(cause, up.Err)
 		}
 	}
-	return ready, failed
+	return ready, failed, cause
 }
 
 // askPeers refreshes PeerState for all other members, without waiting for slow ones.
