@@ -248,6 +248,12 @@ func (g *Group) Rebuild(ctx context.Context, node string) error {
 	return err
 }
 
+// CheckStates has the replicas compare their whole states and check their files now, and waits for the verdict. A large state
+// takes minutes.
+func (g *Group) CheckStates(ctx context.Context) (*pb.CheckStatesResponse, error) {
+	return unary(ctx, g.c, true, &pb.CheckStatesRequest{Group: g.name}, pb.DiarchyClient.CheckStates)
+}
+
 // Accept accepts the state that the group has after another build of its machine has executed the log again. If
 // results have differed, the leader's state becomes the group's, and the former one is lost. That is refused while
 // a voter still serves the former state.

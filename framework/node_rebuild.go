@@ -33,14 +33,7 @@ func (n *Node) Rebuild(ctx context.Context, group, node string) error {
 // rebuild runs on the leader. It makes another node replace its replica's state by the
 // leader's.
 func (co *coordinator) rebuild(ctx context.Context, group engine.UUID, g *replica.Group, id engine.NodeID) error {
-	return g.Rebuild(ctx, id, func(ctx context.Context) error {
-		p, err := co.others.Peers.Get(id)
-		if err != nil {
-			return err
-		}
-		_, err = p.Bulk.TakeState(ctx, &peerpb.TakeStateRequest{Group: group[:]})
-		return p.CallError(err, false, false)
-	})
+	return g.Rebuild(ctx, id, func(ctx context.Context) error { return co.others.SendState(ctx, group, id) })
 }
 
 // Rebuild implements peerpb.PeerServer.

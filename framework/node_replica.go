@@ -236,6 +236,7 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
 			return r.others.FetchPayload(ctx, id, from, hash)
 		},
+		SendState:     func(ctx context.Context, to engine.NodeID) error { return r.others.SendState(ctx, id, to) },
 		SnapshotBytes: func() int64 { return r.dir.SizeOf(id).LargestSnapshot },
 		Borrow:        borrow, Logger: r.log,
 	}, nil

@@ -36,6 +36,7 @@ type adapters struct {
 	reverter      optional[service.Reverter]
 	selector      optional[service.Selector]
 	sites         optional[service.Sites]
+	stateChecker  optional[service.StateChecker]
 	switcher      optional[service.Switcher]
 
 	// Without one of these, a fallback does what it can with the methods of Service. None is nil.
@@ -69,6 +70,7 @@ func adapt(s service.Service) adapters {
 		reverter:      orRefuse[service.Reverter](s, "this node cannot revert an upgrade"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),
 		sites:         orRefuse[service.Sites](s, "this node knows nothing of sites"),
+		stateChecker:  orRefuse[service.StateChecker](s, "this node cannot check states"),
 		switcher:      orRefuse[service.Switcher](s, "this node cannot switch engines"),
 
 		commandLimits: orElse[commandLimits](s, unknownLimits{}),

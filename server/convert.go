@@ -137,6 +137,10 @@ func healthPB(h service.GroupHealth) *pb.GroupHealth {
 }
 
 func replicaPB(r service.ReplicaStatus) *pb.ReplicaStatus {
+	var states service.StateVerdict
+	if r.Digests != nil {
+		states = r.Digests.States
+	}
 	return &pb.ReplicaStatus{
 		Node: string(r.Node), Name: r.Name, Reachable: r.Reachable, Role: r.Role, Suffrage: r.Suffrage,
 		Term: uint64(r.Term), Leader: string(r.Leader), Commit: uint64(r.Commit), Last: uint64(r.Last),
@@ -145,6 +149,7 @@ func replicaPB(r service.ReplicaStatus) *pb.ReplicaStatus {
 		Machine: machinePB(r.Machine), Condition: string(r.Condition), CatchUp: int64(r.CatchUp),
 		Warning: r.Warning, Error: r.Err, SnapshotProgress: r.SnapshotProgress, Skipped: r.Skipped, Era: eraPB(r.Era),
 		ArchiveLine: archiveLine(r.Archived), CaptureFor: r.Capture.For, CaptureLasted: int64(r.Capture.Lasted),
+		StatesAgreedAt: unixNano(states.Agreed.Time), StatesAgreedNumber: states.Agreed.Number, StatesCheckedAt: unixNano(states.Last.Time),
 	}
 }
 

@@ -39,6 +39,7 @@ var procedures = map[string]need{
 	pb.DiarchyRevertProcedure:           {admin, groupData},
 	pb.DiarchyRebuildProcedure:          {admin, groupData},
 	pb.DiarchyAcceptProcedure:           {admin, groupData},
+	pb.DiarchyCheckStatesProcedure:      {admin, groupData},
 	pb.DiarchyResolveProcedure:          {admin, groupData},
 	pb.DiarchyTakeSnapshotProcedure:     {admin, groupData},
 	pb.DiarchyChecksumProcedure:         {reader, groupData},
@@ -116,7 +117,8 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 		pb.DiarchyVersionProcedure, pb.DiarchyListAccessProcedure: // and these never wait
 		return ctx, func() {}
 	case pb.DiarchyRebuildProcedure, pb.DiarchyAcceptProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
-		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure, pb.DiarchyRevertProcedure: // no limit unless the client has set one
+		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure, pb.DiarchyRevertProcedure,
+		pb.DiarchyCheckStatesProcedure: // no limit unless the client has set one
 		limit = 0
 	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,
 		pb.DiarchyTransferProcedure, pb.DiarchyTakeSnapshotProcedure, pb.DiarchyUpgradeProcedure, pb.DiarchyTryUpgradeProcedure,

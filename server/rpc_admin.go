@@ -84,6 +84,17 @@ func (p *rpc) Accept(ctx context.Context, m *pb.AcceptRequest) (*pb.AcceptRespon
 	return &pb.AcceptResponse{}, toConnect(a.Accept(ctx, m.Group))
 }
 
+func (p *rpc) CheckStates(ctx context.Context, m *pb.CheckStatesRequest) (*pb.CheckStatesResponse, error) {
+	c, err := p.opt.stateChecker.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	rep, err := c.CheckStates(ctx, m.Group)
+	return &pb.CheckStatesResponse{Number: rep.Number, Replicas: each(rep.Replicas, func(r service.CheckedReplica) *pb.CheckedReplica {
+		return &pb.CheckedReplica{Node: string(r.Node), Name: r.Name, Outcome: string(r.Outcome), Detail: r.Detail}
+	})}, toConnect(err)
+}
+
 func (p *rpc) TakeSnapshot(ctx context.Context, m *pb.TakeSnapshotRequest) (*pb.SnapshotReport, error) {
 	rep, err := p.svc.TakeSnapshot(ctx, m.Group)
 	return reportPB(rep), toConnect(err)

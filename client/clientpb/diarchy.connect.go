@@ -84,6 +84,8 @@ const (
 	DiarchyRebuildProcedure = "/diarchy.v1.Diarchy/Rebuild"
 	// DiarchyAcceptProcedure is the fully-qualified name of the Diarchy's Accept RPC.
 	DiarchyAcceptProcedure = "/diarchy.v1.Diarchy/Accept"
+	// DiarchyCheckStatesProcedure is the fully-qualified name of the Diarchy's CheckStates RPC.
+	DiarchyCheckStatesProcedure = "/diarchy.v1.Diarchy/CheckStates"
 	// DiarchyResolveProcedure is the fully-qualified name of the Diarchy's Resolve RPC.
 	DiarchyResolveProcedure = "/diarchy.v1.Diarchy/Resolve"
 	// DiarchyTakeSnapshotProcedure is the fully-qualified name of the Diarchy's TakeSnapshot RPC.
@@ -207,6 +209,8 @@ type DiarchyClient interface {
 	// Accept ends the problems of a group whose log another build has executed again. If the results have
 	// differed, the leader's state becomes the group's. That is refused while a voter serves the former state.
 	Accept(context.Context, *AcceptRequest) (*AcceptResponse, error)
+	// CheckStates has a group's replicas compare their whole states and check their files now, and waits for the verdict.
+	CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -437,6 +441,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("Accept")),
 			connect.WithClientOptions(opts...),
 		),
+		checkStates: connect.NewClient[CheckStatesRequest, CheckStatesResponse](
+			httpClient,
+			baseURL+DiarchyCheckStatesProcedure,
+			connect.WithSchema(diarchyMethods.ByName("CheckStates")),
+			connect.WithClientOptions(opts...),
+		),
 		resolve: connect.NewClient[ResolveRequest, ResolveResponse](
 			httpClient,
 			baseURL+DiarchyResolveProcedure,
@@ -664,6 +674,7 @@ type diarchyClient struct {
 	revert           *connect.Client[RevertRequest, RevertResponse]
 	rebuild          *connect.Client[RebuildRequest, RebuildResponse]
 	accept           *connect.Client[AcceptRequest, AcceptResponse]
+	checkStates      *connect.Client[CheckStatesRequest, CheckStatesResponse]
 	resolve          *connect.Client[ResolveRequest, ResolveResponse]
 	takeSnapshot     *connect.Client[TakeSnapshotRequest, SnapshotReport]
 	checksum         *connect.Client[ChecksumRequest, ChecksumResponse]
@@ -893,6 +904,15 @@ func (c *diarchyClient) Rebuild(ctx context.Context, req *RebuildRequest) (*Rebu
 // Accept calls diarchy.v1.Diarchy.Accept.
 func (c *diarchyClient) Accept(ctx context.Context, req *AcceptRequest) (*AcceptResponse, error) {
 	response, err := c.accept.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CheckStates calls diarchy.v1.Diarchy.CheckStates.
+func (c *diarchyClient) CheckStates(ctx context.Context, req *CheckStatesRequest) (*CheckStatesResponse, error) {
+	response, err := c.checkStates.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1239,6 +1259,8 @@ type DiarchyHandler interface {
 	// Accept ends the problems of a group whose log another build has executed again. If the results have
 	// differed, the leader's state becomes the group's. That is refused while a voter serves the former state.
 	Accept(context.Context, *AcceptRequest) (*AcceptResponse, error)
+	// CheckStates has a group's replicas compare their whole states and check their files now, and waits for the verdict.
+	CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -1463,6 +1485,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyAcceptProcedure,
 		svc.Accept,
 		connect.WithSchema(diarchyMethods.ByName("Accept")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyCheckStatesHandler := connect.NewUnaryHandlerSimple(
+		DiarchyCheckStatesProcedure,
+		svc.CheckStates,
+		connect.WithSchema(diarchyMethods.ByName("CheckStates")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyResolveHandler := connect.NewUnaryHandlerSimple(
@@ -1713,6 +1741,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyRebuildHandler.ServeHTTP(w, r)
 		case DiarchyAcceptProcedure:
 			diarchyAcceptHandler.ServeHTTP(w, r)
+		case DiarchyCheckStatesProcedure:
+			diarchyCheckStatesHandler.ServeHTTP(w, r)
 		case DiarchyResolveProcedure:
 			diarchyResolveHandler.ServeHTTP(w, r)
 		case DiarchyTakeSnapshotProcedure:
@@ -1882,6 +1912,10 @@ func (UnimplementedDiarchyHandler) Rebuild(context.Context, *RebuildRequest) (*R
 
 func (UnimplementedDiarchyHandler) Accept(context.Context, *AcceptRequest) (*AcceptResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Accept is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.CheckStates is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error) {

@@ -3605,8 +3605,13 @@ type ReplicaStatus struct {
 	// backups wait meanwhile. Empty if it writes none. Not set by earlier releases.
 	CaptureFor    string `protobuf:"bytes,27,opt,name=capture_for,json=captureFor,proto3" json:"capture_for,omitempty"`
 	CaptureLasted int64  `protobuf:"varint,28,opt,name=capture_lasted,json=captureLasted,proto3" json:"capture_lasted,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	// When the replicas' whole states last agreed, in ns since 1970, and after which command. When they or their files
+	// were last checked. Each is 0 if that has not happened. Not set by earlier releases.
+	StatesAgreedAt     int64  `protobuf:"varint,29,opt,name=states_agreed_at,json=statesAgreedAt,proto3" json:"states_agreed_at,omitempty"`
+	StatesAgreedNumber uint64 `protobuf:"varint,30,opt,name=states_agreed_number,json=statesAgreedNumber,proto3" json:"states_agreed_number,omitempty"`
+	StatesCheckedAt    int64  `protobuf:"varint,31,opt,name=states_checked_at,json=statesCheckedAt,proto3" json:"states_checked_at,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *ReplicaStatus) Reset() {
@@ -3831,6 +3836,27 @@ func (x *ReplicaStatus) GetCaptureFor() string {
 func (x *ReplicaStatus) GetCaptureLasted() int64 {
 	if x != nil {
 		return x.CaptureLasted
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetStatesAgreedAt() int64 {
+	if x != nil {
+		return x.StatesAgreedAt
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetStatesAgreedNumber() uint64 {
+	if x != nil {
+		return x.StatesAgreedNumber
+	}
+	return 0
+}
+
+func (x *ReplicaStatus) GetStatesCheckedAt() int64 {
+	if x != nil {
+		return x.StatesCheckedAt
 	}
 	return 0
 }
@@ -7248,6 +7274,173 @@ func (*AcceptResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
+type CheckStatesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStatesRequest) Reset() {
+	*x = CheckStatesRequest{}
+	mi := &file_diarchy_proto_msgTypes[106]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStatesRequest) ProtoMessage() {}
+
+func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[106]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStatesRequest.ProtoReflect.Descriptor instead.
+func (*CheckStatesRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
+}
+
+func (x *CheckStatesRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type CheckStatesResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The states were those after this command.
+	Number        uint64            `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Replicas      []*CheckedReplica `protobuf:"bytes,2,rep,name=replicas,proto3" json:"replicas,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStatesResponse) Reset() {
+	*x = CheckStatesResponse{}
+	mi := &file_diarchy_proto_msgTypes[107]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStatesResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStatesResponse) ProtoMessage() {}
+
+func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[107]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStatesResponse.ProtoReflect.Descriptor instead.
+func (*CheckStatesResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
+}
+
+func (x *CheckStatesResponse) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *CheckStatesResponse) GetReplicas() []*CheckedReplica {
+	if x != nil {
+		return x.Replicas
+	}
+	return nil
+}
+
+type CheckedReplica struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
+	// agrees, sound (there was no other state to compare), differs, damaged or "not checked".
+	Outcome string `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
+	// The finding, or why the replica was not checked, if that is known.
+	Detail        string `protobuf:"bytes,4,opt,name=detail,proto3" json:"detail,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckedReplica) Reset() {
+	*x = CheckedReplica{}
+	mi := &file_diarchy_proto_msgTypes[108]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckedReplica) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckedReplica) ProtoMessage() {}
+
+func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[108]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckedReplica.ProtoReflect.Descriptor instead.
+func (*CheckedReplica) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
+}
+
+func (x *CheckedReplica) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *CheckedReplica) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *CheckedReplica) GetOutcome() string {
+	if x != nil {
+		return x.Outcome
+	}
+	return ""
+}
+
+func (x *CheckedReplica) GetDetail() string {
+	if x != nil {
+		return x.Detail
+	}
+	return ""
+}
+
 type ResolveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -7269,7 +7462,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7281,7 +7474,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7294,7 +7487,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -7347,7 +7540,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7359,7 +7552,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7372,7 +7565,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 type TakeSnapshotRequest struct {
@@ -7384,7 +7577,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7396,7 +7589,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7409,7 +7602,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -7439,7 +7632,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7451,7 +7644,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7464,7 +7657,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -7546,7 +7739,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7558,7 +7751,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7571,7 +7764,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -7618,7 +7811,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7630,7 +7823,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7643,7 +7836,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -7676,7 +7869,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7688,7 +7881,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7701,7 +7894,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -7723,7 +7916,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7735,7 +7928,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7748,7 +7941,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -7787,7 +7980,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7799,7 +7992,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7812,7 +8005,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -7861,7 +8054,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7873,7 +8066,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7886,7 +8079,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -7953,7 +8146,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7965,7 +8158,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7978,7 +8171,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *StateCut) GetPath() string {
@@ -8028,7 +8221,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8040,7 +8233,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8053,7 +8246,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -8092,7 +8285,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8104,7 +8297,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8117,7 +8310,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -8163,7 +8356,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8175,7 +8368,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8188,7 +8381,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -8238,7 +8431,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8250,7 +8443,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8263,7 +8456,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -8289,7 +8482,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8301,7 +8494,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8314,7 +8507,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -8335,7 +8528,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8347,7 +8540,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8360,7 +8553,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -8396,7 +8589,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8408,7 +8601,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8421,7 +8614,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -8479,7 +8672,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8491,7 +8684,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8504,7 +8697,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -8592,7 +8785,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8604,7 +8797,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8617,7 +8810,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 type ListNodesResponse struct {
@@ -8629,7 +8822,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8641,7 +8834,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8654,7 +8847,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -8686,7 +8879,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8698,7 +8891,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8711,7 +8904,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *PoolMember) GetName() string {
@@ -8787,7 +8980,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8799,7 +8992,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8812,7 +9005,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -8851,7 +9044,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8863,7 +9056,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8876,7 +9069,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 type MembersResponse struct {
@@ -8888,7 +9081,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8900,7 +9093,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8913,7 +9106,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -8932,7 +9125,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8944,7 +9137,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8957,7 +9150,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -8977,7 +9170,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8989,7 +9182,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9002,7 +9195,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -9020,7 +9213,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9032,7 +9225,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9045,7 +9238,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 type LeaveResponse struct {
@@ -9056,7 +9249,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9068,7 +9261,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9081,7 +9274,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 type ForceLeaveRequest struct {
@@ -9093,7 +9286,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9105,7 +9298,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9118,7 +9311,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -9136,7 +9329,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9148,7 +9341,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9161,7 +9354,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 type Plugin struct {
@@ -9181,7 +9374,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9193,7 +9386,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9206,7 +9399,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Plugin) GetName() string {
@@ -9275,7 +9468,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9287,7 +9480,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9300,7 +9493,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -9353,7 +9546,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9365,7 +9558,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9378,7 +9571,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 type ListPluginsResponse struct {
@@ -9390,7 +9583,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9402,7 +9595,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9415,7 +9608,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -9434,7 +9627,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9446,7 +9639,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9459,7 +9652,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -9478,7 +9671,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9490,7 +9683,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9503,7 +9696,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{142}
+	return file_diarchy_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -9521,7 +9714,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9533,7 +9726,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9546,7 +9739,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{143}
+	return file_diarchy_proto_rawDescGZIP(), []int{146}
 }
 
 type StatusResponse struct {
@@ -9564,7 +9757,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9576,7 +9769,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9589,7 +9782,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{144}
+	return file_diarchy_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -9635,7 +9828,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9647,7 +9840,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9660,7 +9853,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{145}
+	return file_diarchy_proto_rawDescGZIP(), []int{148}
 }
 
 type VersionResponse struct {
@@ -9676,7 +9869,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9688,7 +9881,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9701,7 +9894,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{146}
+	return file_diarchy_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -9746,7 +9939,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9758,7 +9951,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9771,7 +9964,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{147}
+	return file_diarchy_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -9813,7 +10006,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9825,7 +10018,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9838,7 +10031,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{148}
+	return file_diarchy_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Access) GetName() string {
@@ -9884,7 +10077,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9896,7 +10089,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9909,7 +10102,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{149}
+	return file_diarchy_proto_rawDescGZIP(), []int{152}
 }
 
 type ListAccessResponse struct {
@@ -9921,7 +10114,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9933,7 +10126,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9946,7 +10139,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{150}
+	return file_diarchy_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -9968,7 +10161,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9980,7 +10173,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9993,7 +10186,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{151}
+	return file_diarchy_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -10018,7 +10211,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10030,7 +10223,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10043,7 +10236,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{152}
+	return file_diarchy_proto_rawDescGZIP(), []int{155}
 }
 
 type RemoveAccessRequest struct {
@@ -10055,7 +10248,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10067,7 +10260,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10080,7 +10273,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{153}
+	return file_diarchy_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -10098,7 +10291,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10110,7 +10303,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10123,7 +10316,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{154}
+	return file_diarchy_proto_rawDescGZIP(), []int{157}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -10403,7 +10596,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04file\x18\x03 \x01(\tR\x04file\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x12\n" +
 	"\x04tick\x18\x05 \x01(\bR\x04tick\x12\x18\n" +
-	"\arestore\x18\x06 \x01(\bR\arestore\"\x94\x06\n" +
+	"\arestore\x18\x06 \x01(\bR\arestore\"\x9c\a\n" +
 	"\rReplicaStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -10434,7 +10627,10 @@ const file_diarchy_proto_rawDesc = "" +
 	"\farchive_line\x18\x1a \x01(\tR\varchiveLine\x12\x1f\n" +
 	"\vcapture_for\x18\x1b \x01(\tR\n" +
 	"captureFor\x12%\n" +
-	"\x0ecapture_lasted\x18\x1c \x01(\x03R\rcaptureLasted\"\x13\n" +
+	"\x0ecapture_lasted\x18\x1c \x01(\x03R\rcaptureLasted\x12(\n" +
+	"\x10states_agreed_at\x18\x1d \x01(\x03R\x0estatesAgreedAt\x120\n" +
+	"\x14states_agreed_number\x18\x1e \x01(\x04R\x12statesAgreedNumber\x12*\n" +
+	"\x11states_checked_at\x18\x1f \x01(\x03R\x0fstatesCheckedAt\"\x13\n" +
 	"\x11ListGroupsRequest\"C\n" +
 	"\x12ListGroupsResponse\x12-\n" +
 	"\x06groups\x18\x01 \x03(\v2\x15.diarchy.v1.GroupInfoR\x06groups\"@\n" +
@@ -10653,7 +10849,17 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fRebuildResponse\"%\n" +
 	"\rAcceptRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\x10\n" +
-	"\x0eAcceptResponse\"\xa6\x01\n" +
+	"\x0eAcceptResponse\"*\n" +
+	"\x12CheckStatesRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"e\n" +
+	"\x13CheckStatesResponse\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x126\n" +
+	"\breplicas\x18\x02 \x03(\v2\x1a.diarchy.v1.CheckedReplicaR\breplicas\"j\n" +
+	"\x0eCheckedReplica\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
+	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
+	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"\xa6\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
@@ -10869,7 +11075,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\x88!\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xd8!\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -10897,7 +11103,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"TryUpgrade\x12\x1a.diarchy.v1.UpgradeRequest\x1a\x1b.diarchy.v1.UpgradeResponse\x12?\n" +
 	"\x06Revert\x12\x19.diarchy.v1.RevertRequest\x1a\x1a.diarchy.v1.RevertResponse\x12B\n" +
 	"\aRebuild\x12\x1a.diarchy.v1.RebuildRequest\x1a\x1b.diarchy.v1.RebuildResponse\x12?\n" +
-	"\x06Accept\x12\x19.diarchy.v1.AcceptRequest\x1a\x1a.diarchy.v1.AcceptResponse\x12B\n" +
+	"\x06Accept\x12\x19.diarchy.v1.AcceptRequest\x1a\x1a.diarchy.v1.AcceptResponse\x12N\n" +
+	"\vCheckStates\x12\x1e.diarchy.v1.CheckStatesRequest\x1a\x1f.diarchy.v1.CheckStatesResponse\x12B\n" +
 	"\aResolve\x12\x1a.diarchy.v1.ResolveRequest\x1a\x1b.diarchy.v1.ResolveResponse\x12K\n" +
 	"\fTakeSnapshot\x12\x1f.diarchy.v1.TakeSnapshotRequest\x1a\x1a.diarchy.v1.SnapshotReport\x12E\n" +
 	"\bChecksum\x12\x1b.diarchy.v1.ChecksumRequest\x1a\x1c.diarchy.v1.ChecksumResponse\x12H\n" +
@@ -10950,7 +11157,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 157)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 160)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -11062,57 +11269,60 @@ var file_diarchy_proto_goTypes = []any{
 	(*RebuildResponse)(nil),          // 107: diarchy.v1.RebuildResponse
 	(*AcceptRequest)(nil),            // 108: diarchy.v1.AcceptRequest
 	(*AcceptResponse)(nil),           // 109: diarchy.v1.AcceptResponse
-	(*ResolveRequest)(nil),           // 110: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 111: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 112: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 113: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 114: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 115: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 116: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 117: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),         // 118: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),        // 119: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                 // 120: diarchy.v1.StateCut
-	(*SelectRequest)(nil),            // 121: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),           // 122: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),              // 123: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),      // 124: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 125: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 126: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 127: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 128: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 129: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 130: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 131: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 132: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 133: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 134: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 135: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 136: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 137: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 138: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 139: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 140: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 141: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 142: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 143: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 144: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 145: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 146: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 147: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 148: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 149: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 150: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 151: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 152: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 153: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 154: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 155: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 156: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 157: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 158: diarchy.v1.RemoveAccessResponse
-	nil,                              // 159: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 160: diarchy.v1.EngineSettings.OptionsEntry
+	(*CheckStatesRequest)(nil),       // 110: diarchy.v1.CheckStatesRequest
+	(*CheckStatesResponse)(nil),      // 111: diarchy.v1.CheckStatesResponse
+	(*CheckedReplica)(nil),           // 112: diarchy.v1.CheckedReplica
+	(*ResolveRequest)(nil),           // 113: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 114: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 115: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 116: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 117: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 118: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 119: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 120: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),         // 121: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),        // 122: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                 // 123: diarchy.v1.StateCut
+	(*SelectRequest)(nil),            // 124: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),           // 125: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),              // 126: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),      // 127: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 128: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 129: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 130: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 131: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 132: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 133: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 134: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 135: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 136: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 137: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 138: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 139: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 140: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 141: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 142: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 143: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 144: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 145: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 146: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 147: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 148: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 149: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 150: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 151: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 152: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 153: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 154: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 155: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 156: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 157: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 158: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 159: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 160: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 161: diarchy.v1.RemoveAccessResponse
+	nil,                              // 162: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 163: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -11136,11 +11346,11 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	159, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	162, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	160, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	163, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
@@ -11170,141 +11380,144 @@ var file_diarchy_proto_depIdxs = []int32{
 	100, // 52: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
 	101, // 53: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
 	5,   // 54: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
-	115, // 55: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	114, // 56: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	120, // 57: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	123, // 58: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	113, // 59: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	128, // 60: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	132, // 61: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	131, // 62: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	142, // 63: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	141, // 64: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	141, // 65: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	128, // 66: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	50,  // 67: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	151, // 68: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	152, // 69: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	152, // 70: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 71: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 72: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 73: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 74: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 75: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 76: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 77: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 78: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 79: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 80: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 81: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 82: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	51,  // 83: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	53,  // 84: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	58,  // 85: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	60,  // 86: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	62,  // 87: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	94,  // 88: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	96,  // 89: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	98,  // 90: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	98,  // 91: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	104, // 92: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
-	106, // 93: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	108, // 94: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	110, // 95: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	112, // 96: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	116, // 97: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	118, // 98: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	121, // 99: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	124, // 100: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	125, // 101: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	127, // 102: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	129, // 103: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	133, // 104: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	135, // 105: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	137, // 106: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	139, // 107: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	143, // 108: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	145, // 109: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	147, // 110: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	149, // 111: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	64,  // 112: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	67,  // 113: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	92,  // 114: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	69,  // 115: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	73,  // 116: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	75,  // 117: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	77,  // 118: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	79,  // 119: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
-	81,  // 120: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
-	83,  // 121: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
-	86,  // 122: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	88,  // 123: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	90,  // 124: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	153, // 125: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	155, // 126: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	157, // 127: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 128: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 129: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 130: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 131: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 132: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 133: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 134: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 135: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 136: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 137: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 138: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 139: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 140: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 141: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	59,  // 142: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	61,  // 143: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	63,  // 144: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	95,  // 145: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	97,  // 146: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	99,  // 147: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	99,  // 148: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	105, // 149: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	107, // 150: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	109, // 151: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	111, // 152: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	113, // 153: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	117, // 154: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	119, // 155: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	122, // 156: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	126, // 157: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	126, // 158: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	113, // 159: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	130, // 160: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	134, // 161: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	136, // 162: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	138, // 163: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	140, // 164: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	144, // 165: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	146, // 166: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	148, // 167: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	150, // 168: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	65,  // 169: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	68,  // 170: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	93,  // 171: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	70,  // 172: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	74,  // 173: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	76,  // 174: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	78,  // 175: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	80,  // 176: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
-	82,  // 177: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
-	84,  // 178: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
-	87,  // 179: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	89,  // 180: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	91,  // 181: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	154, // 182: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	156, // 183: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	158, // 184: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	128, // [128:185] is the sub-list for method output_type
-	71,  // [71:128] is the sub-list for method input_type
-	71,  // [71:71] is the sub-list for extension type_name
-	71,  // [71:71] is the sub-list for extension extendee
-	0,   // [0:71] is the sub-list for field type_name
+	112, // 55: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
+	118, // 56: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	117, // 57: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	123, // 58: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	126, // 59: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	116, // 60: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	131, // 61: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	135, // 62: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	134, // 63: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	145, // 64: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	144, // 65: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	144, // 66: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	131, // 67: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 68: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	154, // 69: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	155, // 70: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	155, // 71: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 72: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 73: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 74: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 75: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 76: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 77: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 78: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 79: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 80: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 81: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 82: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 83: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 84: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 85: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 86: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	60,  // 87: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	62,  // 88: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	94,  // 89: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	96,  // 90: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	98,  // 91: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	98,  // 92: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	104, // 93: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	106, // 94: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	108, // 95: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	110, // 96: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
+	113, // 97: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	115, // 98: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	119, // 99: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	121, // 100: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	124, // 101: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	127, // 102: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	128, // 103: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	130, // 104: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	132, // 105: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	136, // 106: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	138, // 107: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	140, // 108: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	142, // 109: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	146, // 110: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	148, // 111: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	150, // 112: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	152, // 113: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	64,  // 114: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	67,  // 115: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	92,  // 116: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	69,  // 117: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	73,  // 118: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	75,  // 119: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	77,  // 120: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	79,  // 121: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	81,  // 122: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	83,  // 123: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	86,  // 124: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	88,  // 125: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	90,  // 126: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	156, // 127: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	158, // 128: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	160, // 129: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 130: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 131: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 132: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 133: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 134: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 135: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 136: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 137: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 138: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 139: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 140: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 141: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 142: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 143: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	59,  // 144: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	61,  // 145: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	63,  // 146: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	95,  // 147: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	97,  // 148: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	99,  // 149: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	99,  // 150: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	105, // 151: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	107, // 152: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	109, // 153: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	111, // 154: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
+	114, // 155: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	116, // 156: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	120, // 157: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	122, // 158: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	125, // 159: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	129, // 160: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	129, // 161: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	116, // 162: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	133, // 163: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	137, // 164: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	139, // 165: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	141, // 166: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	143, // 167: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	147, // 168: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	149, // 169: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	151, // 170: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	153, // 171: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	65,  // 172: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	68,  // 173: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	93,  // 174: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	70,  // 175: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	74,  // 176: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	76,  // 177: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	78,  // 178: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	80,  // 179: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	82,  // 180: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	84,  // 181: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	87,  // 182: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	89,  // 183: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	91,  // 184: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	157, // 185: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	159, // 186: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	161, // 187: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	130, // [130:188] is the sub-list for method output_type
+	72,  // [72:130] is the sub-list for method input_type
+	72,  // [72:72] is the sub-list for extension type_name
+	72,  // [72:72] is the sub-list for extension extendee
+	0,   // [0:72] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -11312,14 +11525,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[148].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[151].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   157,
+			NumMessages:   160,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

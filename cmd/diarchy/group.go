@@ -25,7 +25,7 @@ func groupCommand(io stdio) *cobra.Command {
 	})
 	section(cmd, "Look at a group",
 		groupListCommand(), groupStatusCommand(), groupPeersCommand(), groupStateCommand(), groupSelectCommand(),
-		groupTailCommand(), groupEventsCommand())
+		groupTailCommand(), groupEventsCommand(), groupCheckCommand())
 	section(cmd, "Create and change a group",
 		groupCreateCommand(), groupDestroyCommand(), groupUpgradeCommand(), groupRevertCommand(),
 		groupEngineCommand(), groupQuotaCommand(), groupOnCrashCommand())
@@ -147,6 +147,7 @@ type statusRow struct {
 	// Health is nil if the node that answered runs an earlier release.
 	Health *service.GroupHealth `json:"health,omitempty"`
 	Usage  service.Usage        `json:"usage,omitzero"`
+	States statesRow            `json:"states,omitzero"`
 }
 
 type replicaRow struct {
@@ -183,7 +184,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 		s.Leader = names(a.GetLeader())
 	}
 	s.Problems = append(s.Problems, a.GetProblems()...)
-	s.Health, s.Usage = groupHealthOf(a.GetHealth()), groupUsage(a)
+	s.Health, s.Usage, s.States = groupHealthOf(a.GetHealth()), groupUsage(a), statesRowOf(a.GetReplicas())
 	for _, r := range a.GetReplicas() {
 		problems := slices.DeleteFunc([]string{r.GetError(), r.GetWarning(), r.GetMachine().GetError()}, func(p string) bool { return p == "" })
 		s.Replicas = append(s.Replicas, replicaRow{
@@ -256,7 +257,7 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	} else if u.Counted {
 		fmt.Fprintf(w, "state: %s\n", health.DescribeUsage(u))
 	}
-	fmt.Fprintln(w)
+	fmt.Fprintln(w, s.States.text())
 	rows := [][]string{}
 	for _, r := range s.Replicas {
 		role, lag := r.Role, "unknown"

@@ -206,15 +206,17 @@ func groupRebuildCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "rebuild GROUP NODE", Short: "Rebuild a quarantined replica from the leader's state",
 		Long: "Replace the state of NODE's replica by the leader's state, then continue from there.\n" +
-			"Use it for a replica that was quarantined because its results differed from the\n" +
-			"majority's. The group keeps serving. If the command is interrupted, run it again.",
+			"Use it for a replica that was quarantined, or whose state differs from the others'.\n" +
+			"The group keeps serving. If the command is interrupted, run it again.\n\n" +
+			"A group's only replica, or a leader whose file is damaged, builds its machine's file\n" +
+			"anew from its own snapshot and log. It keeps the old file, and does not serve meanwhile.",
 		Example: "  diarchy group rebuild orders n3", Args: exactly("GROUP", "NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
 				if err := t.Group(args[0]).Rebuild(ctx, args[1]); err != nil {
 					return err
 				}
-				return done(cmd, map[string]string{"group": args[0], "rebuilt": args[1]}, "group %s: rebuilt the replica on %s from the leader's state", args[0], args[1])
+				return done(cmd, map[string]string{"group": args[0], "rebuilt": args[1]}, "group %s: rebuilt the replica on %s", args[0], args[1])
 			})
 		},
 	}

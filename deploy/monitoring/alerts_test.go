@@ -104,6 +104,24 @@ func TestUnloadableBackupAlert_monitoring(t *testing.T) {
 	f.awaitAlert("BackupUnloadable", `group="spoilt"`)
 }
 
+func TestStateAlerts_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	t.Parallel()
+	group := plantedGroups(t)
+	cl := start(t, func(node int) string {
+		return group("all", planted.DamagedFile) + group("one", []string{planted.SoundFile, planted.SoundFile, planted.DamagedFile}[node])
+	}, "all", "one")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	for _, name := range []string{"all", "one"} {
+		_, err := f.connect().Group(name).Propose(t.Context(), []byte("anything"))
+		f.do(err)
+	}
+	f.awaitAlert("StateFaulty", `group="all"`)
+	f.awaitAlert("ReplicaMended", `group="one"`)
+}
+
 // faultyMachines configures two groups whose machines run in this test program. The returned
 // function gives a node's configuration. In the group "crashing", a certain command crashes all
 // machines. In the group "differing", only the machine on the third node returns other results.

@@ -123,6 +123,23 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyLogGrows", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="file-damaged",severity="warning"}', values: '1+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3m} # another replica may still pass the check
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyStateFaulty", alertstate="firing", group="orders", job="diarchy", problem="file-damaged", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_state_mended_timestamp_seconds{job="diarchy",group="orders",instance="n1"}', values: '0+0x4 300+0x70'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m} # never rebuilt
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaMended", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 70m} # an hour is enough
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_quarantined{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_machine_halted{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
       - {series: 'diarchy_machine_running{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'} # a quarantined machine does not count as down

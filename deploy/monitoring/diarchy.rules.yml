@@ -146,6 +146,21 @@ groups:
           summary: 'Replicas of group {{ $labels.group }} compute different results'
           description: 'The replica on {{ $labels.instance }} is quarantined, or no majority agrees on the right result.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-machine-computes-different-results-on-one-replica
+      - alert: DiarchyStateFaulty
+        expr: 'max by (job, group, problem, severity) (diarchy_group_problem{problem=~"states-differ|file-damaged|data-inconsistent|states-unchecked"}) == 1'
+        for: 5m
+        annotations:
+          summary: 'The checks of the states of group {{ $labels.group }} report {{ $labels.problem }}'
+          description: 'The group does not mend this by itself. ''diarchy group status {{ $labels.group }}'' names the replica and the next step.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-state-differs-or-a-file-is-damaged
+      - alert: DiarchyReplicaMended
+        expr: 'time() - (diarchy_state_mended_timestamp_seconds > 0) < 3600'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The replica of group {{ $labels.group }} on {{ $labels.instance }} had a faulty state, and was rebuilt'
+          description: 'It may have given wrong answers before. Test the disk and the memory of its node.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-state-differs-or-a-file-is-damaged
       - alert: DiarchyPastRewritten
         expr: 'max by (job, group, severity) (diarchy_group_problem{problem=~"past-rewritten|replay-differs"}) == 1'
         for: 1m

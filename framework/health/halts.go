@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -61,7 +62,7 @@ func (e *examination) checkHalted() {
 	for i := range e.Replicas {
 		// In any other state, the machine has not reached the command yet, or the group has decided about it.
 		// Damage is not the command's fault, so no skip must be advised for it.
-		if m := &e.Replicas[i].Machine; m.Halted != nil && m.State == "halted" && !hasDamagedDatabase(m) {
+		if m := &e.Replicas[i].Machine; m.Halted != nil && m.State == "halted" && !donor.DiesOfDamage(m) {
 			at, nodes = m.Halted, append(nodes, e.Replicas[i].Name)
 			if at.NodeFault != "" {
 				faults = append(faults, fmt.Sprintf("the %s of node %s", at.NodeFault, e.Replicas[i].Name))

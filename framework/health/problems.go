@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -42,6 +43,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 		}
 	}
 	e.checkDigests(leader)
+	e.checkStates(leader)
 	e.checkReplays()
 	e.checkInterpreters()
 	e.checkHalted()
@@ -167,18 +169,12 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined" && m.State != service.MachineRewritten:
 		p := e.add(service.Warning, nameOf(service.MachineDown), r.Name, "the machine of replica %s is %s", r.Name, strings.TrimSuffix(m.State+": "+m.Err, ": "))
 		switch {
-		case len(e.Placed) > 1 && (strings.Contains(m.Err, NotCovered) || hasDamagedDatabase(m)):
+		case len(e.Placed) > 1 && (strings.Contains(m.Err, NotCovered) || donor.DiesOfDamage(m)):
 			advise(p, "; '%s' gives it the leader's state", e.command("rebuild", r.Name))
-		case hasDamagedDatabase(m):
-			p.Text += "; stop its node, and remove machine-* and any halted.json from the replica's directory: the snapshot and the log have the state"
+		case donor.DiesOfDamage(m):
+			advise(p, renewAdvice, e.command("rebuild", r.Name))
 		}
 	}
-}
-
-// hasDamagedDatabase knows SQLite's own words, which the libraries of all languages pass on.
-func hasDamagedDatabase(m *service.MachineStatus) bool {
-	return strings.Contains(m.Err, "file is not a database") || strings.Contains(m.Err, "database disk image is malformed") ||
-		strings.Contains(m.Err, "malformed database schema")
 }
 
 // describe continues a sentence about a judged replica with its condition.
@@ -324,6 +320,7 @@ func (e *examination) checkDigests(leader *Report) {
 		name := e.state.NameOf(s.Node)
 		switch _, member := e.Membership.Find(s.Node); {
 		case !member: // only the next comparison drops a former member, and an idle group makes none
+		case s.Cause != "": // see checkStates
 		case s.Differs != 0:
 			e.add(service.Critical, "quarantined", name, "replica %s is quarantined: %s", name, s).Command = e.command("rebuild", name)
 		case s.Disputed != 0:

@@ -4,8 +4,10 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -30,6 +32,26 @@ func standing(st service.Standing) edit {
 	return func(_ *catalogue.State, rs Reports) {
 		r := rs["a"]
 		r.Status.Digests = &service.DigestReport{Standings: []service.Standing{st}}
+		rs["a"] = r
+	}
+}
+
+// verdict gives some replicas a standing in the checks of the states.
+func verdict(st service.StateStanding, nodes ...engine.NodeID) edit {
+	return func(_ *catalogue.State, rs Reports) {
+		r := rs["a"]
+		r.Status.Digests = new(service.DigestReport)
+		for _, st.Node = range nodes {
+			r.Status.Digests.States.Standings = append(r.Status.Digests.States.Standings, st)
+		}
+		rs["a"] = r
+	}
+}
+
+func missed(checks int) edit {
+	return func(_ *catalogue.State, rs Reports) {
+		r := rs["a"]
+		r.Status.States.Checkable, r.Status.Digests = true, &service.DigestReport{States: service.StateVerdict{Misses: checks}}
 		rs["a"] = r
 	}
 }
@@ -98,6 +120,20 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 			halted(s, rs)
 			machineErr("it dies on command 7: database disk image is malformed")(s, rs)
 		}, "machine-down(quorum-at-risk)", "rebuild g n3"},
+		{"Lff", 3, verdict(service.StateStanding{Differs: true}, "c"), "states-differ", "rebuild --help"},
+		{"Lff", 3, verdict(service.StateStanding{Damaged: true}, "c"), "file-damaged", status},
+		{"L", 1, verdict(service.StateStanding{Damaged: true}, "a"), "file-damaged", "rebuild g n1"},
+		{"Lff", 3, verdict(service.StateStanding{Damaged: true}, "a", "b", "c"), "data-inconsistent", status},
+		{"Lff", 3, verdict(service.StateStanding{MendedAt: time.Time{}.Add(time.Hour)}, "c"), "mended", status},
+		{"Lff", 3, standing(service.Standing{Node: "c", Differs: 5, Cause: service.StateDamaged}), "quarantined", "rebuild g n3"},
+		{"Lff", 3, missed(missesWarnMin), "states-unchecked", "check g"},
+		{"Lff", 3, missed(missesWarnMin - 1), "", ""},
+		{"Lff", 3, func(s *catalogue.State, rs Reports) { // the machine is not to be mended for that
+			verdict(service.StateStanding{})(s, rs)
+			ofC(func(s *service.ReplicaStatus) {
+				s.Machine.SnapshotFailure, s.States.Damage = &service.SnapshotFailure{}, "page 7"
+			})(s, rs)
+		}, "file-damaged", status},
 		{"Lfm", 3, machineErr("it ended while idle"), "machine-down(quorum-at-risk)", status},
 		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.SnapshotFailure = &service.SnapshotFailure{} }), "snapshots-fail", status},
 		{"Lff", 3, leaderTimers(service.TimerStatus{Failing: 2}), "timers-fail", status},

@@ -12,7 +12,7 @@ func (e *examination) checkSnapshots() {
 	var nodes []string
 	var entries int64
 	for i := range e.Replicas {
-		if r := &e.Replicas[i]; r.Machine.SnapshotFailure != nil {
+		if r := &e.Replicas[i]; r.Machine.SnapshotFailure != nil && damageOf(r) == "" { // checkStates has the right advice for damage
 			if failure == nil {
 				failure = r.Machine.SnapshotFailure
 			}

@@ -2775,6 +2775,50 @@ func (x *AcceptRequest) GetGroup() []byte {
 	return nil
 }
 
+type CheckStatesRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CheckStatesRequest) Reset() {
+	*x = CheckStatesRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CheckStatesRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CheckStatesRequest) ProtoMessage() {}
+
+func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CheckStatesRequest.ProtoReflect.Descriptor instead.
+func (*CheckStatesRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+}
+
+func (x *CheckStatesRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
 type TakeStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -2784,7 +2828,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2796,7 +2840,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2809,7 +2853,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2833,7 +2877,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2845,7 +2889,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2858,7 +2902,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2913,7 +2957,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2925,7 +2969,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2938,7 +2982,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -2965,7 +3009,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2977,7 +3021,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2990,7 +3034,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *RevertRequest) GetGroup() []byte {
@@ -3019,7 +3063,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3031,7 +3075,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3044,7 +3088,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -3081,7 +3125,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3093,7 +3137,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3106,7 +3150,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -3143,7 +3187,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3155,7 +3199,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3168,7 +3212,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -3215,7 +3259,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3227,7 +3271,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3240,7 +3284,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3288,7 +3332,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3300,7 +3344,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3313,7 +3357,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -3520,6 +3564,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"%\n" +
 	"\rAcceptRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"*\n" +
+	"\x12CheckStatesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"\xa6\x01\n" +
@@ -3560,7 +3606,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xb8\x15\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\x8a\x16\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3585,7 +3631,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\rExpectUpgrade\x12\x1f.diarchy.peer.v1.MachineRequest\x1a\x1d.diarchy.peer.v1.MachineReply\x12H\n" +
 	"\aInspect\x12\x1f.diarchy.peer.v1.InspectRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12B\n" +
 	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12E\n" +
-	"\vAcceptState\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
+	"\vAcceptState\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12P\n" +
+	"\vCheckStates\x12#.diarchy.peer.v1.CheckStatesRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12F\n" +
 	"\tTakeState\x12!.diarchy.peer.v1.TakeStateRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\aResolve\x12\x1f.diarchy.peer.v1.ResolveRequest\x1a\x16.diarchy.peer.v1.Empty\x12D\n" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
@@ -3617,7 +3664,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 54)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*TakeOverStep)(nil),        // 0: diarchy.peer.v1.TakeOverStep
 	(*ProgramRequest)(nil),      // 1: diarchy.peer.v1.ProgramRequest
@@ -3664,15 +3711,16 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*MachineReply)(nil),        // 42: diarchy.peer.v1.MachineReply
 	(*RebuildRequest)(nil),      // 43: diarchy.peer.v1.RebuildRequest
 	(*AcceptRequest)(nil),       // 44: diarchy.peer.v1.AcceptRequest
-	(*TakeStateRequest)(nil),    // 45: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 46: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 47: diarchy.peer.v1.PayloadRequest
-	(*RevertRequest)(nil),       // 48: diarchy.peer.v1.RevertRequest
-	(*StageRequest)(nil),        // 49: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 50: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 51: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 52: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 53: diarchy.peer.v1.ReportReply
+	(*CheckStatesRequest)(nil),  // 45: diarchy.peer.v1.CheckStatesRequest
+	(*TakeStateRequest)(nil),    // 46: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 47: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 48: diarchy.peer.v1.PayloadRequest
+	(*RevertRequest)(nil),       // 49: diarchy.peer.v1.RevertRequest
+	(*StageRequest)(nil),        // 50: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 51: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 52: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 53: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 54: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	8,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
@@ -3702,71 +3750,73 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	40, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
 	41, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
 	41, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	48, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
+	49, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
 	41, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
 	41, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
 	32, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
 	43, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
 	44, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	45, // 33: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	46, // 34: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	47, // 35: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	49, // 36: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	50, // 37: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	50, // 38: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	51, // 39: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	52, // 40: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 41: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
-	11, // 42: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	12, // 43: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	9,  // 44: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	4,  // 45: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	5,  // 46: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	6,  // 47: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	1,  // 48: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	1,  // 49: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 50: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
-	16, // 51: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	21, // 52: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	20, // 53: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	12, // 54: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	30, // 55: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	34, // 56: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	24, // 57: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	27, // 58: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	27, // 59: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	12, // 60: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	36, // 61: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	39, // 62: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	12, // 63: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	53, // 64: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	53, // 65: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	53, // 66: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
-	42, // 67: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	42, // 68: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	53, // 69: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	12, // 70: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	12, // 71: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	12, // 72: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	12, // 73: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	52, // 74: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	12, // 75: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	52, // 76: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	52, // 77: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	52, // 78: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	53, // 79: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 80: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
-	12, // 81: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	12, // 82: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	9,  // 83: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	4,  // 84: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	12, // 85: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	7,  // 86: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	52, // 87: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	12, // 88: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	53, // 89: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
-	51, // [51:90] is the sub-list for method output_type
-	12, // [12:51] is the sub-list for method input_type
+	45, // 33: diarchy.peer.v1.Peer.CheckStates:input_type -> diarchy.peer.v1.CheckStatesRequest
+	46, // 34: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	47, // 35: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	48, // 36: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	50, // 37: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	51, // 38: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	51, // 39: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	52, // 40: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	53, // 41: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 42: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
+	11, // 43: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	12, // 44: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	9,  // 45: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	4,  // 46: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	5,  // 47: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	6,  // 48: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	1,  // 49: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	1,  // 50: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 51: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
+	16, // 52: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	21, // 53: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	20, // 54: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	12, // 55: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	30, // 56: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	34, // 57: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	24, // 58: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	27, // 59: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	27, // 60: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	12, // 61: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	36, // 62: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	39, // 63: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	12, // 64: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	54, // 65: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	54, // 66: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	54, // 67: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	42, // 68: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	42, // 69: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	54, // 70: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	12, // 71: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	12, // 72: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	54, // 73: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
+	12, // 74: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	12, // 75: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	53, // 76: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	12, // 77: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	53, // 78: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	53, // 79: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	53, // 80: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	54, // 81: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 82: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
+	12, // 83: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	12, // 84: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	9,  // 85: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	4,  // 86: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	12, // 87: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	7,  // 88: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	53, // 89: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	12, // 90: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	54, // 91: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
+	52, // [52:92] is the sub-list for method output_type
+	12, // [12:52] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -3783,7 +3833,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   54,
+			NumMessages:   55,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -46,6 +46,7 @@ const (
 	Peer_Inspect_FullMethodName       = "/diarchy.peer.v1.Peer/Inspect"
 	Peer_Rebuild_FullMethodName       = "/diarchy.peer.v1.Peer/Rebuild"
 	Peer_AcceptState_FullMethodName   = "/diarchy.peer.v1.Peer/AcceptState"
+	Peer_CheckStates_FullMethodName   = "/diarchy.peer.v1.Peer/CheckStates"
 	Peer_TakeState_FullMethodName     = "/diarchy.peer.v1.Peer/TakeState"
 	Peer_Resolve_FullMethodName       = "/diarchy.peer.v1.Peer/Resolve"
 	Peer_Payload_FullMethodName       = "/diarchy.peer.v1.Peer/Payload"
@@ -115,6 +116,8 @@ type PeerClient interface {
 	Rebuild(ctx context.Context, in *RebuildRequest, opts ...grpc.CallOption) (*Empty, error)
 	// AcceptState accepts the group's present state, on the leader.
 	AcceptState(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error)
+	// CheckStates checks the replicas' states now, on the leader. The report is a service.StateReport.
+	CheckStates(ctx context.Context, in *CheckStatesRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -389,6 +392,16 @@ func (c *peerClient) AcceptState(ctx context.Context, in *AcceptRequest, opts ..
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
 	err := c.cc.Invoke(ctx, Peer_AcceptState_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) CheckStates(ctx context.Context, in *CheckStatesRequest, opts ...grpc.CallOption) (*ReportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportReply)
+	err := c.cc.Invoke(ctx, Peer_CheckStates_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -675,6 +688,8 @@ type PeerServer interface {
 	Rebuild(context.Context, *RebuildRequest) (*Empty, error)
 	// AcceptState accepts the group's present state, on the leader.
 	AcceptState(context.Context, *AcceptRequest) (*Empty, error)
+	// CheckStates checks the replicas' states now, on the leader. The report is a service.StateReport.
+	CheckStates(context.Context, *CheckStatesRequest) (*ReportReply, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(context.Context, *TakeStateRequest) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -792,6 +807,9 @@ func (UnimplementedPeerServer) Rebuild(context.Context, *RebuildRequest) (*Empty
 }
 func (UnimplementedPeerServer) AcceptState(context.Context, *AcceptRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method AcceptState not implemented")
+}
+func (UnimplementedPeerServer) CheckStates(context.Context, *CheckStatesRequest) (*ReportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CheckStates not implemented")
 }
 func (UnimplementedPeerServer) TakeState(context.Context, *TakeStateRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method TakeState not implemented")
@@ -1217,6 +1235,24 @@ func _Peer_AcceptState_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_CheckStates_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CheckStatesRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).CheckStates(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_CheckStates_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).CheckStates(ctx, req.(*CheckStatesRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_TakeState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TakeStateRequest)
 	if err := dec(in); err != nil {
@@ -1562,6 +1598,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "AcceptState",
 			Handler:    _Peer_AcceptState_Handler,
+		},
+		{
+			MethodName: "CheckStates",
+			Handler:    _Peer_CheckStates_Handler,
 		},
 		{
 			MethodName: "TakeState",

@@ -141,6 +141,7 @@ type shared struct {
 	captures       captures
 	newestSnapshot atomic.Pointer[cadence.Snapshot] // never nil, and never modified
 	trail          digests.Trail
+	checker        stateChecker
 
 	// These are for those who look at the machine (service.Inspector).
 	showcase showcase

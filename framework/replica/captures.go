@@ -67,6 +67,7 @@ var (
 	forBackup       = purpose{name: "a backup", borrows: true}
 	forOwnBackup    = purpose{name: "a backup"}
 	forOtherReplica = purpose{name: "another replica's rebuild", borrows: true}
+	forMending      = purpose{name: "another replica's rebuild"}
 	forChecksum     = purpose{name: "a checksum"}
 	forLook         = purpose{name: "a look at the state", borrows: true}
 	forTrial        = purpose{name: "the trial of an upgrade", borrows: true, handover: true}
@@ -80,6 +81,7 @@ var (
 	// These only reserve the slot.
 	forKeptState = purpose{name: "the backup from before an upgrade"}
 	forRebuild   = purpose{name: "its own rebuild"}
+	forHash      = purpose{name: "a check of the state"}
 	forSkip      = purpose{name: "a skip"}
 )
 

@@ -54,7 +54,9 @@ func (a *applier) answerControl(h *codec.Header, refusal error) {
 // reloaded.
 func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Position) (refusal, err error) {
 	d := codec.Decoder{Rest: data}
-	switch kind := codec.Control(d.Byte()); kind {
+	kind := codec.Control(d.Byte())
+	a.voidCheckAt(kind, h)
+	switch kind {
 	case codec.ControlOpenSession, codec.ControlCloseSession, codec.ControlGiveUp:
 		return a.sessionControl(kind, &d, at)
 	case codec.ControlTick:
@@ -84,18 +86,12 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		return nil, nil // awaitUpgradeOutcome has already read this entry and acted on it
 	case codec.ControlCompare:
 		return nil, a.compare(&d, at)
+	case codec.ControlCheckStates:
+		return nil, a.openCheck(h, &d, at)
+	case codec.ControlStateResults:
+		return nil, a.judgeStates(h, &d, at)
 	case codec.ControlQuarantine, codec.ControlReadmit:
-		id := engine.NodeID(d.Rest)
-		if kind == codec.ControlQuarantine {
-			a.st.digests.Quarantine(id, a.st.number)
-		} else {
-			a.st.digests.Readmit(id, a.st.number)
-			if id == a.cfg.Self {
-				a.audit.Readmit(at)
-				a.applyAudit()
-			}
-		}
-		a.applyQuarantine(at)
+		a.changeQuarantine(kind, engine.NodeID(d.Rest), h, at)
 		return nil, nil
 	case codec.ControlRaiseLevel:
 		return nil, a.raiseLevel(&d, at)

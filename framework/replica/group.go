@@ -129,7 +129,10 @@ type GroupConfig struct {
 	// Borrow calls Group.Lend on another node. It is only used together with PeerState. If it is nil, a
 	// leader captures its own state, and the readers of a follower wait for that follower's captures.
 	Borrow func(ctx context.Context, from engine.NodeID, q LoanRequest, w io.Writer) (Loan, error)
-	Logger *slog.Logger
+	// SendState calls Group.TakeState on another node, with the state of this replica. If it is nil, no replica is
+	// rebuilt unless somebody calls Group.Rebuild.
+	SendState func(ctx context.Context, to engine.NodeID) error
+	Logger    *slog.Logger
 	// Metrics registers the group's metrics, labelled with the group; nil for none.
 	Metrics prometheus.Registerer
 }
@@ -259,6 +262,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.roomMaker = roomMaker{member: g.a, group: g}
 	s.source, s.captures.borrower, s.timekeeper.proposer = g.consensus, g.a.borrower, &g.proposer
 	g.lookout = lookout{replica: s, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
+	s.checker.enabled = true
 	a := newApplier(s)
 	a.schedule = schedule
 	if g.unregister, err = g.registerMetrics(); err != nil {

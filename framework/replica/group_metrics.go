@@ -106,10 +106,11 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("machine_halted", "1 while the machine is halted before a command that crashes it.", func(s *service.ReplicaStatus) float64 {
 		return oneIf(s.Machine.State == life.Halted.String())
 	})
-	gauge("quarantined", "1 while this replica is quarantined: its results differ from the majority's.", func(s *service.ReplicaStatus) float64 {
+	gauge("quarantined", "1 while this replica is quarantined: its results, state or file are faulty.", func(s *service.ReplicaStatus) float64 {
 		return oneIf(s.Digests != nil && s.Digests.Quarantined(s.Node))
 	})
 	gauge("replicas_disputed", "Replicas whose machines differ, while none has a majority.", func(s *service.ReplicaStatus) float64 { return float64(s.Digests.Disputed()) })
+	addStateGauges(gauge)
 	gauge("machine_busy_seconds", "Duration of the current call into the machine.", func(*service.ReplicaStatus) float64 { return g.a.state.busyFor().Seconds() })
 	gauge("machine_restarts", "Deprecated: use diarchy_machine_lost_total. Machines lost since this replica started.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Restarts) })
 	gauge("snapshots_failing", "1 while the machine cannot write its state.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Machine.SnapshotFailure != nil) })

@@ -41,7 +41,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		Leaderships: g.leaders.newest(), Level: int(g.a.level.Load()), Usage: g.Usage(), SkipsCrashes: g.cfg.SkipsCrashes(), LastSkip: g.a.lastSkip.Load(),
 		Archived: g.a.feed.Load().published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),
 	}
-	s.Capture = g.a.captures.status()
+	s.Capture, s.States = g.a.captures.status(), g.a.stateStatus(&es)
 	s.Machine.Timers = g.a.timekeeper.status()
 	s.Machine.Trial, s.Machine.Kept = g.trials.status(), g.a.kept.Load().status()
 	if s.Machine.Err == "" && g.LacksState() {

@@ -48,6 +48,7 @@ type leader struct {
 // of leader would lift the limits. Only the office's goroutine uses them.
 type timers struct {
 	comparedAt time.Time
+	checks     stateChecks
 	handOvers  handOvers
 	nudges     nudges
 	upgrade    upgradeAttempt
@@ -65,6 +66,9 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.compareReplicas(ctx, s)
 	l.proposeIfHealthy(ctx, l.nextLevel())
 	l.proposeIfHealthy(ctx, l.nextQuota())
+	if !upgrading {
+		l.timers.checks.consider(ctx, l, s)
+	}
 	l.observeRace(ctx)
 	l.timers.handOvers.consider(ctx, l, s)
 	short := l.timers.nudges.nudge(ctx, l, s)

@@ -78,10 +78,13 @@ type lender struct {
 	LoanRequest
 }
 
-// checkPast refuses if a replay may have changed this replica's state.
+// checkPast refuses if a replay or damage may have changed this replica's state.
 func (l lender) checkPast() error {
 	if found := l.life().Replay(); found != nil {
 		return engine.ErrConflict.Because("this replica lends no state: %s", found)
+	}
+	if s := l.stateVerdict().Standing(l.cfg.Self); s.Differs || s.Damaged {
+		return engine.ErrConflict.Because("this replica lends no state: a check has found fault with it")
 	}
 	return nil
 }

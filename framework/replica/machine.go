@@ -311,6 +311,12 @@ func (s *machineState) release(h *heldMachine) {
 	s.mu.Unlock()
 }
 
+// slowQuerier is implemented by machines in another process.
+type slowQuerier interface {
+	// SlowQuery names a query that has kept the machine from its other calls for so long, or returns "".
+	SlowQuery(lasted time.Duration) string
+}
+
 func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -190,5 +190,5 @@ func RemoveMachineData(replica string) error {
 
 // IsMachineData reports whether a name in a replica's directory is that of a machine's own data.
 func IsMachineData(name string) bool {
-	return strings.HasPrefix(name, machineDirPrefix) || strings.HasPrefix(name, trialDirPrefix)
+	return strings.HasPrefix(name, machineDirPrefix) || strings.HasPrefix(name, trialDirPrefix) || strings.HasPrefix(name, replacedDirPrefix)
 }

@@ -88,6 +88,21 @@ func (a *applier) logFindings(number uint64) {
 	}
 }
 
+// changeQuarantine executes a codec.ControlQuarantine or a codec.ControlReadmit.
+func (a *applier) changeQuarantine(kind codec.Control, id engine.NodeID, h *codec.Header, at engine.Position) {
+	if kind == codec.ControlQuarantine {
+		a.st.digests.Quarantine(id, a.st.number)
+	} else {
+		a.st.digests.StateWasRebuilt(id, timeOf(h))
+		a.st.digests.Readmit(id, a.st.number)
+		if id == a.cfg.Self {
+			a.audit.Readmit(at)
+			a.applyAudit()
+		}
+	}
+	a.applyQuarantine(at)
+}
+
 // applyQuarantine publishes the result of the comparisons, and starts or ends this
 // replica's quarantine. A quarantine does not end during a replay, because later entries
 // may start the quarantine again.

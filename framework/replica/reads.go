@@ -162,12 +162,6 @@ type batchQuerier interface {
 	QueryAsync(ctx context.Context, queries []fsm.Query, done func(i int, answer []byte, err error))
 }
 
-// slowQuerier is implemented by machines in another process.
-type slowQuerier interface {
-	// SlowQuery names a query that has kept the machine from its other calls for so long, or returns "".
-	SlowQuery(lasted time.Duration) string
-}
-
 // ask passes the queries to the machine. A query whose token names a later state waits for that
 // state, and delays no other.
 func (b *readBatch) ask() {
@@ -386,6 +380,8 @@ func (b *readBatch) checkAnswer(value []byte, err error, room int) error {
 		return engine.ErrUnsupported.Because("this group's machine answers no queries")
 	case errors.Is(err, fsm.ErrLost):
 		return engine.ErrMachineDown.Because("the machine was lost during the query: %v", err)
+	case errors.Is(err, fsm.ErrDamaged):
+		return b.g.a.metDamage(err)
 	case b.ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return engine.ErrDeadline.Because("the query did not end in time: %v", err)
 	}

@@ -21,7 +21,8 @@ import (
 // given function must call Group.TakeState on that replica. Rebuild quarantines the replica
 // first, so that it takes no snapshot of its old state. If Rebuild fails, the quarantine
 // remains until another call succeeds. If all members are quarantined, there is no better state, and
-// a rebuild of the leader accepts its own.
+// a rebuild of the leader accepts its own. A leader that is alone, or whose file is damaged, builds its
+// machine's file anew from its own snapshot and log.
 func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context.Context) error) error {
 	s := g.consensus.status()
 	switch _, member := s.Membership.Find(id); {
@@ -32,6 +33,8 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	case id == g.cfg.Self && allAreQuarantined(g.a.compared.Load(), s.Membership):
 		_, err := g.proposer.controlUnchecked(ctx, append([]byte{byte(codec.ControlReadmit)}, id...))
 		return err
+	case id == g.cfg.Self && g.mayRenew(&s):
+		return g.renew(ctx)
 	case id == g.cfg.Self:
 		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself: hand leadership over first, see 'diarchy group transfer'")
 	case !member:
@@ -80,10 +83,15 @@ func (g *Group) TakeState(ctx context.Context, fetch func(context.Context, io.Wr
 	if err := (stateTaker{g.a}).take(ctx, fetch); err != nil || g.StandsAside() {
 		return err
 	}
+	return g.awaitRebuilt(ctx)
+}
+
+// awaitRebuilt waits until the machine that follows a rebuild has caught up.
+func (g *Group) awaitRebuilt(ctx context.Context) error {
 	var now life.Phase
 	if err := g.awaitChange(ctx, func() bool {
 		now = g.a.life().Phase()
-		return now == life.Running || now == life.Down || now == life.Stopped
+		return now != life.Starting && now != life.Replaying
 	}); err != nil {
 		return engine.ErrDeadline.Because("the machine has not caught up yet: %v", err)
 	}
@@ -125,16 +133,22 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 	if err := t.consensus.storeSnapshot(ctx, at, bufio.NewReaderSize(f, 32<<10)); err != nil {
 		return fmt.Errorf("keep the state fetched: %w", err)
 	}
-	renewed := make(chan struct{})
-	t.ring.do(func(a *applier) {
-		if a != nil {
-			a.closeMachine(toRebuild, nil)
+	return t.startAnew(ctx, func(a *applier) error { return a.closeForRebuild(a.isFoundFaulty()) })
+}
+
+// startAnew returns when the applier has called a function that closes its machine.
+func (s *shared) startAnew(ctx context.Context, closeMachine func(*applier) error) error {
+	closed := make(chan error, 1)
+	s.ring.do(func(a *applier) {
+		if a == nil {
+			closed <- engine.ErrStopped
+			return
 		}
-		close(renewed)
+		closed <- closeMachine(a)
 	})
 	select {
-	case <-renewed:
-		return nil
+	case err := <-closed:
+		return err
 	case <-ctx.Done():
 		return engine.ErrDeadline.Because("the machine is busy: %v", ctx.Err())
 	}

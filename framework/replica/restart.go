@@ -85,6 +85,7 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 	a.closeHeir()
 	a.machine, a.opened = nil, withoutFuncs(a.opened)
 	a.captures.setHeld(false)
+	a.checker.reset()
 	a.closeHeld(a.state.detach())
 	if rule.dir == dirDropped || rule.dir == dirDroppedIfDurable && a.opened.Capabilities.Durable {
 		a.machineDirs.abandon(a.machineDir)()

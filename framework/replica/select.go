@@ -97,6 +97,8 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 	case limited.Err() != nil, errors.Is(err, context.DeadlineExceeded): // a retry would only cost the same again
 		err = engine.ErrInvalid.Because("the statement was ended after %s; none may take longer than %s, but one on a copy can: see 'diarchy backup sqlite'",
 			patience.Round(100*time.Millisecond), service.SelectTimeMax)
+	case errors.Is(err, fsm.ErrDamaged):
+		err = s.metDamage(err)
 	case errors.Is(err, fsm.ErrLost):
 		err = engine.ErrConflict.Because("the machine was lost during the statement, which is not repeated: %s", service.ValidText(err.Error()))
 	default:

@@ -107,11 +107,7 @@ func (a *applier) captureMachine(handover, pages bool) (fsm.Snapshot, error) {
 	if pages {
 		ctx = fsm.WithPages(ctx)
 	}
-	a.state.begin(time.Now(), a.at)
-	end := a.timeCapture()
-	s, err := a.machine.Snapshot(ctx)
-	a.state.end()
-	end(err == nil)
+	s, err := a.timedSnapshot(ctx)
 	switch {
 	case err == nil:
 		return &judgedSnapshot{Snapshot: s, replica: a.shared, at: a.at, lull: a.lull(), handover: handover, took: a.captures.took()}, nil
@@ -122,6 +118,16 @@ func (a *applier) captureMachine(handover, pages bool) (fsm.Snapshot, error) {
 	}
 	defer a.machineLost(lostIn("snapshot", err))
 	return nil, a.snapshotFailed(a.at, err, true)
+}
+
+// timedSnapshot is the call into the machine.
+func (a *applier) timedSnapshot(ctx context.Context) (fsm.Snapshot, error) {
+	a.state.begin(time.Now(), a.at)
+	end := a.timeCapture()
+	s, err := a.machine.Snapshot(ctx)
+	a.state.end()
+	end(err == nil)
+	return s, err
 }
 
 // sessionResultsMax limits the total size of the command results in a snapshot. A replica

@@ -156,6 +156,7 @@ func TestTakeoverIsRepeatedFromAnOlderSnapshot(t *testing.T) {
 		h.must(h.commit("2"))
 		h.count()
 		want := h.state()
+		synctest.Wait() // the old version is closed in the background
 		h.restart()
 		h.expectCalls("1 offer, 2 open, 2 survey, 2 prepare, 2 invariant, 2 commit, 2 move in, 1 close, 2 close, " +
 			"1 open, 1 restore, 1 offer, 2 open, 2 survey, 2 prepare, 2 commit, 2 move in, 1 close")

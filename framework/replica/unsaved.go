@@ -97,6 +97,9 @@ func (s *shared) snapshotFailed(at engine.Position, cause error, fatal bool) err
 	}
 	s.changed()
 	s.ring.notify() // the applier must wake up for the next try
+	if errors.Is(cause, fsm.ErrDamaged) {
+		return s.metDamage(cause)
+	}
 	return f.refusal(s.cfg.Identity.Name)
 }
 

@@ -25,6 +25,8 @@ type Standing struct {
 	// majority. The replica is then quarantined. Differs is 0 if the replica is not
 	// quarantined.
 	Differs uint64 `json:"differs,omitempty"`
+	// Cause is StateDiffers or StateDamaged if a check of the states has quarantined the replica.
+	Cause StateOutcome `json:"cause,omitempty"`
 	// Disputed is a command after which the digests differed, and none of them had a majority.
 	// Digest is this replica's digest after that command.
 	Disputed uint64 `json:"disputed,omitempty"`
@@ -49,6 +51,8 @@ type DigestReport struct {
 	Right     uint64        `json:"right,omitempty"`
 	Points    []DigestPoint `json:"points,omitempty"`
 	Standings []Standing    `json:"standings,omitempty"`
+	// States is zero until the first check of the whole states.
+	States StateVerdict `json:"states,omitzero"`
 }
 
 // Standing returns a replica's standing, or nil if the replica was never compared.
@@ -98,6 +102,7 @@ func (d *DigestReport) DigestAt(number uint64) (digest uint64, ok bool) {
 func (d *DigestReport) Clone() *DigestReport {
 	c := *d
 	c.Points, c.Standings = slices.Clone(d.Points), slices.Clone(d.Standings)
+	c.States.Standings = slices.Clone(d.States.Standings)
 	return &c
 }
 
@@ -110,6 +115,12 @@ const DriftHint = ". 'diarchy plugin verify' finds out what the machine depends 
 
 // String says why the replica is quarantined.
 func (s *Standing) String() string {
+	switch s.Cause {
+	case StateDiffers:
+		return fmt.Sprintf("its state differs from the majority's after command %d; see 'diarchy group rebuild'", s.Differs)
+	case StateDamaged:
+		return "its machine's file is damaged, and another replica's is sound; see 'diarchy group rebuild'"
+	}
 	return fmt.Sprintf("its results differ from the majority's at command %d%s; see 'diarchy group rebuild'%s", s.Differs, s.AgreedUntil(), DriftHint)
 }
 

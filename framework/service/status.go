@@ -96,6 +96,8 @@ type ReplicaStatus struct {
 	Capture CaptureStatus `json:"capture,omitzero"`
 	// Digests is nil until the machine has started.
 	Digests *DigestReport `json:"digests,omitempty"`
+	// States is the replica's own part in the checks of the whole states. Their verdict is in Digests.
+	States StateStatus `json:"states,omitzero"`
 	// Skipped are the numbers of the newest commands that were not executed, because the group
 	// or an operator decided to skip them.
 	Skipped []uint64 `json:"skipped,omitempty"`

@@ -116,6 +116,8 @@ const (
 	LateTimers = 6
 	// Untouched: a deployed program may have the signature of a security key that nobody has touched.
 	Untouched = 6
+	// StateChecks: the log has checks of the replicas' whole states, and snapshots have their verdict.
+	StateChecks = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

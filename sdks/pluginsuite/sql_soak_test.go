@@ -97,7 +97,8 @@ func whileBanksWork(t *testing.T, nodes *dev.Cluster, groups []string, disturb f
 }
 
 // startBanks configures the plugin "probe" with the first migrations, and "probe@1", "probe@2" and so on with the others.
-func startBanks(t *testing.T, probe string, engines []string, versions ...all) *dev.Cluster {
+// The name of each group begins with its engine.
+func startBanks(t *testing.T, probe string, groups []string, versions ...all) *dev.Cluster {
 	binary := filepath.Join(t.TempDir(), "diarchy")
 	check(t, program.Diarchy(binary))
 	sum, err := filehash.SHA256(probe)
@@ -108,8 +109,9 @@ func startBanks(t *testing.T, probe string, engines []string, versions ...all) *
 		label := strings.TrimSuffix(fmt.Sprint("probe@", i), "@0")
 		blocks += fmt.Sprintf("plugin %q {\n path = %q\n sha256 = %q\n env = { %s = %q }\n}\n", label, probe, sum, name, value)
 	}
-	for _, engine := range engines {
-		blocks += fmt.Sprintf("group %q {\n engine = %q\n machine = \"plugin:probe\"\n replicas = 3\n}\n", engine, engine)
+	for _, group := range groups {
+		engine, _, _ := strings.Cut(group, "-")
+		blocks += fmt.Sprintf("group %q {\n engine = %q\n machine = \"plugin:probe\"\n replicas = 3\n}\n", group, engine)
 	}
 	nodes, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: shortDir(t), Nodes: 3, Blocks: blocks, AnyPorts: true})
 	check(t, err)

@@ -24,8 +24,9 @@ func Telltale() []byte { return kv.Delete("telltale") }
 // installed is a node's build for a group.
 type installed struct {
 	build    Build
-	rewrote  bool // its newest machine has given Telltale another result
-	captures int  // of all its machines
+	rewrote  bool     // its newest machine has given Telltale another result
+	serving  *Machine // the newest
+	captures int      // of all its machines
 }
 
 // Install sets the build of a group's machines on a node, which must not run.

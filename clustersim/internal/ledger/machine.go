@@ -40,8 +40,9 @@ func VersionOf(machine string) string {
 // begin with the serial number of their entry, and the states of its sides.
 type Machine struct {
 	*kv.Machine
-	// Past may be set before the machine is opened.
-	Past Past
+	// Past and Checks may be set before the machine is opened.
+	Past   Past
+	Checks Checks
 
 	sides                sides
 	l                    *Ledger
@@ -54,6 +55,7 @@ type Machine struct {
 	history  *history // nil until the machine serves
 	traced   *Entry   // the trace has the machine's way up to here
 	tracedAt time.Time
+	rot      Rot
 }
 
 // Factory makes the machines of a process. What they are given counts only while it is alive.
@@ -85,6 +87,9 @@ func (m *Machine) record(f func()) {
 func (m *Machine) Open(ctx context.Context) (fsm.Opened, error) {
 	o, err := m.Machine.Open(ctx)
 	o.Process = &fsm.Process{SHA256: string(m.Build())}
+	if o.Capabilities.CanonicalSnapshots = m.Checks.Hashes; m.Checks.File {
+		o.CheckFile = m.checkFile
+	}
 	if o.Version = m.version; m.version == versions[BrokenMachine] {
 		o.Invariant = func(context.Context, fsm.Step) error { return errors.New("it never holds") }
 	}
@@ -98,6 +103,7 @@ func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
 		if m.version == versions[BrokenMachine] {
 			m.l.fail(Agree, "%s serves, although its invariant is broken", m)
 		}
+		m.installed.serving = m
 		m.history = m.l.enter(m, group, m.Past.Of(id))
 		m.l.place(m)
 	})
@@ -156,7 +162,7 @@ func (l *Ledger) flush() {
 // Snapshot implements fsm.Machine.
 func (m *Machine) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	m.spendCapture(ctx)
-	sides, err := m.sides.save(ctx)
+	sides, err := m.sides.save(ctx, m.hasRot(RotInState))
 	if err != nil {
 		return nil, err
 	}

@@ -81,10 +81,11 @@ func (s *sides) apply(ctx context.Context, b fsm.Batch, results []fsm.Result) (e
 type savedSides struct {
 	States [2][]byte
 	Due    [3]int64
+	Rotten bool // it only changes the bytes
 }
 
-func (s *sides) save(ctx context.Context) ([]byte, error) {
-	saved := savedSides{Due: s.due}
+func (s *sides) save(ctx context.Context, rotten bool) ([]byte, error) {
+	saved := savedSides{Due: s.due, Rotten: rotten}
 	for i, m := range s.machines[1:] {
 		snapshot, err := m.Snapshot(ctx)
 		if err != nil {

@@ -150,7 +150,7 @@ func (m *mending) isWell(s *pb.GroupStatusResponse) error {
 // choice, and a group's time stays ahead after a leader's clock was.
 func problems(s *pb.GroupStatusResponse) []string {
 	return slices.DeleteFunc(slices.Clone(s.GetProblems()), func(p string) bool {
-		return isPlacementNote(s, p) || strings.Contains(p, "an even number") ||
+		return isPlacementNote(s, p) || strings.Contains(p, "an even number") || strings.Contains(p, " was rebuilt at ") ||
 			strings.Contains(p, "behind the group's time") && !strings.Contains(p, "at risk")
 	})
 }

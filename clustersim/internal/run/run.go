@@ -37,8 +37,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
 		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(),
-		operator.TakeoverKinds(),
-		operator.SiteKinds(o), planted)
+		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -51,7 +50,7 @@ func Counters() []string {
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
 	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried, operator.CapturesTried)
-	names = append(names, operator.LoanTried)
+	names = append(names, operator.LoanTried, operator.RotTried)
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
@@ -105,6 +104,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 	}
 	for _, part := range []func(){
 		func() { plant(w, all) },
+		op.ChooseChecks,
 		op.Install,
 		users.Start,
 		func() { takeSteps(w, all) },
@@ -112,6 +112,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Mend,
 		op.Rewind,
 		op.Diverge,
+		op.Rot,
 		op.Spoil,
 		op.Capture,
 		op.Overlap,

@@ -34,6 +34,9 @@ var (
 // Judge checks what a node says about itself: in its log, its status, or the error with which it exits.
 func (c *Computer) Judge(text string) {
 	switch w := c.w; {
+	case verdictOnState.MatchString(text):
+		w.judgeVerdict(c, text)
+	case strings.Contains(text, ledger.RotFinding):
 	case strings.Contains(text, "replica quarantined") && w.isRebuilt(groupOf(text)):
 	case strings.Contains(text, "is halted before") && groupOf(text) == BrittleGroup: // the operator judges that
 	case strings.Contains(text, "past has changed") && w.isRebuilt(groupOf(text)):

@@ -27,7 +27,7 @@ func (w *World) machines(p *Process, group, name string) (fsm.Factory, error) {
 	return func(ctx context.Context) (fsm.Machine, error) {
 		made, err := factory(ctx)
 		m := made.(*ledger.Machine)
-		m.Past = p.past
+		m.Past, m.Checks = p.past, w.Checks
 		if w.Plan.Setup.PluginDelay == 0 {
 			return m, err
 		}

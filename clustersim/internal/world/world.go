@@ -55,6 +55,8 @@ type World struct {
 	SpoilLate func(*Computer, fsm.Late) fsm.Late
 	// Machines makes the machines of all other groups. A planted fault may wrap it before a node starts.
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
+	// Checks is given to those machines. It is set before a node starts.
+	Checks ledger.Checks
 	// Signers are those of all nodes. A planted fault may change them before a node starts.
 	Signers programs.Signers
 	// GuestAllowed adds the key Guest to them.
@@ -63,6 +65,7 @@ type World struct {
 	InSwitch SwitchFault
 
 	rebuilt  sync.Map // the names of groups
+	rotten   sync.Map // the name of a node, by group
 	mu       sync.Mutex
 	counters map[string]int
 	failures []string // the checks that have failed

@@ -6,6 +6,8 @@
 package donor
 
 import (
+	"strings"
+
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -56,4 +58,18 @@ func CheckRebuild(group string, leader, target *service.MachineStatus) error {
 	return engine.ErrConflict.Because("that replica may have the last state that was acknowledged, and the leader's is in doubt: %s. "+
 		"Let a replica without such a finding lead, or declare the leader's state right with 'diarchy group accept %s'; nothing was changed",
 		found, group)
+}
+
+// DiesOfDamage reports whether a machine is down or halted because its database is damaged. It knows SQLite's own words, which
+// the libraries of all languages and releases pass on.
+func DiesOfDamage(m *service.MachineStatus) bool {
+	var cause string
+	if m.Halted != nil {
+		cause = m.Halted.Cause
+	}
+	if m.State == "down" || m.State == "halted" {
+		cause += "\n" + m.Err
+	}
+	return strings.Contains(cause, "file is not a database") || strings.Contains(cause, "database disk image is malformed") ||
+		strings.Contains(cause, "malformed database schema")
 }

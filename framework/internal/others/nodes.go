@@ -192,6 +192,16 @@ func (o *Nodes) TakeState(ctx context.Context, g *replica.Group, group engine.UU
 	})
 }
 
+// SendState implements GroupConfig.SendState.
+func (o *Nodes) SendState(ctx context.Context, group engine.UUID, to engine.NodeID) error {
+	p, err := o.Peers.Get(to)
+	if err != nil {
+		return err
+	}
+	_, err = p.Bulk.TakeState(ctx, &peerpb.TakeStateRequest{Group: group[:]})
+	return p.CallError(err, false, false)
+}
+
 // Borrow implements GroupConfig.Borrow.
 func (o *Nodes) Borrow(ctx context.Context, group engine.UUID, from engine.NodeID, q replica.LoanRequest, w io.Writer) (loan replica.Loan, err error) {
 	p, err := o.Peers.Get(from)

@@ -60,10 +60,13 @@ var faults = map[string]string{
 // Names returns the machines' names, sorted.
 func Names() []string { return slices.Sorted(maps.Keys(faults)) }
 
-// New returns the machine with the given name, which must be Overdue or one of Names.
+// New returns the machine with the given name, which must be Overdue, SoundFile, DamagedFile or one of Names.
 func New(name string) fsm.Machine {
 	if name == Overdue {
 		return overdue{}
+	}
+	if name == SoundFile || name == DamagedFile {
+		return checked{damaged: name == DamagedFile}
 	}
 	if _, ok := faults[name]; !ok {
 		panic(fmt.Sprintf("planted: no machine %q; there are %v", name, Names()))

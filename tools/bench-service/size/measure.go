@@ -29,6 +29,7 @@ const (
 // A row is one line of the table.
 type row struct {
 	waitOfThree, waitOfOne, restart, upgrade time.Duration
+	waitInCheck, check                       time.Duration
 	memory, peak, upgradeDisk                int64
 	deploys                                  [3]time.Duration // on SQLite
 }
@@ -136,9 +137,31 @@ func (g *group) awaitSnapshotsAndBackUp(ctx context.Context) error {
 func (r *row) measureThree(ctx context.Context, g *group) (err error) {
 	r.waitOfThree, err = g.longestWrite(ctx, snapshotEntries, g.awaitSnapshotsAndBackUp)
 	if err == nil && g.isSQL {
+		r.waitInCheck, err = g.longestWrite(ctx, 0, func(ctx context.Context) (err error) {
+			r.check, err = g.checkStates(ctx)
+			return err
+		})
+	}
+	if err == nil && g.isSQL {
 		err = r.measureDeploys(ctx, g)
 	}
 	return err
+}
+
+// checkStates returns how long a check of all replicas takes. The first call may also wait for a check that is open.
+func (g *group) checkStates(ctx context.Context) (took time.Duration, _ error) {
+	for range 2 {
+		began := time.Now()
+		found, err := g.CheckStates(ctx)
+		if err != nil {
+			return 0, err
+		}
+		if slices.ContainsFunc(found.GetReplicas(), func(r *pb.CheckedReplica) bool { return r.GetOutcome() != "agrees" }) {
+			return 0, fmt.Errorf("not all replicas agree: %v", found.GetReplicas())
+		}
+		took = time.Since(began)
+	}
+	return took, nil
 }
 
 // measureOne has the figures that several replicas would falsify, because they share this computer's processors.

@@ -59,8 +59,8 @@ func sqlEdits(language string) []fill {
 // runSQL prints the table for machines on SQLite. Its sizes are megabytes of rows.
 func (b *bench) runSQL(ctx context.Context, languages, sizes []string) error {
 	fmt.Println("| Language | Rows, MB | Longest write, 3 replicas | Longest write, 1 replica | Memory at its peak, MiB | Restart |" +
-		" Deploy: no step | a column | an index | More disk in a deploy, MB |")
-	fmt.Println("|---|---|---|---|---|---|---|---|---|---|")
+		" Deploy: no step | a column | an index | More disk in a deploy, MB | Check of 3 replicas | Longest write in it |")
+	fmt.Println("|---|---|---|---|---|---|---|---|---|---|---|---|")
 	for _, language := range languages {
 		edits := sqlEdits(language)
 		if edits == nil {
@@ -80,9 +80,10 @@ func (b *bench) runSQL(ctx context.Context, languages, sizes []string) error {
 			if err != nil {
 				return fmt.Errorf("%s with %d MB: %w", language, megabytes, err)
 			}
-			fmt.Printf("| %s | %d | %.2f s | %.2f s | %d | %.1f s | %.2f s | %.2f s | %.2f s | %d |\n", language, megabytes,
+			fmt.Printf("| %s | %d | %.2f s | %.2f s | %d | %.1f s | %.2f s | %.2f s | %.2f s | %d | %.1f s | %.2f s |\n", language, megabytes,
 				r.waitOfThree.Seconds(), r.waitOfOne.Seconds(), r.peak>>20, r.restart.Seconds(),
-				r.deploys[0].Seconds(), r.deploys[1].Seconds(), r.deploys[2].Seconds(), r.upgradeDisk/1e6)
+				r.deploys[0].Seconds(), r.deploys[1].Seconds(), r.deploys[2].Seconds(), r.upgradeDisk/1e6,
+				r.check.Seconds(), r.waitInCheck.Seconds())
 		}
 	}
 	return nil

@@ -29,6 +29,8 @@ const (
 	ControlGiveUp         Control = 17 // body: 16 bytes session id, uvarint number of the call, 8 bytes owner unless it is zero; proposed only at level.Callers or higher
 	ControlHandoverNote   Control = 18 // body: see poison.HandoverNote; proposed only at level.HandoverNotes or higher
 	ControlRestoreTried   Control = 19 // body: see Restore; proposed only at level.TriedOn or higher
+	ControlCheckStates    Control = 20 // body: none; proposed only at level.StateChecks or higher
+	ControlStateResults   Control = 21 // body: see digests.Results; proposed only at level.StateChecks or higher
 	ControlRevert         Control = 24 // body: see Restore; proposed only at level.Reverts or higher
 )
 

@@ -13,6 +13,8 @@
 //
 // The digests in the log also tell whether a replay has the results that the commands first had (audit.go).
 //
+// Less often, the replicas compare hashes of their whole states, and check their files (states.go, states_next.go).
+//
 // The package only computes. It asks no replica and closes no gate: compare.go, quarantine.go and builds.go in package replica do.
 // Its verdicts on divergence depend on the log alone, so all replicas reach the same. Read digests.go first.
 package digests

@@ -58,7 +58,8 @@ func (ls *Table) noteControl(e *engine.Entry) {
 	switch kind, d := codec.ControlOf(e); kind {
 	case codec.ControlOpenSession: // it evicts only sessions without a timeout
 	case codec.ControlTick, codec.ControlUpgrade, codec.ControlUpgradeOutcome, codec.ControlDecision, codec.ControlCompare, codec.ControlQuarantine, codec.ControlReadmit,
-		codec.ControlRaiseLevel, codec.ControlQuota, codec.ControlGiveUp, codec.ControlHandoverNote:
+		codec.ControlRaiseLevel, codec.ControlQuota, codec.ControlGiveUp, codec.ControlHandoverNote,
+		codec.ControlCheckStates, codec.ControlStateResults:
 	case codec.ControlCloseSession:
 		var id service.SessionID
 		copy(id[:], d.Take(len(id)))

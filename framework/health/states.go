@@ -1,0 +1,103 @@
+package health
+
+import (
+	"cmp"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/internal/donor"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// missesWarnMin is how many checks of the states in a row must have failed. Their pauses add up to about four minutes.
+const missesWarnMin = 7
+
+const renewAdvice = "; '%s' builds the file anew from the replica's snapshot and log"
+
+// damageOf returns what a replica says of damage in its machine's file, or "".
+func damageOf(r *service.ReplicaStatus) string {
+	return cmp.Or(r.States.Result.Finding, r.States.Damage)
+}
+
+// checkStates describes the verdict on the replicas' whole states and files.
+func (e *examination) checkStates(leader *Report) {
+	d := leader.Status.Digests
+	if d == nil {
+		return
+	}
+	var differing, damaged []*service.ReplicaStatus
+	for _, m := range e.Membership.Members {
+		r, found := Of(e.GroupStatus, m.ID), d.States.Standing(m.ID)
+		mended := found.IsNewlyMended(leader.Status.Clock)
+		switch s := d.Standing(m.ID); {
+		case s != nil && s.Cause != "":
+			e.addQuarantine(r, s, mended, d.States.Standing(leader.Status.Node).Vouched)
+		case d.Quarantined(m.ID), donor.DiesOfDamage(&r.Machine): // these have a problem already
+		case found.Damaged || damageOf(r) != "":
+			damaged = append(damaged, r)
+		case found.Differs:
+			differing = append(differing, r)
+		case mended:
+			e.add(service.Note, "mended", r.Name, "replica %s was rebuilt at %s, because its state differed or its file was damaged: "+
+				"test its disk and memory. Its former files, if it had any, are in its directory as replaced-*",
+				r.Name, found.MendedAt.UTC().Format(time.RFC3339))
+		}
+	}
+	e.addDamage(damaged)
+	if len(differing) > 0 {
+		e.add(service.Critical, "states-differ", "", "the whole state of %s differs from other replicas', and no majority with the same "+
+			"build and without a finding decides: none is quarantined; see 'diarchy group rebuild'%s",
+			namesOf(differing), service.DriftHint).Command = "diarchy group rebuild --help"
+	}
+	if d.States.Misses >= missesWarnMin && leader.Status.States.Checkable {
+		p := e.add(service.Warning, "states-unchecked", "", "the last %d checks of the replicas' states were not completed", d.States.Misses)
+		for i := range e.Replicas {
+			if r := &e.Replicas[i]; r.States.Result.Err != "" {
+				p.Text += "; on " + r.Name + ": " + r.States.Result.Err
+			}
+		}
+		advise(p, "; '%s' tries again now", e.command("check"))
+	}
+}
+
+func (e *examination) addQuarantine(r *service.ReplicaStatus, s *service.Standing, mended, vouched bool) {
+	p := e.add(service.Critical, "quarantined", r.Name, "replica %s is quarantined: %s", r.Name, s)
+	p.Command = e.command("rebuild", r.Name)
+	if found := damageOf(r); found != "" {
+		p.Text += ". The machine says: " + found
+	}
+	switch {
+	case mended:
+		p.Text += ". It was rebuilt less than a day ago, so that is not repeated by itself yet: test its disk and memory"
+	case vouched:
+		p.Text += ". The leader rebuilds it by itself"
+	default:
+		p.Text += ". It is rebuilt by itself once a majority of the voters has agreed on a state"
+	}
+}
+
+// addDamage describes the replicas that serve on with a damaged file.
+func (e *examination) addDamage(damaged []*service.ReplicaStatus) {
+	const unknown = "its last check has failed"
+	if len(damaged) > 1 && len(damaged) == len(e.Membership.Members) {
+		e.add(service.Warning, "data-inconsistent", "", "the machine's file fails its check on every replica, so the data is at fault, "+
+			"and no disk: %s; mend the rows with a command or a migration, and run '%s'", cmp.Or(damageOf(damaged[0]), unknown), e.command("check"))
+		return
+	}
+	for _, r := range damaged {
+		p := e.add(service.Warning, "file-damaged", r.Name,
+			"the machine's file on replica %s is damaged: %s", r.Name, cmp.Or(damageOf(r), unknown))
+		if len(e.Membership.Members) == 1 {
+			advise(p, renewAdvice, e.command("rebuild", r.Name))
+		} else {
+			mention(p, "; it serves until another replica has passed the same check, which '%s' makes now", e.command("check"))
+		}
+	}
+}
+
+func namesOf(replicas []*service.ReplicaStatus) string {
+	var names []string
+	for _, r := range replicas {
+		names = append(names, r.Name)
+	}
+	return series(names, "and")
+}

@@ -1,0 +1,136 @@
+package replica
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/donor"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// A rebuild for a fault that a check has found keeps the machine's directory, in case the verdict was wrong. Its new name
+// is this prefix and the time. A replica has one such directory at most, and never reads it.
+const (
+	replacedDirPrefix = "replaced-"
+	replacedDirTime   = "20060102T150405Z"
+)
+
+// isFoundFaulty reports whether a check has quarantined this replica, or would if its machine ran.
+func (a *applier) isFoundFaulty() bool {
+	s := a.st.digests.Standing(a.cfg.Self)
+	return s != nil && s.Cause != "" || a.diesOfDamage()
+}
+
+func (s *shared) diesOfDamage() bool {
+	m := s.state.status(s.cfg.MachineStallAfter)
+	return donor.DiesOfDamage(&m)
+}
+
+// closeForRebuild closes the machine, so that the next starts from the snapshot in an empty directory.
+func (a *applier) closeForRebuild(keepsFiles bool) error {
+	if keepsFiles && a.machineDir != "" && !a.life().MustStandAside() {
+		a.closeMachine(toLoad, nil)
+		if err := a.keepMachineDir(); err != nil {
+			return fmt.Errorf("keep the machine's files: %w", err)
+		}
+	}
+	a.closeMachine(toRebuild, nil)
+	return nil
+}
+
+// keepMachineDir renames the directory of a closed machine. A directory that was kept within the last day stays instead:
+// a rebuild that is repeated must not replace it by its own half-done work.
+func (a *applier) keepMachineDir() error {
+	if files, err := a.home.fs.List(a.machineDir); errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0 {
+		return nil
+	}
+	earlier, err := listMachineDirs(a.home, replacedDirPrefix)
+	if err != nil {
+		return err
+	}
+	now := a.cfg.Now().UTC()
+	for _, dir := range earlier {
+		at, err := time.Parse(replacedDirTime, strings.TrimPrefix(filepath.Base(dir), replacedDirPrefix))
+		if err == nil && now.Sub(at).Abs() < service.MendEvery {
+			return nil
+		}
+	}
+	kept := a.home.path(replacedDirPrefix + now.Format(replacedDirTime))
+	if err := a.home.fs.Rename(a.machineDir, kept); err != nil {
+		return err
+	}
+	a.log.Warn("the machine's former files are kept until you delete them", "dir", kept)
+	err = a.home.fs.SyncDir(a.home.dir)
+	for _, dir := range earlier {
+		err = errors.Join(err, a.home.fs.RemoveAll(dir))
+	}
+	if err != nil {
+		a.log.Warn("remove the files that an earlier rebuild has kept", "err", err)
+	}
+	return nil
+}
+
+// mayRenew reports whether a leader has a file to build anew, and no reason to prefer another replica's state.
+func (g *Group) mayRenew(s *engine.Status) bool {
+	opened, _ := g.a.state.openedAs()
+	if len(s.Membership.Members) == 1 {
+		return opened.Capabilities.Durable || g.a.diesOfDamage()
+	}
+	return g.a.stateVerdict().Standing(g.cfg.Self).Damaged && !g.a.isDistrusted()
+}
+
+// renew builds the machine's file anew from this replica's own snapshot and log, and has it checked.
+func (g *Group) renew(ctx context.Context) error {
+	ctx, cancel := g.a.whileOpen(ctx)
+	defer cancel()
+	if err := g.a.restartWithoutFile(ctx); err != nil {
+		return err
+	}
+	if err := g.awaitRebuilt(ctx); err != nil {
+		return err
+	}
+	if _, err := g.CheckStates(ctx); err != nil && !errors.Is(err, engine.ErrUnsupported) {
+		g.cfg.Logger.Warn("the new file has not been checked yet", "err", err)
+	}
+	return nil
+}
+
+func (m *member) restartWithoutFile(ctx context.Context) error {
+	hold, err := m.captures.reserve(ctx, forRebuild) // no snapshot of the old file from here on
+	if err != nil {
+		return err
+	}
+	defer hold.Release()
+	if err := m.checkOwnPast(ctx); err != nil {
+		return engine.ErrConflict.Because("the replica's snapshot and log cannot replace the machine's file: %v; "+
+			"restore a backup instead; nothing was changed", err)
+	}
+	return m.startAnew(ctx, func(a *applier) error {
+		if a.diesOfDamage() && a.life().Halt() != nil { // the command was not to blame
+			defer a.clearHalt()
+		}
+		return a.closeForRebuild(true)
+	})
+}
+
+// checkOwnPast reads the newest snapshot and the log after it.
+func (m *member) checkOwnPast(ctx context.Context) error {
+	at, r, err := m.consensus.openSnapshot()
+	if err == nil {
+		defer r.Close()
+		err = statefile.CheckPayload(r, statefile.Within(ctx, io.Discard))
+	}
+	if err != nil && !errors.Is(err, engine.ErrNoSnapshot) {
+		return err
+	}
+	_, err = m.source.scan(at+1, func(*engine.Entry) bool { return ctx.Err() == nil })
+	return errors.Join(err, ctx.Err())
+}

@@ -1,0 +1,425 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"sync"
+	"time"
+
+	"github.com/cespare/xxhash/v2"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// This file is a replica's own part in the checks of the whole states. The leader's is in states_lead.go, the decisions are
+// in package digests, and DESIGN.md says why they are safe.
+
+// A stateChecker knows what the present machine has found, and runs one check at a time. It is safe for concurrent use.
+type stateChecker struct {
+	enabled bool // set once, before the applier starts; a Playback checks nothing
+
+	mu          sync.Mutex
+	job         *checkJob // nil once its goroutine has ended
+	result      service.StateResult
+	damage      string
+	damagedFrom time.Time // when this machine first met damage
+}
+
+// A checkJob is one replica's work on one check.
+type checkJob struct {
+	at     engine.Position
+	ctx    context.Context // ends when the result is no longer wanted
+	cancel context.CancelFunc
+	ended  chan struct{}
+}
+
+// begin returns a new job, or nil if the last has not ended. So a machine that hangs collects only one.
+func (c *stateChecker) begin(ctx context.Context, at engine.Position) *checkJob {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.job != nil {
+		return nil
+	}
+	c.job = &checkJob{at: at, ended: make(chan struct{})}
+	c.job.ctx, c.job.cancel = context.WithCancel(ctx)
+	return c.job
+}
+
+// end keeps a job's result, unless the job was stopped.
+func (c *stateChecker) end(j *checkJob, found service.StateResult) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if j.ctx.Err() == nil {
+		if c.result = found; found.Err == "" || found.Finding != "" {
+			c.damage = ""
+		}
+	}
+	j.cancel()
+	close(j.ended)
+	c.job = nil
+}
+
+// stop makes the job end soon, without a result. It returns the job, or nil if there is none.
+func (c *stateChecker) stop() *checkJob {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.job != nil {
+		c.job.cancel()
+	}
+	return c.job
+}
+
+// reset is called before a machine is closed: what was found of it says nothing of the next.
+func (c *stateChecker) reset() {
+	c.stop()
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.result, c.damage, c.damagedFrom = service.StateResult{}, "", time.Time{}
+}
+
+// noteDamage returns for how long the machine has been meeting damage, and whether the status has changed.
+func (c *stateChecker) noteDamage(text string) (lasted time.Duration, isNew bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.damagedFrom.IsZero() {
+		c.damagedFrom = time.Now()
+	}
+	if isNew = c.damage == ""; isNew {
+		c.damage = text
+	}
+	return time.Since(c.damagedFrom), isNew
+}
+
+func (c *stateChecker) status() service.StateStatus {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	s := service.StateStatus{Result: c.result, Damage: c.damage}
+	if c.job != nil && c.job.ctx.Err() == nil {
+		s.Checking = c.job.at
+	}
+	return s
+}
+
+func (s *shared) stateStatus(es *engine.Status) service.StateStatus {
+	status := s.checker.status()
+	status.Checkable = s.whyNotCheckable(es) == nil
+	return status
+}
+
+// stateVerdict returns the newest verdict, which must not be modified.
+func (s *shared) stateVerdict() *service.StateVerdict {
+	if r := s.compared.Load(); r != nil {
+		return &r.States
+	}
+	return new(service.StateVerdict)
+}
+
+var (
+	errCheckNeedsMachine = engine.ErrMachineDown.Because("this replica's machine does not run, or is quarantined")
+	errCheckNotPromised  = engine.ErrUnsupported.Because(
+		"the machine does not promise equal snapshots for equal states, and has no file to check")
+	errCheckAlone  = engine.ErrUnsupported.Because("the group has no second replica to compare, and its machine has no file to check")
+	errCheckPauses = engine.ErrUnsupported.Because(
+		"commands would wait for the check: the machine takes %s or more to capture its state", health.LongCapture)
+	errCheckUnsaved = engine.ErrConflict.Because("the machine cannot write its state")
+	errCheckNoRoom  = engine.ErrNoRoom.Because("a check takes memory or disk, and the node is short of that")
+)
+
+// whyNotCheckable returns nil if this replica takes part in checks now.
+func (s *shared) whyNotCheckable(es *engine.Status) error {
+	opened, _ := s.state.openedAs()
+	switch {
+	case !s.checker.enabled || !s.life().IsSound():
+		return errCheckNeedsMachine
+	case s.lacksRoomToCheck(&opened.Capabilities):
+		return errCheckNoRoom
+	case opened.CheckFile != nil:
+		return nil
+	}
+	return s.whyNotHashed(&opened.Capabilities, es)
+}
+
+func (s *shared) whyNotHashed(can *fsm.Capabilities, es *engine.Status) error {
+	switch {
+	case !can.CanonicalSnapshots:
+		return errCheckNotPromised
+	case len(es.Membership.Members) < 2:
+		return errCheckAlone
+	case can.SQL: // it captures by beginning to read
+		return nil
+	case s.captures.areLong(): // all replicas capture at once, so no follower could spare the leader
+		return errCheckPauses
+	case s.snapshotsFail():
+		return errCheckUnsaved
+	}
+	return nil
+}
+
+// lacksRoomToCheck knows that a database cannot reuse its write-ahead log during a read, and that others copy their state.
+func (s *shared) lacksRoomToCheck(can *fsm.Capabilities) bool {
+	if can.SQL {
+		return s.cfg.shortOf(service.Disk)()
+	}
+	return s.cfg.shortOf(service.Memory)()
+}
+
+func timeOf(h *codec.Header) time.Time { return time.Unix(0, h.Time).UTC() }
+
+// openCheck executes a codec.ControlCheckStates. It only captures the state: the rest runs beside later commands. A replay
+// leaves the checks of the past out.
+func (a *applier) openCheck(h *codec.Header, d *codec.Decoder, at engine.Position) error {
+	if !d.Ended() {
+		return unknownEntry(at, errUnknownControl)
+	}
+	if !a.st.digests.OpenCheck(service.StateCheck{At: at, Number: a.st.number, Time: timeOf(h)}) {
+		return nil
+	}
+	a.publishVerdict(at)
+	es := a.source.status()
+	if at <= a.machineStoredTo || a.whyNotCheckable(&es) != nil {
+		return nil
+	}
+	job := a.checker.begin(a.ctx, at)
+	if job == nil {
+		return nil
+	}
+	run := &checkRun{replica: a.shared, job: job, can: a.opened.Capabilities, checkFile: a.opened.CheckFile, began: time.Now()}
+	if a.whyNotHashed(&run.can, &es) == nil {
+		if err := a.captureFor(run); err != nil {
+			job.cancel()
+			a.checker.end(job, service.StateResult{})
+			return err
+		}
+	}
+	a.closing.Go(run.finish)
+	return nil
+}
+
+// captureFor gives a check the state to hash, or a reason why there is none. An error means that the machine is lost.
+// A database's capture is only a reader, so it does not keep snapshots and backups from the slot for minutes.
+func (a *applier) captureFor(run *checkRun) error {
+	release := func() {}
+	if !run.can.SQL {
+		hold := a.captures.tryReserve(forHash)
+		if hold == nil {
+			run.note(errors.New("another state was being written"))
+			return nil
+		}
+		release = func() {
+			hold.Release()
+			a.ring.notify() // a snapshot may have waited for the slot
+		}
+	}
+	state, err := a.timedSnapshot(a.ctx)
+	if err == nil {
+		run.state, run.release = state, release
+		return nil
+	}
+	release()
+	run.note(err)
+	if errors.Is(err, fsm.ErrUnsupported) {
+		return nil
+	}
+	fatal := !errors.Is(err, fsm.ErrUnsavable)
+	if _ = a.snapshotFailed(a.at, err, fatal); fatal {
+		return lostIn("snapshot", err)
+	}
+	return nil
+}
+
+// A checkRun does a job's work on a goroutine of its own.
+type checkRun struct {
+	replica   *shared
+	job       *checkJob
+	can       fsm.Capabilities
+	checkFile fsm.CheckFile // may be nil
+	state     fsm.Snapshot  // likewise
+	release   func()        // frees what the state holds besides itself
+	began     time.Time
+	found     service.StateResult
+}
+
+func (r *checkRun) finish() {
+	ctx, end := context.WithCancelCause(r.job.ctx)
+	defer end(nil)
+	go func() {
+		for notify.Sleep(ctx, diskCheckEvery) {
+			if r.replica.lacksRoomToCheck(&r.can) {
+				end(errCheckNoRoom)
+			}
+		}
+	}()
+	if r.state != nil {
+		r.hash(ctx)
+	}
+	if r.checkFile != nil && r.found.Finding == "" {
+		r.examineFile(ctx)
+	}
+	r.found.At, r.found.Took = r.job.at, time.Since(r.began)
+	r.replica.checker.end(r.job, r.found)
+	r.replica.changed()
+}
+
+func (r *checkRun) hash(ctx context.Context) {
+	defer r.release()
+	defer r.state.Release()
+	h := xxhash.New()
+	_, err := r.state.WriteTo(r.pace(ctx, h))
+	switch {
+	case err == nil:
+		r.found.Hash = max(h.Sum64(), 1)
+	case ctx.Err() != nil:
+		r.note(context.Cause(ctx))
+	default:
+		if r.note(err); !r.can.SQL { // it may have cost the machine, so the next try must wait
+			_ = r.replica.snapshotFailed(r.job.at, err, errors.Is(err, fsm.ErrLost))
+		}
+	}
+}
+
+func (r *checkRun) pace(ctx context.Context, w io.Writer) io.Writer {
+	return statefile.Within(ctx, statefile.Paced(ctx, w, r.replica.cfg.Snapshots.BytesPerSec))
+}
+
+func (r *checkRun) examineFile(ctx context.Context) {
+	held, err := r.replica.state.acquire()
+	if err != nil {
+		r.note(err)
+		return
+	}
+	defer r.replica.state.release(held)
+	if ctx.Err() != nil { // then the machine that is held may be another
+		r.note(context.Cause(ctx))
+		return
+	}
+	switch findings, err := r.checkFile(ctx); {
+	case err != nil:
+		r.note(cmp.Or(context.Cause(ctx), err))
+	case len(findings) > 0:
+		r.found.Finding = shortText(findings[0])
+		r.replica.log.Error("the check of the machine's file has findings", "findings", findings)
+	default:
+		r.found.Passed = true
+	}
+}
+
+// note records why a part of the check has failed.
+func (r *checkRun) note(err error) {
+	if errors.Is(err, fsm.ErrDamaged) {
+		r.found.Finding = shortText(err.Error())
+	} else {
+		r.found.Err = cmp.Or(r.found.Err, shortText(err.Error()))
+	}
+}
+
+func shortText(s string) string {
+	return service.ValidText(fmt.Sprintf("%.300s", cmp.Or(s, "no reason was given")))
+}
+
+// judgeStates executes a codec.ControlStateResults.
+func (a *applier) judgeStates(h *codec.Header, d *codec.Decoder, at engine.Position) error {
+	var r digests.Results
+	if !r.Read(d) {
+		return unknownEntry(at, errUnknownControl)
+	}
+	ds := &a.st.digests
+	before := ds.Clone()
+	if !ds.JudgeStates(&r, timeOf(h)) {
+		return nil
+	}
+	a.checker.stop()
+	if a.isNew(at) {
+		a.logVerdict(before)
+	}
+	a.publishVerdict(at)
+	return nil
+}
+
+func (a *applier) publishVerdict(at engine.Position) {
+	a.applyQuarantine(at)
+	a.changed()
+}
+
+// logVerdict logs what a verdict has changed for the worse.
+func (a *applier) logVerdict(before *service.DigestReport) {
+	ds := &a.st.digests
+	for _, s := range ds.States.Standings {
+		switch was, node := before.States.Standing(s.Node), a.cfg.NameOf(s.Node); {
+		case ds.Quarantined(s.Node) && !before.Quarantined(s.Node):
+			a.log.Error("replica quarantined by a check of the states", "replica", node, "because", ds.Standing(s.Node).String())
+		case s.Differs && !was.Differs:
+			a.log.Error("states differ, and no majority decides: no replica is quarantined", "replica", node, "number", ds.States.Last.Number)
+		case s.Damaged && !was.Damaged:
+			a.log.Error("a machine's file has not passed its check, and no other replica can take over", "replica", node)
+		}
+	}
+}
+
+// voidCheckAt is called before each control entry. A skip may take back a command that was hashed, and an upgrade needs the
+// slot or the file. A restore forgets all checks, and a readmission voids the open one itself.
+func (a *applier) voidCheckAt(kind codec.Control, h *codec.Header) {
+	switch kind {
+	case codec.ControlReadmit:
+		a.checker.stop()
+	case codec.ControlUpgrade, codec.ControlDecision:
+		a.st.digests.VoidCheck(timeOf(h))
+		a.compared.Store(a.audit.Report(&a.st.digests))
+		if job := a.checker.stop(); job != nil && kind == codec.ControlUpgrade {
+			select {
+			case <-job.ended:
+			case <-time.After(queryGrace):
+			}
+		}
+	}
+}
+
+// handOverWithin is how long the callers of a damaged replica are told to retry. By then another leads, if the state is small.
+const handOverWithin = 15 * time.Second
+
+// metDamage is called when a query or a snapshot has failed with fsm.ErrDamaged, and returns the error for its caller.
+// The replica serves on: only a check tells whether the others are any better.
+func (s *shared) metDamage(cause error) error {
+	text := shortText(cause.Error())
+	lasted, isNew := s.checker.noteDamage(text)
+	if isNew {
+		s.log.Error("the machine has met damage in its file", "err", text)
+		s.changed()
+	}
+	code := engine.ErrConflict
+	if lasted < handOverWithin && len(s.source.status().Membership.Members) > 1 {
+		code = engine.ErrMachineDown
+	}
+	return code.Because("the machine's file on this replica is damaged: %s; see 'diarchy group status %s'", text, s.cfg.Identity.Name)
+}
+
+// addStateGauges adds the metrics of the checks.
+func addStateGauges(gauge func(name, help string, read func(*service.ReplicaStatus) float64)) {
+	ofVerdict := func(name, help string, read func(*service.StateVerdict, service.StateStanding) float64) {
+		gauge(name, help, func(s *service.ReplicaStatus) float64 {
+			if s.Digests == nil {
+				return 0
+			}
+			return read(&s.Digests.States, s.Digests.States.Standing(s.Node))
+		})
+	}
+	seconds := func(t time.Time) float64 { return float64(max(t.Unix(), 0)) }
+	ofVerdict("states_agreed_timestamp_seconds", "When the replicas' whole states last agreed; 0 if they were never compared.",
+		func(v *service.StateVerdict, _ service.StateStanding) float64 { return seconds(v.Agreed.Time) })
+	ofVerdict("state_checks_missed", "Checks of the states in a row that were not completed.",
+		func(v *service.StateVerdict, _ service.StateStanding) float64 { return float64(v.Misses) })
+	ofVerdict("state_differs", "1 while this replica's whole state is known to differ from others'.",
+		func(_ *service.StateVerdict, own service.StateStanding) float64 { return oneIf(own.Differs) })
+	ofVerdict("state_file_damaged", "1 while the machine's file has not passed its last check.",
+		func(_ *service.StateVerdict, own service.StateStanding) float64 { return oneIf(own.Damaged) })
+	ofVerdict("state_mended_timestamp_seconds", "When this replica was last rebuilt after a check had quarantined it; 0 for never.",
+		func(_ *service.StateVerdict, own service.StateStanding) float64 { return seconds(own.MendedAt) })
+}

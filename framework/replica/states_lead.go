@@ -1,0 +1,149 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// stateChecks is the leader's duty to open checks of the states, to collect their results, and to rebuild the replicas that
+// they have quarantined. Only the office's goroutine uses it, but for "rebuilding".
+type stateChecks struct {
+	open     engine.Position // the check that was last seen open
+	openedAt time.Time       // when it was first seen
+
+	rebuilding   atomic.Bool // the goroutine of a rebuild runs; only that one uses the next two fields meanwhile
+	rebuildAfter time.Time
+	rebuildPause time.Duration
+}
+
+// A rebuild that fails is tried again after growing pauses. One try has rebuildWithin, and more for a large state.
+const (
+	rebuildPauseMin = 5 * time.Second
+	rebuildPauseMax = time.Hour
+	rebuildWithin   = 10 * time.Minute
+)
+
+func (c *stateChecks) consider(ctx context.Context, l *leader, s *engine.Status) {
+	if l.level.Load() < level.StateChecks || !l.state.healthy(patienceOfLeader) {
+		return
+	}
+	if l.stateVerdict().Open.At == 0 && l.whyNotCheckable(s) != nil {
+		return
+	}
+	p := l.group.panel(s)
+	if open := p.Report.States.Open.At; open != 0 {
+		if c.open != open {
+			c.open, c.openedAt = open, time.Now()
+		}
+		if r := p.Results(time.Since(c.openedAt)); r != nil {
+			l.propose(ctx, r.Encode())
+		}
+		return
+	}
+	if c.rebuilding.Load() { // its end would void a check
+		return
+	}
+	if id := p.NextToRebuild(); id != "" && l.cfg.SendState != nil && !time.Now().Before(c.rebuildAfter) {
+		c.rebuilding.Store(true)
+		l.group.loops.Go(func() { c.rebuild(ctx, l.group, id, rebuildWithin+100*p.Report.States.Cost) })
+	} else if p.IsCheckDue() {
+		l.propose(ctx, []byte{byte(codec.ControlCheckStates)})
+	}
+}
+
+// panel may be called once a machine has run.
+func (g *Group) panel(s *engine.Status) *digests.Panel {
+	own := g.Status()
+	p := &digests.Panel{Report: own.Digests, Members: []service.ReplicaStatus{own}}
+	p.Now, _ = g.cfg.now()
+	for _, m := range s.Membership.Members {
+		if m.ID == g.cfg.Self {
+			continue
+		}
+		r, known := g.cfg.peer(m.ID)
+		if !known || !r.Reachable || r.Err != "" {
+			r = service.ReplicaStatus{}
+		}
+		r.Node, r.Suffrage = m.ID, m.Suffrage.String()
+		p.Members = append(p.Members, r)
+	}
+	return p
+}
+
+// rebuild gives a quarantined member the leader's state.
+func (c *stateChecks) rebuild(ctx context.Context, g *Group, id engine.NodeID, within time.Duration) {
+	defer g.changes.Raise()
+	defer c.rebuilding.Store(false)
+	ctx, cancel := context.WithTimeout(ctx, within)
+	defer cancel()
+	log := g.cfg.Logger.With("replica", g.cfg.NameOf(id))
+	log.Warn("a replica is given the majority's state")
+	err := g.cfg.SendState(ctx, id)
+	if err == nil {
+		err = g.proposer.proposeForEach(ctx, codec.ControlReadmit, id)
+	}
+	if err == nil {
+		c.rebuildPause = 0
+		log.Info("the replica is rebuilt")
+		return
+	}
+	c.rebuildPause = min(max(2*c.rebuildPause, rebuildPauseMin), rebuildPauseMax)
+	c.rebuildAfter = time.Now().Add(c.rebuildPause)
+	log.Warn("the replica was not rebuilt", "err", err, "retry_in", c.rebuildPause)
+}
+
+// CheckStates, called on the leader, returns the verdict of a check that begins after the call (see service.StateChecker).
+func (g *Group) CheckStates(ctx context.Context) (service.StateReport, error) {
+	if err := cmp.Or(g.MustLead(), g.barrier.awaitReadIndex(ctx), g.proposer.followLevel(ctx)); err != nil {
+		return service.StateReport{}, err
+	}
+	if g.a.level.Load() < level.StateChecks {
+		return service.StateReport{}, engine.ErrUnsupported.Because(
+			"checks of states need feature level %d: finish the upgrade of the cluster", level.StateChecks)
+	}
+	g.AskPeers(ctx) // the status of a quiet group's replica is seconds old
+	for after := g.a.progress.position(); ; {
+		changed, s, v := g.changes.Wait(), g.consensus.status(), g.a.stateVerdict()
+		var err error
+		switch {
+		case v.Last.At > after:
+			return g.stateReport(&s), nil
+		case s.Role != engine.RoleLeader:
+			err = NotLeader(s)
+		case v.Open.At == 0:
+			if err = g.a.whyNotCheckable(&s); err == nil {
+				_, err = g.proposer.control(ctx, []byte{byte(codec.ControlCheckStates)})
+			}
+		}
+		if err != nil && !errors.Is(err, engine.ErrMaybe) {
+			return service.StateReport{}, err
+		}
+		select {
+		case <-changed:
+		case <-ctx.Done():
+			return service.StateReport{}, engine.ErrDeadline.Because(
+				"the check has no verdict yet, and goes on: see 'diarchy group status %s'", g.cfg.Identity.Name)
+		}
+	}
+}
+
+func (g *Group) stateReport(s *engine.Status) service.StateReport {
+	p := g.panel(s)
+	rep := service.StateReport{Number: p.Report.States.Last.Number}
+	for i := range p.Members {
+		r := &p.Members[i]
+		line := service.CheckedReplica{Node: r.Node, Name: g.cfg.NameOf(r.Node)}
+		line.Outcome, line.Detail = p.Outcome(r)
+		rep.Replicas = append(rep.Replicas, line)
+	}
+	return rep
+}
