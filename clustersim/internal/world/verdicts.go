@@ -17,7 +17,7 @@ func (w *World) ExpectRot(group, node string) { w.rotten.Store(group, node) }
 // judgeVerdict fails unless a verdict is about the replica that has rotted. Without a majority, it names the others too.
 func (w *World) judgeVerdict(c *Computer, text string) {
 	node, rotten := w.rotten.Load(groupOf(text))
-	if !rotten || strings.Contains(text, "quarantined by") && !strings.Contains(text, " node="+node.(string)+" ") {
+	if !rotten || strings.Contains(text, "quarantined by") && !strings.Contains(text, " replica="+node.(string)+" ") {
 		w.Fail(SoundIsTrusted, "%s says: %s", c.Name, text)
 	}
 }
