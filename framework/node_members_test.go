@@ -55,8 +55,13 @@ func checkAWipedNodeIsReplaced(t *testing.T, r *rig) {
 		if group != SystemGroup { // there the early call has done it
 			r.must(fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false))
 		}
-		if err := fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false); !errors.Is(err, ErrConflict) || HappenedOf(err) != No {
-			t.Fatalf("replace of a voter that runs in %s: %v", group, err)
+		var refusal error
+		r.eventually("the node knows that the old one has left "+group, func() bool { // until then, this repeats the call above
+			refusal = fresh.Replace(r.ctx(30*time.Second), group, "n3", "n3", false)
+			return refusal != nil
+		})
+		if !errors.Is(refusal, ErrConflict) || HappenedOf(refusal) != No {
+			t.Fatalf("replace of a voter that runs in %s: %v", group, refusal)
 		}
 		// A repeated call succeeds and changes nothing.
 		if err := fresh.Replace(r.ctx(30*time.Second), group, string(old), "n3", false); err != nil {
