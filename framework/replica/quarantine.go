@@ -77,6 +77,9 @@ func (a *applier) logFindings(number uint64) {
 	}
 	for i := range a.st.digests.Standings {
 		s := &a.st.digests.Standings[i]
+		if s.Cause != "" { // a check of the states has quarantined it, perhaps after the same command
+			continue
+		}
 		switch number {
 		case s.Differs:
 			a.log.Error("replica quarantined: its results differ from the majority's", "node", s.Node, "agreed_at", s.Agreed, "differs_at", s.Differs)
