@@ -97,7 +97,8 @@ func TestForgottenConnectionsAreGivenUp(t *testing.T) {
 				theirs.put(1)
 				time.Sleep(time.Second)
 				mine.put(1) // so that the audit has a connection of its own to lose
-				time.Sleep(5 * time.Second)
+				// Between two sweeps: one between the new connection and the write would make that count as older than the stall.
+				time.Sleep(5100 * time.Millisecond)
 				if writer == "injected" {
 					r.faults.Forget("b")
 				} else {
