@@ -243,5 +243,5 @@ function toMessage(batch: readonly Pending[]): pb.StreamRequest {
     }
   }
   const timeoutMs = Math.max(Math.ceil(batch[0]!.deadline - performance.now()), 1);
-  return { $typeName: "diarchy.v1.StreamRequest", runs, timeoutMs };
+  return { $typeName: "diarchy.v1.StreamRequest", runs, timeoutMs, abandoned: [] };
 }
