@@ -42,7 +42,7 @@ func (o *Operator) ChooseChecks() {
 // without a sign, and the operator only watches.
 func (o *Operator) Rot() {
 	i := o.stepOf(RotKind)
-	if i < 0 {
+	if i < 0 || !o.w.Checks.Hashes { // without hashes no majority vouches for a state, so no rebuild is automatic
 		return
 	}
 	r := o.w.Plan.Steps[i].Rand()
@@ -55,7 +55,7 @@ func (o *Operator) Rot() {
 		return
 	}
 	s, rot := plan.OneOf(r, all...), ledger.RotInFile
-	if o.w.Checks.Hashes && r.IntN(3) > 0 {
+	if r.IntN(3) > 0 {
 		rot = ledger.RotInState
 	}
 	group, on := nameOf(s), o.w.Computer(plan.OneOf(r, s.GetReplicas()...).GetName())
