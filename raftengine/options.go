@@ -59,7 +59,7 @@ type settings struct {
 
 var optionKeys = []string{electionOption, heartbeatOption, logStoreOption, packedOption, stockOption, trailingLogsOption}
 
-// Driver returns this engine's entry for cmd/diarchy's table of engines.
+// Driver returns this engine's entry for cmd/cli's table of engines.
 func Driver() engine.Driver {
 	return engine.Driver{
 		New: New, Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features,

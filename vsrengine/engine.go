@@ -121,7 +121,7 @@ type seams struct {
 	tuning func(*vsr.Config)
 }
 
-// Driver returns the driver for cmd/diarchy's table of engines. Groups that it starts
+// Driver returns the driver for cmd/cli's table of engines. Groups that it starts
 // on the same engine.Streams share their connections.
 func Driver() engine.Driver { return driverWith(seams{}) }
 

@@ -1,17 +1,8 @@
-// Command diarchy runs nodes and talks to them. It only wires the other packages together:
-// flags, configuration, signals, and the names of engines and machines.
-//
-// Start with root.go (the command tree, exit codes), then agent.go (the flags and signals of a
-// node; the node itself is internal/app/agent) and target.go (how the other commands reach a node).
+// Command diarchy runs nodes and talks to them. Its commands are in the package cmd/cli.
 package main
 
-import (
-	"os"
-)
+import "github.com/diarchy/diarchy/cmd/cli"
 
 func main() {
-	if len(os.Args) > 1 && os.Args[1] == "agent" {
-		relaxTimers()
-	}
-	os.Exit(run(os.Args[1:], stdio{in: os.Stdin, out: os.Stdout, err: os.Stderr}))
+	cli.Main(cli.Options{})
 }

@@ -19,7 +19,7 @@ import (
 
 // TestNewProject compiles a new project and its tests without a network. It does not run
 // these tests. The template's own tests run in the directory "project", and a test of
-// cmd/diarchy runs the tests of a new project.
+// cmd/cli runs the tests of a new project.
 func TestNewProject(t *testing.T) { runGo(t, newProject(t), "list", "-export", "-test", ".") }
 
 // With an empty cache, vet first analyses every package that the project imports.

@@ -1,6 +1,6 @@
 // Package agent runs one whole node from its configuration: certificates, metrics, traces,
 // plugins, the node with its gossip, the client port, scheduled backups and the configured
-// groups. It has no flags, no signals and no engines; cmd/diarchy adds those. A process may
+// groups. It has no flags, no signals and no engines; cmd/cli adds those. A process may
 // run several agents.
 //
 // Read this file first. parts.go opens the parts, and leaves those that an embedded node may

@@ -10,7 +10,7 @@ import (
 
 // TimerSlack is the timer slack of the nodes: the delay by which Linux may prolong a sleep. Nodes
 // inherit this value from this process. A node that was started in another way must restart itself
-// to get the value (cmd/diarchy/timers_linux.go).
+// to get the value (cmd/cli/timers_linux.go).
 const TimerSlack = time.Millisecond
 
 // lockThread keeps the calling goroutine on one thread until the goroutine ends, because the

@@ -161,7 +161,7 @@ func TestForbids(t *testing.T) {
 func TestFloorsOfInternal(t *testing.T) {
 	all, _ := tree(t)
 	above := map[string][]string{
-		"cmd/diarchy":        {"internal/testkit/"},
+		"cmd/cli":            {"internal/testkit/"},
 		"internal/app/agent": {"internal/testkit/", "internal/lab/"},
 		".":                  {"internal/testkit/", "internal/lab/"},
 	}

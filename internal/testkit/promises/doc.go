@@ -13,5 +13,5 @@
 //   - programs_test.go: the example programs, and a plugin built with a release's SDK
 //
 // The test that opens the data of earlier releases needs a whole node, so it is in
-// cmd/diarchy. Those of the packages for Python and TypeScript are the files released_test.go in sdks.
+// cmd/cli. Those of the packages for Python and TypeScript are the files released_test.go in sdks.
 package promises

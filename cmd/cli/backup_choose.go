@@ -1,0 +1,63 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/app/backup"
+)
+
+func backupChooseCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "choose [PLACE]", Short: "Say that this cluster is the real one, after its continuous backup has forked",
+		Long: "A continuous backup forks when its cluster is put back to an image, or a copy of the cluster\n" +
+			"writes to the same place. It then has two lines for a group, and no backup is deleted.\n\n" +
+			"This command keeps the lines that the cluster at --addr writes. Restores then take those, and\n" +
+			"old backups are deleted again. The other lines can be restored with --line, until they are\n" +
+			"older than what is kept. Give a copy another place first. To undo the choice, choose the\n" +
+			"other cluster. The command needs keys that may write to the place.",
+		Example: "  diarchy backup choose -c /etc/diarchy/node.hcl", Args: between(nil, []string{"PLACE"}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			p, err := placeOf(cmd, args)
+			if err != nil {
+				return err
+			}
+			s, err := backup.OpenStore(p.location, p.s3)
+			if err != nil {
+				return err
+			}
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				a, err := backup.ArchiveOf(ctx, backup.Objects{Store: s}, clusterClient{t})
+				if err != nil {
+					return fmt.Errorf("%s: %w", p.location, err)
+				}
+				choices, err := a.Choose(ctx, clusterClient{t})
+				if err != nil {
+					return err
+				}
+				return printChoices(cmd, choices)
+			})
+		},
+	}
+}
+
+func printChoices(cmd *cobra.Command, choices []archive.Choice) error {
+	if len(choices) == 0 {
+		return done(cmd, []archive.Choice{}, "no group has a line to choose")
+	}
+	rows, failed := [][]string{}, 0
+	for _, c := range choices {
+		rows = append(rows, []string{c.Group, orDash(c.Kept), orDash(strings.Join(c.Left, ", ")), orDash(c.Err)})
+		if c.Err != "" {
+			failed++
+		}
+	}
+	if err := table(cmd, choices, []string{"GROUP", "KEPT", "LEFT", "PROBLEM"}, rows); err != nil || failed == 0 {
+		return err
+	}
+	return fmt.Errorf("%d of %d groups failed", failed, len(choices))
+}

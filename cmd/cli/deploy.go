@@ -1,0 +1,376 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+	"github.com/spf13/pflag"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/base/text/display"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
+)
+
+const deployLong = `Build a state machine, sign it, send it to the nodes, and make a group run it.
+
+PATH is a project in Go, Python or TypeScript, or a built file. A group that does not exist is
+created. Any other is upgraded as by 'diarchy group upgrade', after a trial on its state, and
+one that is halted goes on with the new build. If anything fails, the old build keeps serving.
+Without --timeout, an upgrade may take as long as it makes progress. Run the command again to
+finish an interrupted one.
+
+Each node runs a program only if its deploy.signers_file allows the key for the program's name.
+--key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.
+
+--history lists the group's builds. --back returns to the one before, or to BUILD, through the
+same trial; 'diarchy group revert' also returns to the earlier state. --sign-again gives BUILD
+the signature of another key, if the file of --signers allows its old one.`
+
+type deployFlags struct {
+	group, key               string
+	history, back, signAgain bool
+	build                    buildFlags
+	upgrade                  client.UpgradeOptions
+	spec                     func(name string) (*pb.GroupSpec, error)
+	forNewGroups             []string // the names of the flags behind "spec"
+}
+
+func deployCommand() *cobra.Command {
+	f := &deployFlags{}
+	cmd := &cobra.Command{
+		Use: "deploy {PATH | --history | --back [BUILD] | --sign-again BUILD} --group GROUP", Short: "Ship a state machine to a group, with one command", Long: deployLong,
+		Example: "  diarchy deploy . --group orders --key ~/.ssh/id_ed25519\n  diarchy deploy --history --group orders\n  diarchy deploy --back --group orders",
+		Args:    between(nil, []string{"PATH"}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			arg := strings.Join(args, "")
+			do, err := f.choose(arg)
+			if err != nil {
+				return err
+			}
+			return follow(cmd, func(ctx context.Context, t *target) (err error) {
+				d := &deployment{deployFlags: f, cmd: cmd, t: t}
+				if err := d.look(ctx); err != nil {
+					return err
+				}
+				if err = do(d, ctx, arg); err != nil && (ctx.Err() != nil || client.CodeOf(err) != "" && client.HappenedOf(err) == client.Maybe) {
+					return &repeatable{err, cmp.Or(d.again, "the same command")}
+				}
+				return err
+			})
+		},
+	}
+	f.spec = groupSpecFlags(cmd)
+	fs := cmd.Flags()
+	fs.VisitAll(func(flag *pflag.Flag) { f.forNewGroups = append(f.forNewGroups, flag.Name) })
+	upgradeFlags(cmd, &f.upgrade)
+	f.build.add(cmd)
+	fs.StringVar(&f.group, "group", "", "the group that shall run the program")
+	fs.StringVar(&f.key, "key", "", "the SSH key that signs: a private key's file, or a public one's if ssh-agent has the key")
+	fs.BoolVar(&f.history, "history", false, "list who has deployed which builds")
+	fs.BoolVar(&f.back, "back", false, "return to the build that ran before, or to BUILD")
+	fs.BoolVar(&f.signAgain, "sign-again", false, "sign BUILD, which the cluster has, with --key")
+	oldSignersFlag(cmd)
+	return targetFlags(cmd)
+}
+
+// choose checks the flags, and returns what they ask for.
+func (f *deployFlags) choose(arg string) (func(*deployment, context.Context, string) error, error) {
+	if _, err := f.spec(f.group); err != nil {
+		return nil, err
+	}
+	switch badName := service.ValidName(f.group); {
+	case f.group == "":
+		return nil, usagef("'diarchy deploy' needs --group GROUP")
+	case badName != nil:
+		return nil, usagef("--group: %v", badName)
+	case f.signAgain && f.upgrade.DryRun:
+		return nil, usagef("--sign-again has no --dry-run")
+	case f.upgrade.AcceptFrom != 0 && !f.upgrade.Replay:
+		return nil, usagef("--accept-from needs --replay")
+	case f.history && !f.back && !f.signAgain && arg == "":
+		return (*deployment).showHistory, nil
+	case f.back && !f.history && !f.signAgain:
+		return (*deployment).goBack, nil
+	case f.signAgain && !f.history && !f.back && arg != "":
+		return (*deployment).resign, nil
+	case !f.history && !f.back && !f.signAgain && arg != "":
+		return (*deployment).ship, nil
+	}
+	return nil, usagef("expected one of PATH, --history, --back [BUILD] and --sign-again BUILD")
+}
+
+// A deployment is one run of the command.
+type deployment struct {
+	*deployFlags
+	cmd  *cobra.Command
+	t    *target
+	have client.Programs
+	// again is the command that finishes this run after an interruption, unless that is the same one.
+	again string
+}
+
+func (d *deployment) say(format string, args ...any) {
+	fmt.Fprintln(d.cmd.ErrOrStderr(), display.Cell(fmt.Sprintf(format, args...)))
+}
+
+func (d *deployment) look(ctx context.Context) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
+	defer cancel()
+	d.have, err = d.t.Group(d.group).Programs(ctx)
+	return err
+}
+
+// buildName is a deployed machine's name for people.
+func buildName(machine string) string { return strings.TrimPrefix(machine, service.DeployedPrefix) }
+
+func machineOfBuild(build string) string { return service.DeployedPrefix + buildName(build) }
+
+func (d *deployment) ship(ctx context.Context, path string) error {
+	sign, err := signerOf(d.cmd, d.key)
+	if err != nil {
+		return err
+	}
+	build, content, err := d.build.make(ctx, path, d.have.Systems, d.say)
+	if err != nil {
+		return err
+	}
+	head, err := sign(build)
+	if err != nil {
+		return err
+	}
+	rep, err := d.send(ctx, programs.Bundle{Head: head, Content: bytes.NewReader(content)}) // also if it runs: nodes may have lost it
+	if err != nil {
+		return err
+	}
+	if d.have.Machine == "" {
+		ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
+		defer cancel()
+		return d.create(ctx, rep)
+	}
+	if given := slices.DeleteFunc(d.forNewGroups, func(name string) bool { return !d.cmd.Flags().Changed(name) }); len(given) > 0 {
+		d.say("not used, because group %s exists: --%s", d.group, strings.Join(given, ", --"))
+	}
+	return d.change(ctx, head.Machine())
+}
+
+func (d *deployment) send(ctx context.Context, b programs.Bundle) (client.ProgramReport, error) {
+	d.say("sending %s (%s), signed by %s", buildName(b.Machine()), bytesText(b.Bytes()), b.Key())
+	rep, err := d.t.Group(d.group).PutProgram(ctx, b.Reader())
+	if client.CodeOf(err) == pb.CodeDenied && d.key == "" {
+		err = fmt.Errorf("%w; without --key, the key is that of 'diarchy dev'", err)
+	}
+	if err != nil {
+		return rep, err
+	}
+	d.say("it is on %s", strings.Join(rep.Nodes, ", "))
+	if len(rep.Absent) > 0 {
+		d.say("no answer from %s, which will fetch it", strings.Join(rep.Absent, ", "))
+	}
+	for _, node := range slices.Sorted(maps.Keys(rep.Refused)) {
+		d.say("node %s cannot run it: %s", node, rep.Refused[node])
+	}
+	return rep, nil
+}
+
+func (d *deployment) create(ctx context.Context, rep client.ProgramReport) error {
+	spec, err := d.spec(d.group)
+	if err != nil {
+		return err
+	}
+	spec.Machine = rep.Machine
+	refuses := func(node string) bool { return rep.Refused[node] != "" }
+	if slices.ContainsFunc(spec.Nodes, refuses) || len(spec.Nodes) == 0 && len(rep.Nodes) < int(spec.Replicas) {
+		return fmt.Errorf("group %s was not created: it is to have %d replicas, and only %s can run the program", d.group, spec.Replicas, strings.Join(rep.Nodes, ", "))
+	}
+	if d.upgrade.DryRun {
+		if err := checkSpec(specpb.Spec(spec)); err != nil {
+			return err
+		}
+		return done(d.cmd, d.outcome(rep.Machine, false), "%s starts on %s; group %s would be created, and nothing was changed", buildName(rep.Machine), strings.Join(rep.Nodes, ", "), d.group)
+	}
+	r, err := createGroup(ctx, d.cmd, d.t, spec)
+	if err == nil {
+		err = d.awaitServing(ctx, rep.Machine)
+	}
+	if err != nil {
+		return err
+	}
+	return done(d.cmd, d.outcome(rep.Machine, true), "created group %s (%s on %s) with replicas on %v", r.Name, buildName(r.Machine), r.Engine, r.Nodes)
+}
+
+// checkSpec has those checks of a new group that need no node.
+func checkSpec(s service.GroupSpec) error {
+	driver, known := engines[s.Engine]
+	if !known {
+		return usagef("--engine %q: expected one of %s", s.Engine, strings.Join(engineNames(), ", "))
+	}
+	if err := cmp.Or(s.Validate(), s.CheckEngine(driver, 0, 0)); err != nil {
+		return usagef("%s", err)
+	}
+	return nil
+}
+
+func (d *deployment) outcome(machine string, changed bool) map[string]any {
+	return map[string]any{"group": d.group, "machine": machine, "changed": changed}
+}
+
+// leadingMachine describes the machine of a group's leader. Without a leader, it is one that is halted, or nil.
+func leadingMachine(s *pb.GroupStatusResponse) (m *pb.MachineStatus) {
+	for _, r := range s.GetReplicas() {
+		if r.GetNode() == s.GetLeader() && r.GetReachable() {
+			return r.GetMachine()
+		} else if r.GetMachine().GetHalted() != nil {
+			m = r.GetMachine()
+		}
+	}
+	return m
+}
+
+func (d *deployment) awaitServing(ctx context.Context, machine string) error {
+	for why := "it has no leader"; ; {
+		s, _ := d.t.Group(d.group).Status(ctx)
+		m := leadingMachine(s)
+		if m.GetState() == "running" && m.GetRuns() == machine {
+			return nil
+		}
+		if why = cmp.Or(m.GetError(), m.GetState(), why); !notify.Sleep(ctx, 100*time.Millisecond) {
+			return fmt.Errorf("group %s has %s, but does not serve yet: %s; see 'diarchy group status %[1]s'", d.group, buildName(machine), why)
+		}
+	}
+}
+
+// change makes an existing group run a machine.
+func (d *deployment) change(ctx context.Context, machine string) error {
+	return d.t.whileUpgrading(ctx, d.cmd, d.group, func(ctx context.Context) error { return d.switchTo(ctx, machine) })
+}
+
+func (d *deployment) switchTo(ctx context.Context, machine string) error {
+	g := d.t.Group(d.group)
+	s, err := g.Status(ctx)
+	if err != nil {
+		return err
+	}
+	m, name := leadingMachine(s), buildName(machine)
+	at, runs := m.GetHalted().GetNumber(), cmp.Or(m.GetRuns(), d.have.Machine)
+	switch {
+	case at != 0 && runs == machine:
+		return fmt.Errorf("group %s is halted because command %d crashes this very build: mend it, or see 'diarchy group resolve --help'", d.group, at)
+	case at != 0 && d.upgrade.Replay:
+		return usagef("group %s is halted at command %d, where --replay cannot begin: deploy without it, or first skip the command with 'diarchy group resolve'", d.group, at)
+	case at != 0 && !d.upgrade.DryRun:
+		d.say("group %s is halted at command %d: trying %s on its state and that command", d.group, at, name)
+		if err := g.UpgradeAtDropping(ctx, at, machine, d.upgrade.DropFields...); err != nil {
+			return err
+		}
+		if err := d.awaitServing(ctx, machine); err != nil {
+			return err
+		}
+		return done(d.cmd, d.outcome(machine, true), "group %s runs %s, from command %d on", d.group, name, at)
+	case runs == machine && d.have.Machine == machine:
+		if err := d.awaitServing(ctx, machine); err != nil {
+			return err
+		}
+		return done(d.cmd, d.outcome(machine, false), "group %s runs %s already: nothing to do", d.group, name)
+	case at != 0:
+		d.say("group %s is halted at command %d, which a dry run does not try", d.group, at)
+	}
+	d.say("trying %s on the state of group %s", name, d.group)
+	value := d.outcome(machine, !d.upgrade.DryRun)
+	value["plugin"] = name
+	return upgradeGroup(ctx, d.cmd, d.t, d.group, machine, d.upgrade, value)
+}
+
+func oldSignersFlag(cmd *cobra.Command) {
+	cmd.Flags().String("signers", "", "file with the SSH keys whose programs may be signed again with --key")
+}
+
+// resignerOf returns a function that signs only what a key of --signers has signed. Neither a node nor a backup is
+// trusted to say what deserves the user's signature.
+func resignerOf(cmd *cobra.Command, key string) (func(programs.Head) (programs.Head, error), error) {
+	file, _ := cmd.Flags().GetString("signers")
+	if file == "" {
+		return nil, usagef("signing again vouches for code that you have not built: name the old keys that you trust with --signers FILE")
+	}
+	signers, err := programs.ReadSigners(file)
+	if err != nil {
+		return nil, fmt.Errorf("--signers: %w", err)
+	}
+	sign, err := signerOf(cmd, key)
+	return func(old programs.Head) (programs.Head, error) {
+		if err := signers.Check(old); err != nil {
+			return old, fmt.Errorf("%s was not signed again: in %s, %w", buildName(old.Machine()), file, err)
+		}
+		return sign(old.Build)
+	}, err
+}
+
+func (d *deployment) resign(ctx context.Context, build string) error {
+	sign, err := resignerOf(d.cmd, d.key)
+	if err != nil {
+		return err
+	}
+	b, err := d.t.fetchProgram(ctx, d.group, machineOfBuild(build))
+	if err != nil {
+		return err
+	}
+	if b.Head, err = sign(b.Head); err != nil {
+		return err
+	}
+	rep, err := d.send(ctx, b)
+	if err != nil {
+		return err
+	}
+	return done(d.cmd, rep, "%s is signed by %s now", buildName(rep.Machine), rep.Key)
+}
+
+// fetchProgram returns a bundle whose head is that of the machine, whatever the node sends.
+func (t *target) fetchProgram(ctx context.Context, group, machine string) (programs.Bundle, error) {
+	var got boundedBuffer
+	if err := t.Group(group).GetProgram(ctx, machine, &got); err != nil {
+		return programs.Bundle{}, err
+	}
+	return programs.ReadMachine(bytes.NewReader(got), machine)
+}
+
+// A boundedBuffer has room for one bundle.
+type boundedBuffer []byte
+
+func (b *boundedBuffer) Write(p []byte) (int, error) {
+	if len(*b) > programs.BytesMax+1<<20 {
+		return 0, errors.New("it is longer than any program")
+	}
+	*b = append(*b, p...)
+	return len(p), nil
+}
+
+func (d *deployment) showHistory(context.Context, string) error {
+	if d.have.Machine == "" && len(d.have.Programs) == 0 {
+		return errNoGroup(d.group)
+	}
+	rows := [][]string{}
+	for _, p := range slices.Backward(d.have.Programs) {
+		state, sent := "never ran", "-"
+		if p.Machine == d.have.Machine {
+			state = "runs"
+		} else if p.Until != 0 {
+			state = "has run"
+		}
+		if p.Sent != 0 {
+			sent = time.Unix(p.Sent, 0).UTC().Format(time.RFC3339)
+		}
+		rows = append(rows, []string{buildName(p.Machine), state, sent, orDash(p.By), bytesText(p.Bytes), orDash(p.Key)})
+	}
+	return table(d.cmd, d.have, []string{"BUILD", "STATE", "SENT", "BY", "SIZE", "KEY"}, rows)
+}

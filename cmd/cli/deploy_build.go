@@ -1,0 +1,172 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"debug/buildinfo"
+	"errors"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/internal/base/system/shebang"
+	"github.com/diarchy/diarchy/sdks/python"
+	"github.com/diarchy/diarchy/sdks/typescript"
+)
+
+// buildFlags say what 'deploy' builds.
+type buildFlags struct {
+	name, version string
+	systems       []string
+}
+
+func (f *buildFlags) add(cmd *cobra.Command) {
+	fs := cmd.Flags()
+	fs.StringVar(&f.name, "name", "", "the program's name in the file of signers (default: that of the project or the file)")
+	fs.StringVar(&f.version, "version", "", "the version in the build's name (default: the one in the project's source)")
+	fs.StringSliceVar(&f.systems, "system", nil, "also build a project in Go for this system, such as linux/arm64; may be repeated")
+}
+
+// A builder collects the files of a build.
+type builder struct {
+	programs.Build
+	content []byte
+	say     func(format string, args ...any)
+}
+
+func (b *builder) add(system string, program []byte) {
+	b.Files, b.content = append(b.Files, programs.FileOf(system, program)), append(b.content, program...)
+}
+
+// make builds what is at a path, and returns its files one after the other. Equal sources and tools give an equal build.
+func (f *buildFlags) make(ctx context.Context, path string, systems []string, say func(string, ...any)) (programs.Build, []byte, error) {
+	path, err := filepath.Abs(path)
+	if err != nil {
+		return programs.Build{}, nil, err
+	}
+	systems = slices.Compact(slices.Sorted(slices.Values(slices.Concat(systems, f.systems))))
+	b := &builder{Build: programs.Build{Name: filepath.Base(path), Language: programs.Native}, say: say}
+	language, isInterpreted := languageOf(path)
+	switch info, statErr := os.Stat(path); {
+	case statErr != nil:
+		err = statErr
+	case len(systems) == 0:
+		err = errors.New("no node takes deployed programs: set deploy.signers_file in their configuration (docs/deploying.md)")
+	case len(f.systems) > 0 && (isInterpreted || !info.IsDir()):
+		err = usagef("--system is for a project in Go, and %s is none", path)
+	case !info.IsDir():
+		err = b.takeFile(path, systems)
+	case isInterpreted:
+		err = b.pack(ctx, path, language)
+	default:
+		err = b.compile(ctx, path, systems)
+	}
+	b.Name, b.Version = cmp.Or(f.name, pluginName(b.Name)), cmp.Or(f.version, b.Version)
+	return b.Build, b.content, err
+}
+
+// pack names the usual interpreter in the program, which nodes ignore, so that this computer's leaves no trace.
+func (b *builder) pack(ctx context.Context, dir string, language interpreted) error {
+	source, err := os.ReadFile(filepath.Join(dir, language.source))
+	if err != nil {
+		return err
+	}
+	b.Name, b.Version, b.Language = language.projectName(dir), versionIn(source), language.name
+	b.say("packing %s", dir)
+	var program []byte
+	var libraries python.Libraries
+	if b.Language == programs.Python {
+		program, libraries, err = python.PackWithLibraries(ctx, dir, programs.UsualPython)
+	} else {
+		program, err = typescript.Pack(ctx, dir, programs.UsualNode)
+	}
+	if len(libraries.Pure) > 0 {
+		b.say("with the libraries %s", strings.Join(libraries.Pure, ", "))
+	}
+	if len(libraries.Native) > 0 {
+		b.say("not packed, because they have machine code; the Python of each node must have: %s", strings.Join(libraries.Native, ", "))
+	}
+	b.add(programs.AnySystem, program)
+	return err
+}
+
+func (b *builder) compile(ctx context.Context, dir string, systems []string) error {
+	sources, _ := filepath.Glob(filepath.Join(dir, "*.go"))
+	if entries, _ := os.ReadDir(dir); !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return filepath.Ext(e.Name()) == ".go" }) {
+		return usagef("%s has no machine.py, no machine.ts and no file in Go: expected a project, or a built file", dir)
+	}
+	b.Version = versionInGo(sources)
+	temp, err := os.MkdirTemp("", "diarchy-deploy-")
+	if err != nil {
+		return err
+	}
+	defer os.RemoveAll(temp)
+	for _, system := range systems {
+		b.say("building %s for %s", dir, system)
+		goos, goarch, _ := strings.Cut(system, "/")
+		out := filepath.Join(temp, "program")
+		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", out, ".")
+		build.Dir, build.Env = dir, append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED="+cmp.Or(os.Getenv("CGO_ENABLED"), "0"))
+		if said, err := build.CombinedOutput(); err != nil {
+			return fmt.Errorf("build the Go program in %s for %s: %w\n%s", dir, system, err, bytes.TrimSpace(said))
+		}
+		program, err := os.ReadFile(out)
+		if err != nil {
+			return err
+		}
+		b.add(system, program)
+	}
+	return nil
+}
+
+var versionField = regexp.MustCompile(`(?:fsm\.Opened|sqlite\.Config\[[^{]*\])\{[^}]*?\bVersion:\s*"([A-Za-z0-9][A-Za-z0-9._-]{0,63})"`)
+
+// versionInGo returns the version that a machine's Open or its sqlite.Config gives as a literal, or "".
+func versionInGo(files []string) string {
+	for _, file := range files {
+		source, _ := os.ReadFile(file) // the compiler says why not
+		if m := versionField.FindSubmatch(source); m != nil && !strings.HasSuffix(file, "_test.go") {
+			return string(m[1])
+		}
+	}
+	return ""
+}
+
+// takeFile takes a program of 'plugin build', or a native one. Only one in Go says for which system it is.
+func (b *builder) takeFile(path string, systems []string) error {
+	program, err := os.ReadFile(path)
+	if err != nil {
+		return err
+	}
+	system := programs.AnySystem
+	switch info, err := buildinfo.Read(bytes.NewReader(program)); {
+	case err == nil:
+		settings := map[string]string{}
+		for _, s := range info.Settings {
+			settings[s.Key] = s.Value
+		}
+		system = settings["GOOS"] + "/" + settings["GOARCH"]
+	case slices.Contains(python.Contents(program), "machine.py"):
+		b.Language = programs.Python
+	case len(typescript.Contents(program)) > 0:
+		b.Language = programs.TypeScript
+	case slices.Contains([]string{".go", ".py", ".ts"}, filepath.Ext(path)):
+		return usagef("%s is source code: deploy its project, %s", path, filepath.Dir(path))
+	case shebang.Of(path).Interpreter != "":
+		return usagef("%s is a script: expected its project, a file of 'diarchy plugin build', or a native program", path)
+	case len(systems) > 1:
+		return fmt.Errorf("%s does not say for which of %s it is built", path, strings.Join(systems, ", "))
+	default:
+		system = systems[0]
+	}
+	b.add(system, program)
+	return nil
+}

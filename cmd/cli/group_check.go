@@ -1,0 +1,90 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/spf13/cobra"
+)
+
+const groupCheckLong = `Have the replicas compare their whole states and check their files now, and wait for the verdict.
+A group does this by itself, as often as the size of its state allows. Commands go on meanwhile.
+
+The verdict has its usual effects: a replica that the majority outvotes is quarantined and rebuilt.
+The exit code is 1 unless every replica was checked and has passed.`
+
+func groupCheckCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "check GROUP", Short: "Compare the replicas' states and check their files now", Long: groupCheckLong,
+		Example: "  diarchy group check orders", Args: exactly("GROUP"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				found, err := t.Group(args[0]).CheckStates(ctx)
+				if err != nil {
+					return err
+				}
+				return printCheck(cmd, args[0], found)
+			})
+		},
+	}
+}
+
+func printCheck(cmd *cobra.Command, group string, found *pb.CheckStatesResponse) error {
+	rep, failed := service.StateReport{Number: found.GetNumber()}, 0
+	var rows [][]string
+	for _, r := range found.GetReplicas() {
+		outcome := service.StateOutcome(r.GetOutcome())
+		if outcome != service.StateAgrees && outcome != service.StateSound {
+			failed++
+		}
+		rep.Replicas = append(rep.Replicas, service.CheckedReplica{
+			Node: engine.NodeID(r.GetNode()), Name: r.GetName(), Outcome: outcome, Detail: r.GetDetail(),
+		})
+		rows = append(rows, []string{r.GetName(), r.GetOutcome(), orDash(r.GetDetail())})
+	}
+	if err := table(cmd, rep, []string{"NODE", "OUTCOME", "DETAIL"}, rows); err != nil || failed == 0 {
+		return err
+	}
+	return fmt.Errorf("%d of %d replicas have not passed the check after command %d: see 'diarchy group status %s'",
+		failed, len(rows), rep.Number, group)
+}
+
+// statesRow says when a group's states were last checked, and when they last agreed.
+type statesRow struct {
+	CheckedAt    time.Time `json:"checked_at,omitzero"`
+	AgreedAt     time.Time `json:"agreed_at,omitzero"`
+	AgreedNumber uint64    `json:"agreed_number,omitempty"`
+}
+
+// statesRowOf takes the word of the replica that knows the newest check.
+func statesRowOf(replicas []*pb.ReplicaStatus) (row statesRow) {
+	var newest *pb.ReplicaStatus
+	for _, r := range replicas {
+		if r.GetStatesCheckedAt() > newest.GetStatesCheckedAt() {
+			newest = r
+		}
+	}
+	if newest != nil {
+		row.CheckedAt = time.Unix(0, newest.GetStatesCheckedAt()).UTC()
+	}
+	if newest.GetStatesAgreedAt() != 0 {
+		row.AgreedAt, row.AgreedNumber = time.Unix(0, newest.GetStatesAgreedAt()).UTC(), newest.GetStatesAgreedNumber()
+	}
+	return row
+}
+
+// text is a line for the status, or "" for a group that was never checked.
+func (s statesRow) text() string {
+	ago := func(t time.Time) string { return max(time.Since(t), 0).Round(time.Second).String() + " ago" }
+	switch {
+	case !s.AgreedAt.IsZero():
+		return fmt.Sprintf("the states last agreed %s, after command %d\n", ago(s.AgreedAt), s.AgreedNumber)
+	case !s.CheckedAt.IsZero():
+		return fmt.Sprintf("the state was last checked %s\n", ago(s.CheckedAt))
+	}
+	return ""
+}

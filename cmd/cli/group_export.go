@@ -1,0 +1,53 @@
+package cli
+
+import (
+	"fmt"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/spf13/cobra"
+)
+
+const groupExportLong = `Write the oldest state that the group's leader still has, and all commands since, with their
+times and callers, to FILE. 'diarchy plugin replay' runs them on this computer.
+
+The group goes on meanwhile, and may also be halted. FILE must not exist, and appears only
+when it is complete. With - as FILE, the export goes to standard output. It needs the same
+right as a backup. Keep it as secret as one: it also has data that was deleted since.`
+
+func groupExportCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "export GROUP FILE", Short: "Save a group's recent history, to replay it at home", Long: groupExportLong,
+		Example: "  diarchy group export orders orders.export", Args: exactly("GROUP", "FILE"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return download{what: "export", take: (*client.Group).Export, explain: explainNoExport}.run(cmd, args[0], args[1], func(r *pb.SnapshotReport) error {
+				e := r.GetExport()
+				return done(cmd, r, "%s (%s) has group %s %s", args[1], bytesText(r.GetBytes()), args[0],
+					reachText(e.GetAfterNumber(), e.GetAfterTime(), r.GetNumber(), e.GetTime(), e.GetUnexecuted()))
+			})
+		},
+	}
+}
+
+func explainNoExport(err error, group string) error {
+	return fmt.Errorf("%w; a large state needs more time, and 'diarchy group status %s' shows whether there is a leader", err, group)
+}
+
+// reachText says from where to where an export reaches.
+func reachText(afterNumber uint64, afterTime int64, number uint64, lastTime int64, unexecuted bool) string {
+	moment := func(number uint64, t int64) string {
+		if t == 0 {
+			return fmt.Sprint("command ", number)
+		}
+		return fmt.Sprintf("command %d (%s)", number, time.Unix(0, t).UTC().Format(time.RFC3339))
+	}
+	text := "from its beginning"
+	if afterNumber != 0 {
+		text = "from the state after " + moment(afterNumber, afterTime)
+	}
+	if text += " to " + moment(number, lastTime); unexecuted {
+		text += ", and what its machine has not executed yet"
+	}
+	return text
+}

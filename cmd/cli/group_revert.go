@@ -1,0 +1,112 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/census"
+)
+
+const groupRevertLong = `Return a group to the build and the state from before its last deploy or upgrade, on all
+replicas at once. That DISCARDS EVERY COMMAND SINCE: to keep what they have done, first run
+'diarchy group snapshot save'. As after a restore, the group's sessions end, and its history
+gets a new id. Without --confirm, it says how many commands would be discarded.
+
+To return only to the build, and keep the state, use 'diarchy deploy --back'.`
+
+func groupRevertCommand() *cobra.Command {
+	var confirm string
+	cmd := &cobra.Command{
+		Use: "revert GROUP --confirm GROUP", Short: "Return to the build and the state from before the last deploy", Long: groupRevertLong,
+		Example: "  diarchy group revert orders\n  diarchy group revert orders --confirm orders", Args: exactly("GROUP"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return follow(cmd, func(ctx context.Context, t *target) error { return revert(ctx, cmd, t, args[0], confirm == args[0]) })
+		},
+	}
+	cmd.Flags().StringVar(&confirm, "confirm", "", "the group's name, to confirm")
+	return cmd
+}
+
+func revert(ctx context.Context, cmd *cobra.Command, t *target, group string, confirmed bool) error {
+	limited, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	r, err := t.Group(group).TryRevert(limited)
+	if err != nil {
+		return err
+	}
+	if !confirmed {
+		return usagef("group %s would return to %s; that discards %s. To go on, repeat its name: --confirm %[1]s",
+			group, revertedTo(r), discarded(r))
+	}
+	fmt.Fprintf(cmd.ErrOrStderr(), "returning to %s\n", revertedTo(r))
+	if cmd.Flags().Changed("timeout") { // otherwise it may take as long as the state needs, like a restore
+		ctx = limited
+	}
+	if r, err = t.Group(group).Revert(ctx); err != nil {
+		return err
+	}
+	return done(cmd, r, "group %s has returned to %s; that has discarded %s", group, revertedTo(r), discarded(r))
+}
+
+func revertedTo(r *pb.RevertResponse) string {
+	saved := time.Unix(0, r.GetSaved()).UTC().Format(time.RFC3339)
+	return fmt.Sprintf("%s, with its state after command %d (saved %s)", buildName(r.GetToMachine()), r.GetNumber(), saved)
+}
+
+func discarded(r *pb.RevertResponse) string {
+	if r.GetDiscarded() < 0 {
+		return "all commands since, which cannot be counted, because the group was restored or recovered meanwhile"
+	}
+	return countOf(int(r.GetDiscarded()), "command")
+}
+
+// stepsRunAgain returns a warning if a group's database has migrations that a backup lacks. In any doubt it returns "",
+// and leaves errors to the restore.
+func stepsRunAgain(ctx context.Context, t *target, group, path string) string {
+	if info, err := os.Stat(path); err != nil || !info.Mode().IsRegular() { // others can be read only once
+		return ""
+	}
+	asking, cancel := context.WithTimeout(ctx, min(t.timeout, 5*time.Second))
+	defer cancel()
+	found, err := t.Group(group).Select(asking, "select count(*) from diarchy_migrations", 1)
+	if err != nil || len(found.Rows) != 1 {
+		return ""
+	}
+	runs, _ := strconv.Atoi(strings.Trim(string(found.Rows[0]), "[]"))
+	s, _ := t.Group(group).Status(asking)
+	f, err := os.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer f.Close()
+	backup := new(stepCounter)
+	_, _ = replica.LoadBackup(ctx, f, backup, leadingMachine(s).GetName()) // the counter ends it
+	if !backup.isDatabase || backup.steps >= runs {
+		return ""
+	}
+	return fmt.Sprintf("the backup is from before migration %d, so the restore runs %s on it again. "+
+		"To take the last deploy back instead, see 'diarchy group revert %s'", backup.steps+1, countOf(runs-backup.steps, "step"), group)
+}
+
+// A stepCounter is a machine that reads only the migrations of a snapshot.
+type stepCounter struct {
+	fsm.Machine
+	steps      int
+	isDatabase bool
+}
+
+func (c *stepCounter) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) error {
+	c.steps, c.isDatabase = census.Steps(r)
+	return errors.New("the rest is not needed")
+}

@@ -1,0 +1,46 @@
+package cli
+
+import (
+	"github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/spf13/cobra"
+)
+
+const nodeAcceptLong = `Let an old copy of a node's data directory count as that node, with all its replicas.
+
+A node whose virtual machine was cloned, or put back to an image, has forgotten what it has
+acknowledged since. The other nodes notice that, and its replicas stay closed. While its
+groups have their quorum, 'diarchy group replace GROUP NODE NODE' loses nothing.
+
+This command is for when they have not, as when all nodes were put back to their images.
+Stop the node, run the command on its data directory, and start the node. Its groups may
+then lose commands that were acknowledged after the copy was made. Any other directory of
+this node is refused from then on, also the original.`
+
+func nodeAcceptCommand() *cobra.Command {
+	var dir string
+	var accept bool
+	cmd := &cobra.Command{
+		Use: "accept", Short: "Let an old copy of a node's data directory count as that node", Long: nodeAcceptLong,
+		Example: "  diarchy node accept --data-dir data/n3 --i-accept-loss",
+		Args:    exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if dir == "" {
+				return usagef("'%s' needs --data-dir, the directory of the stopped node", cmd.CommandPath())
+			}
+			if !accept {
+				return engine.ErrDenied.Because("nothing was changed: the node's groups may lose commands that were acknowledged after " +
+					"the copy was made; to accept that, repeat with --i-accept-loss")
+			}
+			name, err := framework.AcceptDataDir(storage.OS, dir)
+			if err != nil {
+				return err
+			}
+			return done(cmd, map[string]string{"accepted": name}, "%s counts as node %s from now on: start the node", dir, name)
+		},
+	}
+	cmd.Flags().StringVar(&dir, "data-dir", "", "the stopped node's data directory")
+	cmd.Flags().BoolVar(&accept, "i-accept-loss", false, "accept the directory, although acknowledged writes may be lost")
+	return cmd
+}

@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"regexp"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+func TestGuide_long(t *testing.T)            { followGuide(t, "go") }
+func TestGuide_long_python(t *testing.T)     { followGuide(t, "python") }
+func TestGuide_long_typescript(t *testing.T) { followGuide(t, "typescript") }
+
+func followGuide(t *testing.T, language string) {
+	newReader(t, language).follow(strings.ReplaceAll(manual(t, "guide"), "127.0.0.", ownNetwork()))
+}
+
+// ownNetwork returns the first three parts of addresses on loopback, of which Linux has many.
+func ownNetwork() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)) }
+
+// TestClusterPage follows docs/cluster.md on three nodes. Each "computer" is a directory and an address.
+func TestClusterPage(t *testing.T) {
+	t.Parallel()
+	section, _, _ := strings.Cut(strings.ReplaceAll(manual(t, "cluster"), "10.0.0.", ownNetwork()), "\n## From here")
+	before, rest, _ := strings.Cut(section, "```hcl\n")
+	config, after, _ := strings.Cut(rest, "```")
+	commands := regexp.MustCompile(`(?m)(^    .*\n)+`)
+	blocks := commands.FindAllString(before+after, -1)
+	if len(blocks) != 3 {
+		t.Fatalf("expected the commands for secrets, for nodes and for clients, found %q", blocks)
+	}
+	secrets := tempHere(t)
+	if out, err := shell(secrets, blocks[0]).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	var nodes []*started
+	for i := 1; i <= 3; i++ {
+		dir, name := tempHere(t), fmt.Sprint("n", i)
+		for _, file := range []string{"gossip.key", "token", "ca.pem", name + ".pem", name + "-key.pem"} {
+			if err := os.Link(filepath.Join(secrets, file), filepath.Join(dir, file)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		own := strings.NewReplacer("n1", name, "/etc/diarchy", dir, "/var/lib/diarchy", dir+"/data").Replace(config)
+		own = regexp.MustCompile(`(bind += "[\d.]+\.)1:`).ReplaceAllString(own, fmt.Sprintf("${1}%d:", i))
+		write(t, filepath.Join(dir, "node.hcl"), own)
+		nodes = append(nodes, startCommand(t, shell(dir, strings.Replace(blocks[1], "diarchy agent", "exec diarchy agent", 1))))
+	}
+	for _, n := range nodes {
+		n.await(t, `(?s)the configuration is valid.*data +/`)
+		if strings.Contains(n.output(), "warning") {
+			t.Errorf("a node warns:\n%s", n.output())
+		}
+	}
+	client, want := blocks[2], `(?s)n1 .*n2 .*n3 .*hello$`
+	if _, err := exec.LookPath("curl"); err != nil {
+		client = regexp.MustCompile(`curl .*`).ReplaceAllString(client, "diarchy kv get greeting --group orders")
+	}
+	if out, err := shell(secrets, client).Output(); err != nil || !regexp.MustCompile(want).MatchString(strings.TrimSpace(string(out))) {
+		t.Errorf("%v:\n%s", err, out)
+	}
+	for _, n := range nodes {
+		_ = n.cmd.Process.Kill()
+		n.wait(t)
+	}
+}
+
+// shell returns a command that runs lines as a user would, and stops at the first that fails.
+func shell(dir, lines string) *exec.Cmd {
+	cmd := exec.Command("sh", "-ec", "exec 2>&1\n"+lines)
+	cmd.Dir, cmd.SysProcAttr = dir, &syscall.SysProcAttr{Setpgid: true}
+	cmd.Env = append(os.Environ(), "no_proxy=*", "PATH="+filepath.Dir(binary)+string(os.PathListSeparator)+os.Getenv("PATH"))
+	return cmd
+}

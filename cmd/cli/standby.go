@@ -1,0 +1,318 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/spf13/cobra"
+)
+
+func standbyCommand() *cobra.Command {
+	cmd := &cobra.Command{
+		Use: "standby", Short: "Keep a second site ready, switch to it, or let it take over",
+		Example: "  diarchy standby set west-a,west-b,west-c\n  diarchy standby switch\n  diarchy standby take-over --dry-run",
+	}
+	parent(cmd, standbySetCommand(), standbyClearCommand(), standbySwitchCommand(), standbyTakeOverCommand())
+	return targetFlags(cmd)
+}
+
+const standbySetLong = `Make some zones the cluster's standby. They get no votes, and give up those that they have.
+Every group gets as many learners there as it has voters, as far as the nodes allow. The cluster
+does that by itself, and 'diarchy status' shows how far it is.
+
+After a take-over, this makes the old site the standby. Its nodes keep their old replicas in
+their data directories, and get new ones.`
+
+const keepTiedUsage = "go on although groups that are tied to their nodes keep their votes on the standby"
+
+func standbySetCommand() *cobra.Command {
+	var keepTied bool
+	cmd := &cobra.Command{
+		Use: "set ZONES", Short: "Make some zones the standby", Long: standbySetLong,
+		Example: "  diarchy standby set west-a,west-b,west-c", Args: exactly("ZONES"),
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
+			zones := strings.Split(args[0], ",")
+			if err := t.SetStandby(ctx, zones, keepTied); err != nil {
+				return err
+			}
+			return done(cmd, map[string]any{"standby": zones}, "the standby is %s; 'diarchy status' shows when it is complete", args[0])
+		}),
+	}
+	cmd.Flags().BoolVar(&keepTied, "keep-tied", false, keepTiedUsage)
+	return cmd
+}
+
+func standbyClearCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "clear", Short: "Do without a standby",
+		Long:    "Make the standby's zones ordinary zones again, which may get votes. Their learners stay.",
+		Example: "  diarchy standby clear", Args: exactly(),
+		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
+			if err := t.SetStandby(ctx, nil, false); err != nil {
+				return err
+			}
+			return done(cmd, map[string]any{"standby": []string{}}, "the cluster has no standby")
+		}),
+	}
+}
+
+const standbySwitchLong = `Exchange the two sides: the standby gets the votes, and the other zones become the standby.
+Nothing is lost, and all groups keep serving. Groups that are tied to their nodes are named
+first, and nothing changes until you untie them or give --keep-tied.
+
+The command waits until all votes have moved. If it is interrupted, the cluster goes on by
+itself, and a repeat before the end only waits. --timeout limits the time without progress.
+To turn back in the middle, use 'diarchy standby set'.`
+
+func standbySwitchCommand() *cobra.Command {
+	var keepTied bool
+	cmd := &cobra.Command{
+		Use: "switch", Short: "Exchange the standby and the active side, without loss", Long: standbySwitchLong,
+		Example: "  diarchy standby switch", Args: exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				zones, err := beginSiteSwitch(ctx, t, keepTied)
+				if err == nil {
+					err = awaitSiteSwitch(ctx, cmd, t, zones)
+				}
+				if err != nil {
+					return err
+				}
+				return done(cmd, map[string]any{"standby": zones}, "switched: the standby is %s", strings.Join(zones, ","))
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&keepTied, "keep-tied", false, keepTiedUsage)
+	return cmd
+}
+
+// beginSiteSwitch returns the new standby. It names the zones, so two operators at once make one switch.
+func beginSiteSwitch(ctx context.Context, t *target, keepTied bool) (zones []string, err error) {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	h, err := t.clusterHealth(ctx)
+	switch {
+	case err != nil:
+		return nil, err
+	case h.Standby == nil:
+		return nil, fmt.Errorf("the cluster has no standby: see 'diarchy standby set --help'")
+	case h.Standby.Moving > 0:
+		return h.Standby.Zones, nil
+	}
+	for _, z := range h.Zones {
+		if z.Site == "" && z.Name != service.NoZone {
+			zones = append(zones, z.Name)
+		}
+	}
+	if len(zones) == 0 {
+		return nil, fmt.Errorf("the nodes that vote have no zone: set 'zone', and restart them")
+	}
+	return zones, t.SetStandby(ctx, zones, keepTied)
+}
+
+func awaitSiteSwitch(ctx context.Context, cmd *cobra.Command, t *target, zones []string) error {
+	const goesOn = "the cluster goes on with the switch by itself: see 'diarchy status'"
+	// Each group's votes move one by one, so a move may also be progress that the count does not show.
+	patience := max(t.timeout, time.Minute)
+	for left, since := -1, time.Now(); ; {
+		ask, cancel := context.WithTimeout(ctx, t.timeout)
+		h, err := t.clusterHealth(ask)
+		cancel()
+		switch s := h.Standby; {
+		case err != nil:
+			return fmt.Errorf("%w; %s", err, goesOn)
+		case s == nil || !slices.Equal(s.Zones, zones): // this node has yet to hear of it, or somebody has turned back
+		case s.Moving == 0:
+			return nil
+		case s.Moving != left:
+			if left, since = s.Moving, time.Now(); !jsonOutput(cmd) {
+				fmt.Fprintf(cmd.OutOrStdout(), "%s left\n", countOf(left, "group"))
+			}
+		}
+		if time.Since(since) > patience {
+			return fmt.Errorf("no group has finished its switch for %s; %s", patience, goesOn)
+		}
+		if !notify.Sleep(ctx, time.Second) {
+			return fmt.Errorf("interrupted; %s", goesOn)
+		}
+	}
+}
+
+const standbyTakeOverLong = `Let the standby go on alone, when the other side is lost. Give the command to a running node
+of the standby. It needs a majority of the standby's nodes, and no voter of the other side may
+answer any of them.
+
+Every group is recovered from its learners, and begins a new history. Commands that only the
+other side has are lost: --dry-run shows each group's last command here. A repeat, on any node
+of the standby, finishes the same take-over and recovers nothing twice.
+
+Nobody can tell a dead site from one that is cut off. If it still runs, it acknowledges writes
+until it hears of the take-over, and those are lost too. So keep all clients away from it.
+
+The exit code is 1 if a group was left without a quorum.`
+
+// takeOverTimeout replaces the default of --timeout, which is for single calls.
+const takeOverTimeout = 5 * time.Minute
+
+func standbyTakeOverCommand() *cobra.Command {
+	var accept, dryRun bool
+	cmd := &cobra.Command{
+		Use: "take-over", Short: "Let the standby go on alone, when the other side is lost", Long: standbyTakeOverLong,
+		Example: "  diarchy standby take-over --dry-run --addr w1.internal:7960\n" +
+			"  diarchy standby take-over --i-accept-loss --addr w1.internal:7960",
+		Args: exactly(),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			if !accept && !dryRun {
+				return usagef("'%s' needs --dry-run, or --i-accept-loss: commands that only the other side has will be lost",
+					cmd.CommandPath())
+			}
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				limit := takeOverTimeout
+				if cmd.Flags().Changed("timeout") {
+					limit = t.timeout
+				}
+				ctx, cancel := context.WithTimeout(ctx, limit)
+				defer cancel()
+				answer, err := t.TakeOver(ctx, !dryRun)
+				if err != nil {
+					return err
+				}
+				return reportTakeOver(cmd, answer, dryRun)
+			})
+		},
+	}
+	cmd.Flags().BoolVar(&accept, "i-accept-loss", false, "take over, although acknowledged writes may be lost")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing: show what each group would go on with")
+	return cmd
+}
+
+type takeOverResult struct {
+	DryRun bool       `json:"dry_run"`
+	Out    []string   `json:"out"`
+	Groups []takenRow `json:"groups"`
+}
+
+type takenRow struct {
+	Group     string          `json:"group"`
+	Outcome   service.Outcome `json:"outcome"`
+	Survivors []string        `json:"survivors,omitempty"`
+	Number    uint64          `json:"number"`
+	Time      time.Time       `json:"time,omitzero"`
+	// Silence is -1 if it is not known.
+	Silence time.Duration `json:"silence"`
+}
+
+// leftOut has the outcomes that leave a group without a quorum, with what the operator can do.
+var leftOut = map[service.Outcome]string{
+	service.LeftInMemory:  "its log is in memory: save it with 'diarchy group snapshot save --stale', and restore that into a new group",
+	service.LeftSwitching: "it was switching its engine: see 'diarchy group recover --help'",
+	service.LeftNoLearner: "it had no working learner here: restore a backup, or wait for the other side",
+}
+
+func reportTakeOver(cmd *cobra.Command, answer *pb.TakeOverResponse, dryRun bool) error {
+	result, left := takeOverResult{DryRun: dryRun, Out: answer.GetOut()}, 0
+	for _, g := range answer.GetGroups() {
+		row := takenRow{Group: g.GetName(), Outcome: service.Outcome(g.GetOutcome()), Survivors: g.GetSurvivors()}
+		row.Number, row.Silence = g.GetNumber(), time.Duration(g.GetSilenceNs())
+		if g.GetTimeNs() != 0 {
+			row.Time = time.Unix(0, g.GetTimeNs()).UTC()
+		}
+		if result.Groups = append(result.Groups, row); leftOut[row.Outcome] != "" {
+			left++
+		}
+	}
+	if jsonOutput(cmd) {
+		printJSON(cmd.OutOrStdout(), result)
+	} else if err := result.print(cmd.OutOrStdout()); err != nil {
+		return err
+	}
+	if left > 0 && !dryRun {
+		return &silent{fmt.Errorf("%s left without a quorum", countOf(left, "group"))}
+	}
+	return nil
+}
+
+func (r *takeOverResult) print(w io.Writer) error {
+	var rows [][]string
+	for _, g := range r.Groups {
+		at := "-"
+		if !g.Time.IsZero() {
+			at = g.Time.Format("2006-01-02T15:04:05.000Z")
+		}
+		heard := age(g.Silence)
+		if g.Silence >= 0 {
+			heard += " ago"
+		}
+		rows = append(rows, []string{g.Group, fmt.Sprint(g.Number), at, heard, orDash(strings.Join(g.Survivors, ", "))})
+	}
+	if err := writeTable(w, []string{"GROUP", "LAST COMMAND", "AT", "LEADER HEARD", "GOES ON WITH"}, rows); err != nil {
+		return err
+	}
+	for _, g := range r.Groups {
+		if why := leftOut[g.Outcome]; why != "" {
+			fmt.Fprintf(w, "left out: %s (%s)\n", g.Group, why)
+		}
+	}
+	out := strings.Join(r.Out, ",")
+	if r.DryRun {
+		fmt.Fprintf(w, "nothing was changed; a take-over leaves %s behind\n", out)
+		return nil
+	}
+	fmt.Fprintf(w, "taken over: %s is out\n", out)
+	fmt.Fprintln(w, "KEEP CLIENTS AWAY FROM IT: its nodes acknowledge writes until they reach this side, and those writes are lost")
+	fmt.Fprintf(w, "when it is back, 'diarchy standby set %s' makes it the standby\n", out)
+	return nil
+}
+
+func placeLeadersByDefault(cmd *cobra.Command, node, zone, where string) error {
+	if node != "" {
+		return usagef("--default takes --zone or --anywhere")
+	}
+	var zones []string
+	if zone != "" {
+		zones = strings.Split(zone, ",")
+	}
+	return call(cmd, func(ctx context.Context, t *target) error {
+		if err := t.SetLeaderZones(ctx, zones...); err != nil {
+			return err
+		}
+		return done(cmd, map[string]string{"zone": zone}, "by default, a leader %s", where)
+	})
+}
+
+func zoneLabel(z service.ZoneHealth) string {
+	if z.Site == "" {
+		return z.Name
+	}
+	return z.Name + " (" + z.Site + ")"
+}
+
+// printSites continues the table of zones.
+func printSites(w io.Writer, h service.ClusterHealth) {
+	if len(h.LeaderZones) > 0 {
+		fmt.Fprintf(w, "leaders should be in %s\n", strings.Join(h.LeaderZones, ", else in "))
+	}
+	s := h.Standby
+	if s == nil {
+		return
+	}
+	text := "the standby lags by " + age(s.Lag)
+	if s.Slowest != "" {
+		text += ", in group " + s.Slowest
+	}
+	if unknown := slices.DeleteFunc(slices.Clone(h.Groups), func(g service.GroupSummary) bool {
+		return g.Health.Standby == nil || g.Health.Standby.Lag >= 0
+	}); len(unknown) == len(h.Groups) {
+		text = "the standby's lag is not known"
+	} else if len(unknown) > 0 {
+		text += "; that is not known of " + countOf(len(unknown), "group")
+	}
+	fmt.Fprintln(w, text)
+}

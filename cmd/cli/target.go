@@ -1,0 +1,261 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"crypto/tls"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/signal"
+	"strings"
+	"syscall"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/certs"
+	"github.com/diarchy/diarchy/internal/base/files/textfile"
+	"github.com/spf13/cobra"
+)
+
+// clientVariables are the environment variables with the address of the node and the
+// credentials for it.
+var clientVariables = []string{
+	"DIARCHY_ADDR", "DIARCHY_TOKEN", "DIARCHY_TOKEN_FILE", "DIARCHY_CA_FILE", "DIARCHY_CERT_FILE", "DIARCHY_KEY_FILE",
+	"DIARCHY_PYTHON", "DIARCHY_DEBUG_SOCKET", // for projects of plugins
+}
+
+// targetFlags adds the flags for the node's address, the credentials and the timeout.
+func targetFlags(cmd *cobra.Command) *cobra.Command {
+	f := cmd.PersistentFlags()
+	f.String("addr", "", "client address of a node, `HOST:PORT`; of several, separated by commas, the first that answers is used (DIARCHY_ADDR; default "+config.DefaultClient+")")
+	f.String("token-file", "", "file with the access token (DIARCHY_TOKEN_FILE; or the token itself in DIARCHY_TOKEN)")
+	f.String("ca-file", "", "certificate authority that signed the node's certificate; turns TLS on (DIARCHY_CA_FILE)")
+	f.String("cert-file", "", "client certificate (DIARCHY_CERT_FILE)")
+	f.String("key-file", "", "private key of the client certificate (DIARCHY_KEY_FILE)")
+	f.Duration("timeout", 30*time.Second, "give up after this long")
+	return cmd
+}
+
+// target is a connection to the node that a command talks to.
+type target struct {
+	*client.Client
+	addrs   []string // all addresses that the user gave
+	addr    string   // the first of them, and the one that Client calls its first node
+	token   string
+	zone    string      // where reads go; "" for the usual way
+	tls     *tls.Config // nil without TLS
+	dial    dialFunc    // nil for TCP
+	timeout time.Duration
+}
+
+// at returns a target with the same settings and other addresses. It does not connect.
+func (t *target) at(addrs ...string) (*target, error) {
+	c, err := client.New(client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, Zone: t.zone, Dial: t.dial})
+	if err != nil {
+		return nil, err
+	}
+	other := *t
+	other.Client, other.addrs, other.addr = c, addrs, addrs[0]
+	return &other, nil
+}
+
+// A command whose context has a dialFunc under dialKey connects with it, and not over TCP. So
+// tests can run commands on a network in memory.
+type (
+	dialKey  struct{}
+	dialFunc = func(ctx context.Context, network, addr string) (net.Conn, error)
+)
+
+// setting returns the value of a flag. If the flag is not given, it returns the value of
+// the environment variable.
+func setting(cmd *cobra.Command, flag, variable string) string {
+	v, _ := cmd.Flags().GetString(flag)
+	return cmp.Or(v, os.Getenv(variable))
+}
+
+// targetOf builds a target from flags and environment variables. It does not connect.
+func targetOf(cmd *cobra.Command) (*target, error) {
+	addrs, scheme, err := addressesOf(cmd)
+	if err != nil {
+		return nil, err
+	}
+	t := new(target)
+	t.timeout, _ = cmd.Flags().GetDuration("timeout")
+	if t.timeout <= 0 {
+		return nil, usagef("--timeout %s: expected more than 0", t.timeout)
+	}
+	token, err := tokenOf(cmd)
+	if err != nil {
+		return nil, err
+	}
+	security, err := tlsOf(cmd)
+	switch {
+	case err != nil:
+		return nil, err
+	case scheme == "https" && security == nil:
+		security = &tls.Config{MinVersion: tls.VersionTLS13} // with the system's root certificates
+	case scheme == "http" && security != nil:
+		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", addrs[0])
+	}
+	t.token, t.tls = token, security
+	if cmd.Flags().Lookup("consistency") != nil { // see readFlags; other commands mean something else by --zone
+		t.zone, _ = cmd.Flags().GetString("zone")
+	}
+	t.dial, _ = cmd.Context().Value(dialKey{}).(dialFunc)
+	return t.at(addrs...)
+}
+
+func tokenOf(cmd *cobra.Command) (string, error) {
+	file, _ := cmd.Flags().GetString("token-file")
+	if token := strings.TrimSpace(os.Getenv("DIARCHY_TOKEN")); file == "" && token != "" {
+		return token, nil
+	}
+	if file = cmp.Or(file, os.Getenv("DIARCHY_TOKEN_FILE")); file == "" {
+		return "", nil
+	}
+	token, err := textfile.ReadSecret(file)
+	if err != nil {
+		return "", fmt.Errorf("read the token: %w", err)
+	}
+	if token == "" { // no error, because the node may need none
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no token: it is empty, or has only comments\n", file)
+	}
+	return token, nil
+}
+
+func tlsOf(cmd *cobra.Command) (*tls.Config, error) {
+	files := certs.Files{
+		CA:   setting(cmd, "ca-file", "DIARCHY_CA_FILE"),
+		Cert: setting(cmd, "cert-file", "DIARCHY_CERT_FILE"),
+		Key:  setting(cmd, "key-file", "DIARCHY_KEY_FILE"),
+	}
+	if files == (certs.Files{}) {
+		return nil, nil
+	}
+	if files.CA == "" {
+		return nil, usagef("TLS needs --ca-file (or DIARCHY_CA_FILE), the certificate authority that signed the node's certificate")
+	}
+	source, err := certs.Load(files, nil)
+	if err != nil {
+		return nil, err
+	}
+	return source.Client(), nil
+}
+
+// reach connects to a node, and fails at once if none can be reached. Without this
+// check, the first request would be retried until its timeout.
+func (t *target) reach(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, min(t.timeout, 5*time.Second))
+	defer cancel()
+	if len(t.addrs) > 1 {
+		return t.reachAny(ctx)
+	}
+	return t.Connect(ctx)
+}
+
+// call connects to the node and runs f. The timeout and Ctrl-C end the context of f.
+func call(cmd *cobra.Command, f func(ctx context.Context, t *target) error) error {
+	return follow(cmd, func(ctx context.Context, t *target) error {
+		ctx, cancel := context.WithTimeout(ctx, t.timeout)
+		defer cancel()
+		return f(ctx, t)
+	})
+}
+
+// calling returns the body of a command that has nothing to check or prepare before its call.
+func calling(f func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error) func(*cobra.Command, []string) error {
+	return func(cmd *cobra.Command, args []string) error {
+		return call(cmd, func(ctx context.Context, t *target) error { return f(ctx, cmd, t, args) })
+	}
+}
+
+// follow connects to the node and runs f, like the function "call", but without a timeout.
+func follow(cmd *cobra.Command, f func(ctx context.Context, t *target) error) error {
+	return withTarget(cmd, func(ctx context.Context, t *target) error {
+		if err := t.reach(ctx); err != nil {
+			return err
+		}
+		return f(ctx, t)
+	})
+}
+
+// withTarget runs f without a check that the node can be reached. Ctrl-C ends the context of f.
+func withTarget(cmd *cobra.Command, f func(ctx context.Context, t *target) error) error {
+	t, err := targetOf(cmd)
+	if err != nil {
+		return err
+	}
+	ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
+	defer stop()
+	err = f(ctx, t) // may replace t.Client
+	return errors.Join(err, t.Close())
+}
+
+// connectionFixes names the flag to change for each kind of failed connection.
+var connectionFixes = []struct {
+	cause error
+	fix   string
+}{
+	{client.ErrSpeaksTLS, "name the certificate authority that signed it (ca.pem) with --ca-file or DIARCHY_CA_FILE"},
+	{client.ErrSpeaksPlain, "leave out https://, --ca-file and DIARCHY_CA_FILE"},
+	{client.ErrUnknownAuthority, "name this cluster's certificate authority (ca.pem) with --ca-file or DIARCHY_CA_FILE"},
+	{client.ErrUntrusted, "make a new one with 'diarchy tls cert create'; --dns and --ip set the addresses that it is valid for"},
+	{client.ErrRejected, "use a certificate of this cluster with --cert-file and --key-file, or none"},
+	{client.ErrNotANode, "set --addr or DIARCHY_ADDR to the node's client port, which the agent prints as 'client' (default 7960)"},
+	{&client.Error{Code: pb.CodeUnauthenticated}, "name the file that holds the token with --token-file or DIARCHY_TOKEN_FILE"},
+}
+
+// A repeatable error has interrupted work that a second run finishes, whatever the first has done.
+type repeatable struct {
+	error
+	again string // what to run
+}
+
+func (r *repeatable) Unwrap() error { return r.error }
+
+// nextStep returns what the user can do about an error, to append to its message.
+func nextStep(err error) string {
+	for _, s := range connectionFixes {
+		if errors.Is(err, s.cause) {
+			return "; " + s.fix
+		}
+	}
+	if r, ok := errors.AsType[*repeatable](err); ok {
+		return "; to finish, run " + r.again
+	}
+	if kv.NeedsSession(err.Error()) {
+		return "; locks and keys in a session need feature level 4: see 'diarchy upgrade status'"
+	}
+	switch client.CodeOf(err) {
+	case pb.CodeUnavailable:
+		return "; start a node with 'diarchy dev' or 'diarchy agent', or choose another with --addr or DIARCHY_ADDR"
+	case pb.CodeNoQuorum, pb.CodeMachineDown, pb.CodeNotLeader:
+		return "; 'diarchy group status GROUP' shows what is wrong"
+	}
+	if client.CodeOf(err) != "" && client.HappenedOf(err) == client.Maybe {
+		if strings.Contains(err.Error(), "may have happened") {
+			return "; check before you repeat it"
+		}
+		return "; check before you repeat it: it may have happened"
+	}
+	return ""
+}
+
+// errorJSON returns an error in the form that -o json prints.
+func errorJSON(err error) any {
+	out := struct {
+		Error    string `json:"error"`
+		Code     string `json:"code,omitempty"`
+		Happened string `json:"happened,omitempty"`
+		Leader   string `json:"leader,omitempty"`
+	}{Error: err.Error(), Code: client.CodeOf(err)}
+	if e, ok := errors.AsType[*client.Error](err); ok {
+		out.Happened, out.Leader = e.Happened.String(), e.LeaderAddr
+	}
+	return out
+}

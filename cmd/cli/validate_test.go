@@ -1,0 +1,42 @@
+//go:build unix
+
+package cli
+
+import (
+	"bytes"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/internal/base/certs"
+)
+
+// makeCertificates writes a certificate authority and one certificate: ca.pem, NAME.pem,
+// NAME-key.pem.
+func makeCertificates(t *testing.T, dir string, o certs.LeafOptions) {
+	t.Helper()
+	if _, err := os.Stat(caPair(dir).Cert); err != nil {
+		if err := certs.CreateCA(caPair(dir), certs.CAOptions{}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	out := certs.Pair{Cert: filepath.Join(dir, o.Identity.Name+".pem"), Key: filepath.Join(dir, o.Identity.Name+"-key.pem")}
+	if err := certs.CreateLeaf(caPair(dir), out, o); err != nil {
+		t.Fatal(err)
+	}
+}
+
+func TestValidateWarnsOfExpiry(t *testing.T) {
+	dir := t.TempDir()
+	makeCertificates(t, dir, certs.LeafOptions{Identity: certs.Identity{Role: certs.RoleNode, Name: "n1"}, Now: time.Now().Add(-350 * 24 * time.Hour)})
+	text := fmt.Sprintf("name = \"n1\"\ndata_dir = %q\ngossip { bootstrap_expect = 1 }\ntls {\n ca_file = %q\n cert_file = %q\n key_file = %q\n}\n",
+		dir+"/data", dir+"/ca.pem", dir+"/n1.pem", dir+"/n1-key.pem")
+	var out, err bytes.Buffer
+	code := run([]string{"validate", write(t, dir+"/node.hcl", text)}, stdio{out: &out, err: &err})
+	if want := "node.hcl:6: warning: tls.cert_file: the certificate expires on"; code != 0 || !strings.Contains(err.String(), want) {
+		t.Errorf("exit %d, %s%s\nexpected %q", code, &out, &err, want)
+	}
+}
