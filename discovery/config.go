@@ -71,6 +71,9 @@ type Config struct {
 	// traffic with the node at this gossip address is lost. The other node's Cut must
 	// agree. The function must be fast. Cut may be nil.
 	Cut func(addr string) streamnet.Direction
+	// Delay simulates distance. It returns how long a packet takes to the node at this gossip
+	// address. The function must be fast. Delay may be nil.
+	Delay func(addr string) time.Duration
 	// Listen opens the sockets at the address of Bind, whose port must then not be 0. A
 	// simulation sets it; nil opens UDP and TCP sockets.
 	Listen func(netip.AddrPort) (Sockets, error)

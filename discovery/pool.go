@@ -140,7 +140,8 @@ func (p *Pool) open() error {
 		return err
 	}
 	t := newTransport(sockets, ring, logger, p.metrics.refused[refusedConnections])
-	t.cut, p.transport, p.bound = p.cfg.Cut, t, bound
+	t.cut, t.delay = p.cfg.Cut, p.cfg.Delay
+	p.transport, p.bound = t, bound
 	if err := p.start(ctx); err != nil {
 		_ = t.Shutdown()
 		return err

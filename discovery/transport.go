@@ -5,11 +5,13 @@ import (
 	"io"
 	"log"
 	"net"
+	"slices"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/hashicorp/memberlist"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -29,6 +31,7 @@ type transport struct {
 	slots      chan struct{} // one element for each open connection
 	refused    prometheus.Counter
 	cut        func(addr string) streamnet.Direction // see Config.Cut
+	delay      func(addr string) time.Duration       // see Config.Delay
 	stopping   context.Context
 	stop       context.CancelFunc
 	closed     chan struct{}
@@ -130,11 +133,27 @@ func (t *transport) WriteToAddress(b []byte, a memberlist.Address) (at time.Time
 	if t.cut != nil && t.cut(a.Addr)&streamnet.ToNode != 0 {
 		return time.Now(), nil
 	}
+	if d := t.delayTo(a.Addr); d > 0 {
+		b = slices.Clone(b)
+		time.AfterFunc(d, func() { _, _ = t.send(b, a.Addr) }) // after Shutdown it fails, and the packet is lost
+		return time.Now(), nil
+	}
+	return t.send(b, a.Addr)
+}
+
+func (t *transport) send(b []byte, addr string) (at time.Time, err error) {
 	packets, err := t.ring.Load().packets(b)
 	for i := 0; i < len(packets) && err == nil; i++ {
-		at, err = t.Sockets.WriteTo(packets[i], a.Addr)
+		at, err = t.Sockets.WriteTo(packets[i], addr)
 	}
 	return at, err
+}
+
+func (t *transport) delayTo(addr string) time.Duration {
+	if t.delay == nil {
+		return 0
+	}
+	return t.delay(addr)
 }
 
 func (t *transport) DialTimeout(addr string, timeout time.Duration) (net.Conn, error) {
@@ -146,6 +165,10 @@ func (t *transport) DialAddressTimeout(a memberlist.Address, timeout time.Durati
 	defer cancel()
 	if t.cut != nil && t.cut(a.Addr) != 0 {
 		<-ctx.Done() // one direction is cut, so the TCP handshake cannot complete
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
+	}
+	// A stream has one request and its answer. With the handshake, that makes two round trips.
+	if d := t.delayTo(a.Addr); d > 0 && !notify.Sleep(ctx, 4*d) {
 		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: ctx.Err()}
 	}
 	ring := t.ring.Load()

@@ -15,10 +15,16 @@ import (
 type parentFaults struct {
 	links *streamnet.Faults
 	disk  *engine.DiskFaults
-	// gossip has the gossip addresses of other nodes, with the direction in which the
-	// connection to each is cut.
-	gossip atomic.Pointer[map[string]streamnet.Direction]
+	// gossip has the links with other nodes, by their gossip addresses.
+	gossip atomic.Pointer[map[string]gossipLink]
 	clock  atomic.Int64 // how far this node's clock is ahead, in nanoseconds
+	// forgotten is dev.Faults.Forgotten of the last call of inject.
+	forgotten bool
+}
+
+type gossipLink struct {
+	cut   streamnet.Direction
+	delay time.Duration
 }
 
 // attachParent implements the flags --parent-pipe and --parent-faults. With either flag, this
@@ -29,7 +35,8 @@ func attachParent(f *agentFlags) (*agent.Faults, error) {
 	switch {
 	case f.parentFaults:
 		h := &parentFaults{links: streamnet.NewFaults(), disk: engine.NewDiskFaults()}
-		return &agent.Faults{Links: h.links, Disk: h.disk, Gossip: h.cutOff, Now: h.now}, dev.AcceptFaults(h.inject, gone)
+		faults := &agent.Faults{Links: h.links, Disk: h.disk, Gossip: h.cutOff, GossipDelay: h.gossipDelay, Now: h.now}
+		return faults, dev.AcceptFaults(h.inject, gone)
 	case f.parentPipe:
 		dev.WatchParent(gone)
 	}
@@ -37,7 +44,10 @@ func attachParent(f *agentFlags) (*agent.Faults, error) {
 }
 
 func (h *parentFaults) inject(f dev.Faults) {
-	gossip := map[string]streamnet.Direction{}
+	if h.forgotten && !f.Forgotten {
+		h.links.Clear() // the loop sets again what remains
+	}
+	gossip := map[string]gossipLink{}
 	for _, l := range f.Links {
 		var cut streamnet.Direction
 		if l.CutTo {
@@ -46,12 +56,18 @@ func (h *parentFaults) inject(f dev.Faults) {
 		if l.CutFrom {
 			cut |= streamnet.FromNode
 		}
-		gossip[l.Gossip] = cut
-		if l.CutGossip {
-			gossip[l.Gossip] = streamnet.BothWays
+		node := engine.NodeID(l.Node)
+		h.links.Set(node, streamnet.LinkFault{Cut: cut, Delay: l.Delay, Jitter: l.Jitter, Loss: l.Loss, Rate: l.Rate})
+		h.links.LimitPackets(node, l.PacketBytesMax)
+		if f.Forgotten && !h.forgotten {
+			h.links.Forget(node)
 		}
-		h.links.Set(engine.NodeID(l.Node), streamnet.LinkFault{Cut: cut, Delay: l.Delay, Jitter: l.Jitter, Loss: l.Loss, Rate: l.Rate})
+		if l.CutGossip {
+			cut = streamnet.BothWays
+		}
+		gossip[l.Gossip] = gossipLink{cut, l.GossipDelay}
 	}
+	h.forgotten = f.Forgotten
 	h.gossip.Store(&gossip)
 	h.clock.Store(int64(f.Clock))
 	h.disk.Set(engine.DiskFault{Slow: f.Disk.Slow, Full: f.Disk.Full})
@@ -59,7 +75,9 @@ func (h *parentFaults) inject(f dev.Faults) {
 
 // cutOff is the function for agent.Faults.Gossip. It returns the direction in which the gossip
 // connection to the address addr is cut.
-func (h *parentFaults) cutOff(addr string) streamnet.Direction { return (*h.gossip.Load())[addr] }
+func (h *parentFaults) cutOff(addr string) streamnet.Direction { return (*h.gossip.Load())[addr].cut }
+
+func (h *parentFaults) gossipDelay(addr string) time.Duration { return (*h.gossip.Load())[addr].delay }
 
 // now is the function for agent.Faults.Now. It returns the time of this node's clock,
 // which an injected fault may have shifted.

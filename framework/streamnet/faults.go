@@ -87,6 +87,20 @@ func (f *Faults) LimitPackets(node engine.NodeID, bytes int) {
 	f.link(node).change(func(s *faultState) { s.packetBytesMax = bytes })
 }
 
+// Dial opens a connection that is not one of a Net, such as a client's, and gives it the faults of the link with
+// a node. It waits while that link is cut.
+func (f *Faults) Dial(ctx context.Context, node engine.NodeID, dial func(context.Context) (net.Conn, error)) (net.Conn, error) {
+	l := f.link(node)
+	if err := l.waitOpen(ctx); err != nil {
+		return nil, &net.OpError{Op: "dial", Net: "tcp", Err: err}
+	}
+	c, err := dial(ctx)
+	if err != nil {
+		return nil, err
+	}
+	return newFaultConn(c, l), nil
+}
+
 // Clear ends all faults.
 func (f *Faults) Clear() {
 	f.mu.Lock()

@@ -77,6 +77,8 @@ type Faults struct {
 	Disk  *engine.DiskFaults
 	// Gossip returns the direction in which gossip with an address is cut.
 	Gossip func(addr string) streamnet.Direction
+	// GossipDelay returns how long gossip takes to an address.
+	GossipDelay func(addr string) time.Duration
 	// Now is the node's clock.
 	Now func() time.Time
 }

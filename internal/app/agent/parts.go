@@ -86,6 +86,7 @@ func (a *Agent) adjustMember(conf *member.Config) {
 	}
 	if f := a.faults; f != nil {
 		conf.Faults, conf.Node.DiskFaults, conf.Gossip.Cut, conf.Node.Now = f.Links, f.Disk, f.Gossip, f.Now
+		conf.Gossip.Delay = f.GossipDelay
 	}
 	if a.simulated != nil {
 		a.simulated.Adjust(conf)

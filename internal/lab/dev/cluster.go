@@ -51,6 +51,8 @@ type ClusterConfig struct {
 	// OwnTimeouts keeps each engine's default timeouts. If it is false, all groups get the
 	// timeout SameTimeout.
 	OwnTimeouts bool
+	// GossipTiming is the setting gossip.timing; "" is "local".
+	GossipTiming string
 	// Faults allows Cut, SlowDisk and other methods to inject faults into the nodes.
 	Faults bool
 	// DebugSocket makes a single node attach to a plugin under a debugger. The node then counts as
@@ -188,7 +190,7 @@ gossip {
   bind             = %s
   join             = [%s]
   bootstrap_expect = %d
-  timing           = "local"
+  timing           = %s
 }
 peer   { bind = %s }
 client { bind = %s }
@@ -229,7 +231,7 @@ func (cl *Cluster) writeConfig(i int, n *Node, builds string) error {
 		timeouts = ""
 	}
 	text := fmt.Sprintf(nodeConfig, Quote(n.Name), Quote(n.DataDir),
-		Quote(Loopback(n.Gossip)), strings.Join(join, ", "), cl.c.Nodes,
+		Quote(Loopback(n.Gossip)), strings.Join(join, ", "), cl.c.Nodes, Quote(cmp.Or(cl.c.GossipTiming, "local")),
 		Quote(Loopback(n.Peer)), Quote(n.ClientAddr()), Quote(cl.c.LogLevel), timeouts, builds+blocks)
 	if err := os.WriteFile(n.Config, []byte(text), 0o600); err != nil {
 		return fmt.Errorf("write the configuration of node %s: %w", n.Name, err)

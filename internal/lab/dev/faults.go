@@ -24,20 +24,28 @@ type faultState struct {
 	rate             int
 	disks            map[*Node]DiskFault
 	clocks           map[*Node]time.Duration
+	// roundTrip is the distance between two nodes. It may be nil.
+	roundTrip func(a, b *Node) time.Duration
+	// The packets of the node "tunnelled" vanish if they have more than packetBytesMax. It may be nil.
+	tunnelled      *Node
+	packetBytesMax int
+	forgotten      bool
 }
 
 type link struct{ from, to *Node }
 
 var errNoFaults = errors.New("this cluster was started without ClusterConfig.Faults")
 
-// Cut disconnects a node from all other nodes in both directions, including gossip. The
+// Cut disconnects each of the nodes from all other nodes in both directions, including gossip. The
 // connections stay open, but everything sent over them is lost. Clients still reach the
-// node.
-func (cl *Cluster) Cut(a *Node) error {
+// nodes.
+func (cl *Cluster) Cut(nodes ...*Node) error {
 	return cl.changeFaults(func(h *faultState) {
-		for _, n := range cl.Nodes {
-			if n != a {
-				h.cut[link{a, n}], h.cut[link{n, a}] = true, true
+		for _, a := range nodes {
+			for _, n := range cl.Nodes {
+				if n != a {
+					h.cut[link{a, n}], h.cut[link{n, a}] = true, true
+				}
 			}
 		}
 	})
@@ -94,6 +102,22 @@ func (cl *Cluster) SlowNetwork(delay, jitter time.Duration, loss float64) error 
 // NarrowLinks lets one node send only so many bytes a second on each connection. Gossip is not affected. Nil removes the fault.
 func (cl *Cluster) NarrowLinks(a *Node, rate int) error {
 	return cl.changeFaults(func(h *faultState) { h.narrow, h.rate = a, rate })
+}
+
+// SetDistances gives each pair of nodes a round trip, also for gossip. SlowNetwork comes on top of it.
+func (cl *Cluster) SetDistances(roundTrip func(a, b *Node) time.Duration) error {
+	return cl.changeFaults(func(h *faultState) { h.roundTrip = roundTrip })
+}
+
+// LimitPackets makes one node's packets to the others vanish if they have more bytes. Gossip is not affected. Nil removes the fault.
+func (cl *Cluster) LimitPackets(a *Node, bytes int) error {
+	return cl.changeFaults(func(h *faultState) { h.tunnelled, h.packetBytesMax = a, bytes })
+}
+
+// ForgetConnections drops all data on the connections between nodes that are open now. Later ones work, and so does
+// gossip. False removes the fault.
+func (cl *Cluster) ForgetConnections(forget bool) error {
+	return cl.changeFaults(func(h *faultState) { h.forgotten = forget })
 }
 
 // BlockGossip cuts only the gossip of one node. Nil removes the fault.
@@ -158,7 +182,7 @@ func (cl *Cluster) sendFaults(n *Node) error {
 
 func (cl *Cluster) faultsOf(n *Node) Faults {
 	h := &cl.faultState
-	f := Faults{Disk: h.disks[n], Clock: h.clocks[n]}
+	f := Faults{Disk: h.disks[n], Clock: h.clocks[n], Forgotten: h.forgotten}
 	for _, o := range cl.Nodes {
 		id, known := o.id.Load().(string)
 		if o == n || !known {
@@ -170,6 +194,13 @@ func (cl *Cluster) faultsOf(n *Node) Faults {
 		}
 		if h.narrow == o {
 			l.Rate = h.rate
+		}
+		if h.tunnelled == n {
+			l.PacketBytesMax = h.packetBytesMax
+		}
+		if h.roundTrip != nil {
+			l.GossipDelay = h.roundTrip(n, o) / 2
+			l.Delay += l.GossipDelay
 		}
 		f.Links = append(f.Links, l)
 	}

@@ -17,6 +17,8 @@ type Faults struct {
 	Disk  DiskFault
 	// Clock is added to the time that the node's clock shows.
 	Clock time.Duration
+	// Forgotten drops all data on the connections that were open when it became true.
+	Forgotten bool
 }
 
 // LinkFault is the fault of a node's connection to another node.
@@ -34,6 +36,10 @@ type LinkFault struct {
 	Rate int
 	// CutGossip drops the gossip with the other node, in both directions.
 	CutGossip bool
+	// GossipDelay is how long gossip takes to the other node.
+	GossipDelay time.Duration
+	// PacketBytesMax makes longer packets to the other node vanish; 0 is no limit.
+	PacketBytesMax int
 }
 
 // DiskFault is the fault of a node's disk. Slow is added to the duration of each sync. Full
