@@ -29,6 +29,14 @@ func (c *Client) CreateGroup(ctx context.Context, spec *pb.GroupSpec) (*pb.Group
 	return res.GetGroup(), err
 }
 
+// CreateGroupFrom makes an empty group that runs the same build as the group "source". It needs the right to
+// administer both, and no signing key. The spec has a name and no machine. The settings that it leaves out are the
+// source's, except its nodes. It may be repeated, and succeeds if such a group exists already.
+func (c *Client) CreateGroupFrom(ctx context.Context, source string, spec *pb.GroupSpec) (*pb.GroupInfo, error) {
+	res, err := unary(ctx, c, true, &pb.CreateGroupFromRequest{Spec: spec, Source: source}, pb.DiarchyClient.CreateGroupFrom)
+	return res.GetGroup(), err
+}
+
 // DestroyGroup removes a group and its data. To confirm this, pass the group's name a
 // second time.
 func (c *Client) DestroyGroup(ctx context.Context, name, confirm string) error {

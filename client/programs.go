@@ -60,6 +60,14 @@ func (g *Group) PutProgram(ctx context.Context, bundle io.Reader) (rep ProgramRe
 	return rep, err
 }
 
+// CopyProgram is PutProgram for a program that the group "source" has. It needs the right to administer both.
+func (g *Group) CopyProgram(ctx context.Context, source, machine string) (rep ProgramReport, err error) {
+	route := "/programs/" + url.PathEscape(machine) + "?source=" + url.QueryEscape(source)
+	read := func(r io.Reader) error { return json.NewDecoder(r).Decode(&rep) }
+	err = g.askFirst(ctx, http.MethodPut, route, "copies of programs", Maybe, nil, read)
+	return rep, err
+}
+
 // GetProgram writes a bundle to w, without checking it.
 func (g *Group) GetProgram(ctx context.Context, machine string, w io.Writer) error {
 	return g.askPrograms(ctx, "/"+url.PathEscape(machine), nil, func(r io.Reader) error {
@@ -72,32 +80,31 @@ func (g *Group) GetProgram(ctx context.Context, machine string, w io.Writer) err
 // the state there to w. No group changes, and this one need not exist: it only says whose deployed programs may run.
 // After an error the data in w is incomplete. Like Programs, it asks the first node, and does not retry.
 func (g *Group) Play(ctx context.Context, export io.Reader, until string, w io.Writer) error {
-	return g.askFirst(ctx, "/play?until="+url.QueryEscape(until), "a continuous backup", No, io.NopCloser(export), func(r io.Reader) error {
+	route := "/play?until=" + url.QueryEscape(until)
+	return g.askFirst(ctx, http.MethodPost, route, "a continuous backup", No, io.NopCloser(export), func(r io.Reader) error {
 		_, err := io.Copy(w, r)
 		return err
 	})
 }
 
 func (g *Group) askPrograms(ctx context.Context, rest string, body io.Reader, read func(io.Reader) error) error {
-	lost := No
+	method, lost := http.MethodGet, No
 	if body != nil {
-		lost = Maybe
+		method, lost = http.MethodPost, Maybe
 	}
-	return g.askFirst(ctx, "/programs"+rest, "deployed programs", lost, body, read)
+	return g.askFirst(ctx, method, "/programs"+rest, "deployed programs", lost, body, read)
 }
 
-// askFirst posts a body to a route of the group, or else gets it. Releases without the feature lack the route.
-func (g *Group) askFirst(ctx context.Context, route, feature string, lost Happened, body io.Reader, read func(io.Reader) error) error {
+// askFirst sends a request to a route of the group. Releases without the feature lack the route.
+func (g *Group) askFirst(ctx context.Context, method, route, feature string, lost Happened,
+	body io.Reader, read func(io.Reader) error,
+) error {
 	n, e := g.c.firstNode()
 	if e == nil {
 		_, e = n.reach(ctx, true)
 	}
 	if e != nil {
 		return e
-	}
-	method := http.MethodGet
-	if body != nil {
-		method = http.MethodPost
 	}
 	req, err := http.NewRequestWithContext(ctx, method, n.base+"/v1/groups/"+url.PathEscape(g.name)+route, body)
 	if err != nil {
@@ -121,7 +128,7 @@ func (g *Group) askFirst(ctx context.Context, route, feature string, lost Happen
 func routeRefusal(res *http.Response, addr, feature string) *Error {
 	e := refusedUpgrade(res, addr)
 	switch e.Code {
-	case pb.CodeNotFound:
+	case pb.CodeNotFound, pb.CodeMethodNotAllowed:
 		return &Error{Code: pb.CodeUnsupported, Message: "the node at " + addr + " runs a release without " + feature + ": upgrade all nodes first"}
 	case pb.CodeOutcomeUnknown, pb.CodeInternal:
 		e.Happened = Maybe

@@ -165,6 +165,12 @@ func (n *Node) ResultBytes(group string) int {
 
 // resolveNodes replaces the node names in a spec by ids.
 func (n *Node) resolveNodes(ctx context.Context, spec service.GroupSpec) (service.GroupSpec, error) {
+	spec, err := n.withNodeIDs(ctx, spec)
+	return spec.WithDefaults(), err
+}
+
+// withNodeIDs is resolveNodes without the defaults.
+func (n *Node) withNodeIDs(ctx context.Context, spec service.GroupSpec) (service.GroupSpec, error) {
 	ids := make([]engine.NodeID, 0, len(spec.Nodes))
 	for _, name := range spec.Nodes {
 		id, err := n.catalogue.nodeNamed(ctx, string(name))
@@ -174,7 +180,7 @@ func (n *Node) resolveNodes(ctx context.Context, spec service.GroupSpec) (servic
 		ids = append(ids, id)
 	}
 	spec.Nodes = ids
-	return spec.WithDefaults(), nil
+	return spec, nil
 }
 
 // Ensure creates a group from the configuration, unless the group exists. It waits until

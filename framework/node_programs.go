@@ -118,12 +118,19 @@ func (d *depot) put(ctx context.Context, group, by string, r io.Reader) (rep ser
 	if err != nil {
 		return rep, notTaken(d.cfg.Name, err)
 	}
-	rep.Machine, rep.Key = b.Machine(), b.Key()
-	p := service.Program{Group: group, Machine: rep.Machine, Systems: b.Systems(), Bytes: b.Bytes(), By: by, Sent: d.cfg.Now().Unix(), Key: rep.Key}
 	if err := d.begin(ctx, group); err != nil {
-		return rep, err
+		return service.ProgramReport{Machine: b.Machine(), Key: b.Key()}, err
 	}
-	if b.IsUntouched() {
+	return d.publish(ctx, group, by, b.Head, func() error { return d.store.Put(ctx, group, b) })
+}
+
+// publish has "keep" put a program into this node's store, passes it on, and lists it in the catalogue.
+func (d *depot) publish(ctx context.Context, group, by string, h programs.Head, keep func() error) (service.ProgramReport, error) {
+	rep := service.ProgramReport{Machine: h.Machine(), Key: h.Key()}
+	p := service.Program{
+		Group: group, Machine: rep.Machine, Systems: h.Systems(), Bytes: h.Bytes(), By: by, Sent: d.cfg.Now().Unix(), Key: rep.Key,
+	}
+	if h.IsUntouched() {
 		if err := d.views.Get().NeedsLevel("the signature of a security key without a touch", level.Untouched); err != nil {
 			return rep, err
 		}
@@ -131,7 +138,10 @@ func (d *depot) put(ctx context.Context, group, by string, r io.Reader) (rep ser
 	if err := d.views.Get().State.CheckRoomFor(p); err != nil {
 		return rep, err
 	}
-	if err := d.keep(ctx, group, b); err != nil {
+	if d.cfg.Deploy.Signers == nil {
+		return rep, notTaken(d.cfg.Name, errNoDeploy)
+	}
+	if err := keep(); err != nil {
 		return rep, notTaken(d.cfg.Name, err)
 	}
 	on, err := d.spread(ctx, group, &rep)
@@ -152,11 +162,12 @@ func notTaken(node string, err error) error {
 
 var errNoDeploy = engine.ErrDenied.Because("it runs no deployed programs, because its configuration lacks deploy.signers_file")
 
+// keep stores a bundle that comes from another node.
 func (d *depot) keep(ctx context.Context, group string, b programs.Bundle) error {
 	if d.cfg.Deploy.Signers == nil {
 		return errNoDeploy
 	}
-	return d.store.Put(ctx, group, b)
+	return d.store.Share(ctx, group, b)
 }
 
 // spread has the group's nodes take a program from this one, and returns those that have it. For a new group it
@@ -244,9 +255,9 @@ func (d *depot) take(ctx context.Context, q *peerpb.ProgramRequest, from engine.
 	return d.try(ctx, q)
 }
 
-// try starts, opens and ends a program, if the request says so.
+// try starts, opens and ends a program, if the request says so. One that runs on this node has shown that it can.
 func (d *depot) try(ctx context.Context, q *peerpb.ProgramRequest) error {
-	if !q.Try {
+	if !q.Try || d.isRunning(q.Machine) {
 		return nil
 	}
 	return d.dir.WithTrialDir(func(dir string) error {
@@ -258,6 +269,17 @@ func (d *depot) try(ctx context.Context, q *peerpb.ProgramRequest) error {
 		_, err = m.Open(fsm.WithDir(ctx, dir))
 		return err
 	})
+}
+
+func (d *depot) isRunning(machine string) bool {
+	for _, r := range d.replicas.all().byName {
+		if g := r.live.Load(); g != nil {
+			if m := g.Status().Machine; m.Machine == machine && m.State == "running" {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // admit says whether this node lets its replica of a group change to a machine. The key of a deployed one must still be
@@ -464,22 +486,29 @@ func (d *depot) start(ctx context.Context, ref programs.Ref) (m fsm.Machine, err
 	if d.cfg.Deploy.Signers == nil {
 		return nil, fmt.Errorf("node %s: %w", d.cfg.Name, errNoDeploy)
 	}
-	found := false
-	run := func(b programs.Bundle) (err error) {
-		found = true
+	err = d.withOwn(ctx, ref, func(b programs.Bundle) (err error) {
 		m, err = d.cfg.Deploy.Start(ctx, ref.Group, b)
 		return err
-	}
-	if err = d.store.With(ref, run); errors.Is(err, programs.ErrDamaged) {
+	})
+	return m, err
+}
+
+// withOwn is Store.With, but fetches a program that the store lacks, or that turns out to be damaged.
+func (d *depot) withOwn(ctx context.Context, ref programs.Ref, use func(programs.Bundle) error) error {
+	found := false
+	err := d.store.With(ref, func(b programs.Bundle) error {
+		found = true
+		return use(b)
+	})
+	if errors.Is(err, programs.ErrDamaged) {
 		d.log.Error("a program on this node's disk is damaged, and was not run: fetching it again", "group", ref.Group, "err", err)
 	} else if found || !errors.Is(err, fs.ErrNotExist) {
-		return m, err
+		return err
 	}
 	if err := d.fetch(ctx, ref, d.sources(ref.Group)...); err != nil {
-		return nil, fmt.Errorf("fetch %s: %w", ref.Machine, err)
+		return fmt.Errorf("fetch %s: %w", ref.Machine, err)
 	}
-	err = d.store.With(ref, run)
-	return m, err
+	return d.store.With(ref, use)
 }
 
 // checkDeployed refuses a deployed program that the catalogue does not list for a group.

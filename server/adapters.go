@@ -20,6 +20,7 @@ type adapters struct {
 	accepter      optional[service.Accepter]
 	access        optional[service.Access] // also: only the tokens of Config are known
 	callers       optional[service.Callers]
+	copier        optional[service.Copier]
 	crashPolicies optional[service.CrashPolicies]
 	deployer      optional[service.Deployer]
 	drainer       optional[service.Drainer]
@@ -54,6 +55,7 @@ func adapt(s service.Service) adapters {
 		accepter:      orRefuse[service.Accepter](s, "this node cannot accept a group's state"),
 		access:        orRefuse[service.Access](s, "this node cannot keep access rules"),
 		callers:       orRefuse[service.Callers](s, "this node serves neither sessions with a timeout nor answers that come later"),
+		copier:        orRefuse[service.Copier](s, "this node cannot give one group's program to another"),
 		crashPolicies: orRefuse[service.CrashPolicies](s, "this node cannot skip commands that crash"),
 		deployer:      orRefuse[service.Deployer](s, "this node has no deployed programs"),
 		drainer:       orRefuse[service.Drainer](s, "this node cannot drain nodes"),

@@ -397,6 +397,8 @@ func useGroups(a *describedAPI, otherEngine string) {
 	if list := a.call(200, "listPrograms", g).text; !strings.Contains(list, `"by":"client.token_file"`) || a.call(200, "fetchProgram", g, "machine="+machine).text != string(bundle) {
 		a.t.Errorf("the program is not as it was sent: %s", list)
 	}
+	a.call(200, "copyProgram", "group=tenant", "machine="+machine, "source="+strings.TrimPrefix(g, "group="))
+	a.call(400, "copyProgram", "group=tenant", "machine="+machine, "source=other")
 	a.call(200, "switchEngine", g, `body={"engine": "vsr", "durability": "memory", "options": {"pipeline": "4"}}`, "dry_run=true")
 	a.call(202, "switchEngine", g, to)
 	useStatus(a)

@@ -215,6 +215,13 @@ var operations = map[string]operation{
 		tag: "groups", id: "fetchProgram", summary: "Fetch a deployed program", errors: []string{pb.CodeConflict},
 		answers: gives("Its bundle.", asBytes),
 	},
+	"PUT " + programsPath + "/{machine}": {
+		tag: "groups", id: "copyProgram", summary: "Give a group another group's program",
+		more:    "It is like sending the program, and needs the right to administer both groups.",
+		params:  map[string]parameter{"source": {aText, "The group that has the program."}},
+		errors:  []string{pb.CodeConflict, pb.CodeNoRoom},
+		answers: gives("The program is on the nodes, and in the catalogue.", asJSON(service.ProgramReport{})),
+	},
 	"PUT /v1/groups/{group}/switch": {
 		tag: "groups", id: "switchEngine", summary: "Switch a group's engine, durability or options", more: "What the body leaves out stays.",
 		params: map[string]parameter{"wait": {aDuration, "Wait this long for the end of the switch."}},

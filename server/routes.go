@@ -80,6 +80,7 @@ func (s *Server) routeTable() []route {
 		{"GET", programsPath, need{reader, groupData}, "", s.onPrograms(listPrograms)},
 		{"POST", programsPath, need{admin, groupData}, "", s.onPrograms(postProgram)},
 		{"GET", programsPath + "/{machine}", need{reader, groupData}, "", s.onPrograms(getProgram)},
+		{"PUT", programsPath + "/{machine}", need{admin, groupData}, "source", s.copyProgram},
 		{"PUT", "/v1/groups/{group}/switch", need{admin, groupData}, "dry_run wait timeout", s.putSwitch},
 		{"DELETE", "/v1/groups/{group}/switch", need{admin, groupData}, "timeout", s.deleteSwitch},
 		{"PUT", sessionRoute, need{writer, groupStatus}, "ordered ttl timeout", s.putSession},

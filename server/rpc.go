@@ -30,6 +30,7 @@ var procedures = map[string]need{
 	pb.DiarchyListGroupsProcedure:       {reader, clusterData},
 	pb.DiarchyGroupStatusProcedure:      {reader, groupStatus},
 	pb.DiarchyCreateGroupProcedure:      {admin, groupData},
+	pb.DiarchyCreateGroupFromProcedure:  {admin, groupData}, // and the same for its source
 	pb.DiarchyDestroyGroupProcedure:     {admin, groupData},
 	pb.DiarchyChangeMembershipProcedure: {admin, groupData},
 	pb.DiarchyReplaceProcedure:          {admin, groupData},
@@ -122,6 +123,7 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 		limit = 0
 	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,
 		pb.DiarchyTransferProcedure, pb.DiarchyTakeSnapshotProcedure, pb.DiarchyUpgradeProcedure, pb.DiarchyTryUpgradeProcedure,
+		pb.DiarchyCreateGroupFromProcedure,
 		pb.DiarchyResolveProcedure, pb.DiarchyFinishUpgradeProcedure, pb.DiarchySwitchEngineProcedure: // a replica may have much data, or lag behind
 		limit = waitMax
 	}

@@ -65,6 +65,8 @@ const (
 	DiarchyGroupStatusProcedure = "/diarchy.v1.Diarchy/GroupStatus"
 	// DiarchyCreateGroupProcedure is the fully-qualified name of the Diarchy's CreateGroup RPC.
 	DiarchyCreateGroupProcedure = "/diarchy.v1.Diarchy/CreateGroup"
+	// DiarchyCreateGroupFromProcedure is the fully-qualified name of the Diarchy's CreateGroupFrom RPC.
+	DiarchyCreateGroupFromProcedure = "/diarchy.v1.Diarchy/CreateGroupFrom"
 	// DiarchyDestroyGroupProcedure is the fully-qualified name of the Diarchy's DestroyGroup RPC.
 	DiarchyDestroyGroupProcedure = "/diarchy.v1.Diarchy/DestroyGroup"
 	// DiarchyChangeMembershipProcedure is the fully-qualified name of the Diarchy's ChangeMembership
@@ -193,6 +195,9 @@ type DiarchyClient interface {
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	GroupStatus(context.Context, *GroupStatusRequest) (*GroupStatusResponse, error)
 	CreateGroup(context.Context, *CreateGroupRequest) (*CreateGroupResponse, error)
+	// CreateGroupFrom creates an empty group that runs the same build as another. It needs the right to administer
+	// both, and no signing key. It may be repeated.
+	CreateGroupFrom(context.Context, *CreateGroupFromRequest) (*CreateGroupResponse, error)
 	DestroyGroup(context.Context, *DestroyGroupRequest) (*DestroyGroupResponse, error)
 	ChangeMembership(context.Context, *ChangeMembershipRequest) (*ChangeMembershipResponse, error)
 	Replace(context.Context, *ReplaceRequest) (*ReplaceResponse, error)
@@ -385,6 +390,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			httpClient,
 			baseURL+DiarchyCreateGroupProcedure,
 			connect.WithSchema(diarchyMethods.ByName("CreateGroup")),
+			connect.WithClientOptions(opts...),
+		),
+		createGroupFrom: connect.NewClient[CreateGroupFromRequest, CreateGroupResponse](
+			httpClient,
+			baseURL+DiarchyCreateGroupFromProcedure,
+			connect.WithSchema(diarchyMethods.ByName("CreateGroupFrom")),
 			connect.WithClientOptions(opts...),
 		),
 		destroyGroup: connect.NewClient[DestroyGroupRequest, DestroyGroupResponse](
@@ -665,6 +676,7 @@ type diarchyClient struct {
 	listGroups       *connect.Client[ListGroupsRequest, ListGroupsResponse]
 	groupStatus      *connect.Client[GroupStatusRequest, GroupStatusResponse]
 	createGroup      *connect.Client[CreateGroupRequest, CreateGroupResponse]
+	createGroupFrom  *connect.Client[CreateGroupFromRequest, CreateGroupResponse]
 	destroyGroup     *connect.Client[DestroyGroupRequest, DestroyGroupResponse]
 	changeMembership *connect.Client[ChangeMembershipRequest, ChangeMembershipResponse]
 	replace          *connect.Client[ReplaceRequest, ReplaceResponse]
@@ -823,6 +835,15 @@ func (c *diarchyClient) GroupStatus(ctx context.Context, req *GroupStatusRequest
 // CreateGroup calls diarchy.v1.Diarchy.CreateGroup.
 func (c *diarchyClient) CreateGroup(ctx context.Context, req *CreateGroupRequest) (*CreateGroupResponse, error) {
 	response, err := c.createGroup.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CreateGroupFrom calls diarchy.v1.Diarchy.CreateGroupFrom.
+func (c *diarchyClient) CreateGroupFrom(ctx context.Context, req *CreateGroupFromRequest) (*CreateGroupResponse, error) {
+	response, err := c.createGroupFrom.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1243,6 +1264,9 @@ type DiarchyHandler interface {
 	ListGroups(context.Context, *ListGroupsRequest) (*ListGroupsResponse, error)
 	GroupStatus(context.Context, *GroupStatusRequest) (*GroupStatusResponse, error)
 	CreateGroup(context.Context, *CreateGroupRequest) (*CreateGroupResponse, error)
+	// CreateGroupFrom creates an empty group that runs the same build as another. It needs the right to administer
+	// both, and no signing key. It may be repeated.
+	CreateGroupFrom(context.Context, *CreateGroupFromRequest) (*CreateGroupResponse, error)
 	DestroyGroup(context.Context, *DestroyGroupRequest) (*DestroyGroupResponse, error)
 	ChangeMembership(context.Context, *ChangeMembershipRequest) (*ChangeMembershipResponse, error)
 	Replace(context.Context, *ReplaceRequest) (*ReplaceResponse, error)
@@ -1431,6 +1455,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyCreateGroupProcedure,
 		svc.CreateGroup,
 		connect.WithSchema(diarchyMethods.ByName("CreateGroup")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyCreateGroupFromHandler := connect.NewUnaryHandlerSimple(
+		DiarchyCreateGroupFromProcedure,
+		svc.CreateGroupFrom,
+		connect.WithSchema(diarchyMethods.ByName("CreateGroupFrom")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyDestroyGroupHandler := connect.NewUnaryHandlerSimple(
@@ -1723,6 +1753,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyGroupStatusHandler.ServeHTTP(w, r)
 		case DiarchyCreateGroupProcedure:
 			diarchyCreateGroupHandler.ServeHTTP(w, r)
+		case DiarchyCreateGroupFromProcedure:
+			diarchyCreateGroupFromHandler.ServeHTTP(w, r)
 		case DiarchyDestroyGroupProcedure:
 			diarchyDestroyGroupHandler.ServeHTTP(w, r)
 		case DiarchyChangeMembershipProcedure:
@@ -1876,6 +1908,10 @@ func (UnimplementedDiarchyHandler) GroupStatus(context.Context, *GroupStatusRequ
 
 func (UnimplementedDiarchyHandler) CreateGroup(context.Context, *CreateGroupRequest) (*CreateGroupResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.CreateGroup is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) CreateGroupFrom(context.Context, *CreateGroupFromRequest) (*CreateGroupResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.CreateGroupFrom is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) DestroyGroup(context.Context, *DestroyGroupRequest) (*DestroyGroupResponse, error) {

@@ -4408,6 +4408,60 @@ func (x *CreateGroupRequest) GetSpec() *GroupSpec {
 	return nil
 }
 
+type CreateGroupFromRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// It must have a name, and no machine. The settings that it leaves out are those of the source, except its nodes.
+	Spec *GroupSpec `protobuf:"bytes,1,opt,name=spec,proto3" json:"spec,omitempty"`
+	// The name of the group whose build the new one runs.
+	Source        string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateGroupFromRequest) Reset() {
+	*x = CreateGroupFromRequest{}
+	mi := &file_diarchy_proto_msgTypes[55]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateGroupFromRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateGroupFromRequest) ProtoMessage() {}
+
+func (x *CreateGroupFromRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[55]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateGroupFromRequest.ProtoReflect.Descriptor instead.
+func (*CreateGroupFromRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{55}
+}
+
+func (x *CreateGroupFromRequest) GetSpec() *GroupSpec {
+	if x != nil {
+		return x.Spec
+	}
+	return nil
+}
+
+func (x *CreateGroupFromRequest) GetSource() string {
+	if x != nil {
+		return x.Source
+	}
+	return ""
+}
+
 type CreateGroupResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         *GroupInfo             `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -4417,7 +4471,7 @@ type CreateGroupResponse struct {
 
 func (x *CreateGroupResponse) Reset() {
 	*x = CreateGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4429,7 +4483,7 @@ func (x *CreateGroupResponse) String() string {
 func (*CreateGroupResponse) ProtoMessage() {}
 
 func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[55]
+	mi := &file_diarchy_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4442,7 +4496,7 @@ func (x *CreateGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateGroupResponse.ProtoReflect.Descriptor instead.
 func (*CreateGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{55}
+	return file_diarchy_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *CreateGroupResponse) GetGroup() *GroupInfo {
@@ -4463,7 +4517,7 @@ type DestroyGroupRequest struct {
 
 func (x *DestroyGroupRequest) Reset() {
 	*x = DestroyGroupRequest{}
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4475,7 +4529,7 @@ func (x *DestroyGroupRequest) String() string {
 func (*DestroyGroupRequest) ProtoMessage() {}
 
 func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[56]
+	mi := &file_diarchy_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4488,7 +4542,7 @@ func (x *DestroyGroupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupRequest.ProtoReflect.Descriptor instead.
 func (*DestroyGroupRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{56}
+	return file_diarchy_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *DestroyGroupRequest) GetGroup() string {
@@ -4513,7 +4567,7 @@ type DestroyGroupResponse struct {
 
 func (x *DestroyGroupResponse) Reset() {
 	*x = DestroyGroupResponse{}
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4525,7 +4579,7 @@ func (x *DestroyGroupResponse) String() string {
 func (*DestroyGroupResponse) ProtoMessage() {}
 
 func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[57]
+	mi := &file_diarchy_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4538,7 +4592,7 @@ func (x *DestroyGroupResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DestroyGroupResponse.ProtoReflect.Descriptor instead.
 func (*DestroyGroupResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{57}
+	return file_diarchy_proto_rawDescGZIP(), []int{58}
 }
 
 type ChangeMembershipRequest struct {
@@ -4556,7 +4610,7 @@ type ChangeMembershipRequest struct {
 
 func (x *ChangeMembershipRequest) Reset() {
 	*x = ChangeMembershipRequest{}
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4568,7 +4622,7 @@ func (x *ChangeMembershipRequest) String() string {
 func (*ChangeMembershipRequest) ProtoMessage() {}
 
 func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[58]
+	mi := &file_diarchy_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4581,7 +4635,7 @@ func (x *ChangeMembershipRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipRequest.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{58}
+	return file_diarchy_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ChangeMembershipRequest) GetGroup() string {
@@ -4627,7 +4681,7 @@ type ChangeMembershipResponse struct {
 
 func (x *ChangeMembershipResponse) Reset() {
 	*x = ChangeMembershipResponse{}
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4639,7 +4693,7 @@ func (x *ChangeMembershipResponse) String() string {
 func (*ChangeMembershipResponse) ProtoMessage() {}
 
 func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[59]
+	mi := &file_diarchy_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4652,7 +4706,7 @@ func (x *ChangeMembershipResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChangeMembershipResponse.ProtoReflect.Descriptor instead.
 func (*ChangeMembershipResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{59}
+	return file_diarchy_proto_rawDescGZIP(), []int{60}
 }
 
 type ReleaseStatusRequest struct {
@@ -4663,7 +4717,7 @@ type ReleaseStatusRequest struct {
 
 func (x *ReleaseStatusRequest) Reset() {
 	*x = ReleaseStatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[61]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4675,7 +4729,7 @@ func (x *ReleaseStatusRequest) String() string {
 func (*ReleaseStatusRequest) ProtoMessage() {}
 
 func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[60]
+	mi := &file_diarchy_proto_msgTypes[61]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4688,7 +4742,7 @@ func (x *ReleaseStatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{60}
+	return file_diarchy_proto_rawDescGZIP(), []int{61}
 }
 
 type ReleaseStatusResponse struct {
@@ -4708,7 +4762,7 @@ type ReleaseStatusResponse struct {
 
 func (x *ReleaseStatusResponse) Reset() {
 	*x = ReleaseStatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[62]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4720,7 +4774,7 @@ func (x *ReleaseStatusResponse) String() string {
 func (*ReleaseStatusResponse) ProtoMessage() {}
 
 func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[61]
+	mi := &file_diarchy_proto_msgTypes[62]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4733,7 +4787,7 @@ func (x *ReleaseStatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseStatusResponse.ProtoReflect.Descriptor instead.
 func (*ReleaseStatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{61}
+	return file_diarchy_proto_rawDescGZIP(), []int{62}
 }
 
 func (x *ReleaseStatusResponse) GetLevel() uint32 {
@@ -4787,7 +4841,7 @@ type NodeRelease struct {
 
 func (x *NodeRelease) Reset() {
 	*x = NodeRelease{}
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[63]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4799,7 +4853,7 @@ func (x *NodeRelease) String() string {
 func (*NodeRelease) ProtoMessage() {}
 
 func (x *NodeRelease) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[62]
+	mi := &file_diarchy_proto_msgTypes[63]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4812,7 +4866,7 @@ func (x *NodeRelease) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeRelease.ProtoReflect.Descriptor instead.
 func (*NodeRelease) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{62}
+	return file_diarchy_proto_rawDescGZIP(), []int{63}
 }
 
 func (x *NodeRelease) GetId() string {
@@ -4865,7 +4919,7 @@ type FinishUpgradeRequest struct {
 
 func (x *FinishUpgradeRequest) Reset() {
 	*x = FinishUpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[64]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4877,7 +4931,7 @@ func (x *FinishUpgradeRequest) String() string {
 func (*FinishUpgradeRequest) ProtoMessage() {}
 
 func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[63]
+	mi := &file_diarchy_proto_msgTypes[64]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4890,7 +4944,7 @@ func (x *FinishUpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeRequest.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{63}
+	return file_diarchy_proto_rawDescGZIP(), []int{64}
 }
 
 type FinishUpgradeResponse struct {
@@ -4901,7 +4955,7 @@ type FinishUpgradeResponse struct {
 
 func (x *FinishUpgradeResponse) Reset() {
 	*x = FinishUpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[65]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4913,7 +4967,7 @@ func (x *FinishUpgradeResponse) String() string {
 func (*FinishUpgradeResponse) ProtoMessage() {}
 
 func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[64]
+	mi := &file_diarchy_proto_msgTypes[65]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4926,7 +4980,7 @@ func (x *FinishUpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FinishUpgradeResponse.ProtoReflect.Descriptor instead.
 func (*FinishUpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{64}
+	return file_diarchy_proto_rawDescGZIP(), []int{65}
 }
 
 type RebalanceRequest struct {
@@ -4939,7 +4993,7 @@ type RebalanceRequest struct {
 
 func (x *RebalanceRequest) Reset() {
 	*x = RebalanceRequest{}
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[66]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -4951,7 +5005,7 @@ func (x *RebalanceRequest) String() string {
 func (*RebalanceRequest) ProtoMessage() {}
 
 func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[65]
+	mi := &file_diarchy_proto_msgTypes[66]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -4964,7 +5018,7 @@ func (x *RebalanceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceRequest.ProtoReflect.Descriptor instead.
 func (*RebalanceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{65}
+	return file_diarchy_proto_rawDescGZIP(), []int{66}
 }
 
 func (x *RebalanceRequest) GetDryRun() bool {
@@ -4989,7 +5043,7 @@ type RebalanceResponse struct {
 
 func (x *RebalanceResponse) Reset() {
 	*x = RebalanceResponse{}
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[67]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5001,7 +5055,7 @@ func (x *RebalanceResponse) String() string {
 func (*RebalanceResponse) ProtoMessage() {}
 
 func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[66]
+	mi := &file_diarchy_proto_msgTypes[67]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5014,7 +5068,7 @@ func (x *RebalanceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebalanceResponse.ProtoReflect.Descriptor instead.
 func (*RebalanceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{66}
+	return file_diarchy_proto_rawDescGZIP(), []int{67}
 }
 
 func (x *RebalanceResponse) GetMoves() []*PlannedMove {
@@ -5070,7 +5124,7 @@ type PlannedMove struct {
 
 func (x *PlannedMove) Reset() {
 	*x = PlannedMove{}
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[68]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5082,7 +5136,7 @@ func (x *PlannedMove) String() string {
 func (*PlannedMove) ProtoMessage() {}
 
 func (x *PlannedMove) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[67]
+	mi := &file_diarchy_proto_msgTypes[68]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5095,7 +5149,7 @@ func (x *PlannedMove) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlannedMove.ProtoReflect.Descriptor instead.
 func (*PlannedMove) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{67}
+	return file_diarchy_proto_rawDescGZIP(), []int{68}
 }
 
 func (x *PlannedMove) GetGroup() string {
@@ -5143,7 +5197,7 @@ type SkippedGroup struct {
 
 func (x *SkippedGroup) Reset() {
 	*x = SkippedGroup{}
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[69]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5155,7 +5209,7 @@ func (x *SkippedGroup) String() string {
 func (*SkippedGroup) ProtoMessage() {}
 
 func (x *SkippedGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[68]
+	mi := &file_diarchy_proto_msgTypes[69]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5168,7 +5222,7 @@ func (x *SkippedGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkippedGroup.ProtoReflect.Descriptor instead.
 func (*SkippedGroup) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{68}
+	return file_diarchy_proto_rawDescGZIP(), []int{69}
 }
 
 func (x *SkippedGroup) GetGroup() string {
@@ -5194,7 +5248,7 @@ type SetAutoMovesRequest struct {
 
 func (x *SetAutoMovesRequest) Reset() {
 	*x = SetAutoMovesRequest{}
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[70]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5206,7 +5260,7 @@ func (x *SetAutoMovesRequest) String() string {
 func (*SetAutoMovesRequest) ProtoMessage() {}
 
 func (x *SetAutoMovesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[69]
+	mi := &file_diarchy_proto_msgTypes[70]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5219,7 +5273,7 @@ func (x *SetAutoMovesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoMovesRequest.ProtoReflect.Descriptor instead.
 func (*SetAutoMovesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{69}
+	return file_diarchy_proto_rawDescGZIP(), []int{70}
 }
 
 func (x *SetAutoMovesRequest) GetOn() bool {
@@ -5237,7 +5291,7 @@ type SetAutoMovesResponse struct {
 
 func (x *SetAutoMovesResponse) Reset() {
 	*x = SetAutoMovesResponse{}
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[71]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5249,7 +5303,7 @@ func (x *SetAutoMovesResponse) String() string {
 func (*SetAutoMovesResponse) ProtoMessage() {}
 
 func (x *SetAutoMovesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[70]
+	mi := &file_diarchy_proto_msgTypes[71]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5262,7 +5316,7 @@ func (x *SetAutoMovesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAutoMovesResponse.ProtoReflect.Descriptor instead.
 func (*SetAutoMovesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{70}
+	return file_diarchy_proto_rawDescGZIP(), []int{71}
 }
 
 type SetTiedRequest struct {
@@ -5275,7 +5329,7 @@ type SetTiedRequest struct {
 
 func (x *SetTiedRequest) Reset() {
 	*x = SetTiedRequest{}
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[72]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5287,7 +5341,7 @@ func (x *SetTiedRequest) String() string {
 func (*SetTiedRequest) ProtoMessage() {}
 
 func (x *SetTiedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[71]
+	mi := &file_diarchy_proto_msgTypes[72]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5300,7 +5354,7 @@ func (x *SetTiedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTiedRequest.ProtoReflect.Descriptor instead.
 func (*SetTiedRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{71}
+	return file_diarchy_proto_rawDescGZIP(), []int{72}
 }
 
 func (x *SetTiedRequest) GetGroup() string {
@@ -5325,7 +5379,7 @@ type SetTiedResponse struct {
 
 func (x *SetTiedResponse) Reset() {
 	*x = SetTiedResponse{}
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[73]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5337,7 +5391,7 @@ func (x *SetTiedResponse) String() string {
 func (*SetTiedResponse) ProtoMessage() {}
 
 func (x *SetTiedResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[72]
+	mi := &file_diarchy_proto_msgTypes[73]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5350,7 +5404,7 @@ func (x *SetTiedResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetTiedResponse.ProtoReflect.Descriptor instead.
 func (*SetTiedResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{72}
+	return file_diarchy_proto_rawDescGZIP(), []int{73}
 }
 
 type PlaceLeaderRequest struct {
@@ -5367,7 +5421,7 @@ type PlaceLeaderRequest struct {
 
 func (x *PlaceLeaderRequest) Reset() {
 	*x = PlaceLeaderRequest{}
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[74]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5379,7 +5433,7 @@ func (x *PlaceLeaderRequest) String() string {
 func (*PlaceLeaderRequest) ProtoMessage() {}
 
 func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[73]
+	mi := &file_diarchy_proto_msgTypes[74]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5392,7 +5446,7 @@ func (x *PlaceLeaderRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderRequest.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{73}
+	return file_diarchy_proto_rawDescGZIP(), []int{74}
 }
 
 func (x *PlaceLeaderRequest) GetGroup() string {
@@ -5424,7 +5478,7 @@ type PlaceLeaderResponse struct {
 
 func (x *PlaceLeaderResponse) Reset() {
 	*x = PlaceLeaderResponse{}
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[75]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5436,7 +5490,7 @@ func (x *PlaceLeaderResponse) String() string {
 func (*PlaceLeaderResponse) ProtoMessage() {}
 
 func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[74]
+	mi := &file_diarchy_proto_msgTypes[75]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5449,7 +5503,7 @@ func (x *PlaceLeaderResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PlaceLeaderResponse.ProtoReflect.Descriptor instead.
 func (*PlaceLeaderResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{74}
+	return file_diarchy_proto_rawDescGZIP(), []int{75}
 }
 
 type SetLeaderZonesRequest struct {
@@ -5462,7 +5516,7 @@ type SetLeaderZonesRequest struct {
 
 func (x *SetLeaderZonesRequest) Reset() {
 	*x = SetLeaderZonesRequest{}
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[76]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5474,7 +5528,7 @@ func (x *SetLeaderZonesRequest) String() string {
 func (*SetLeaderZonesRequest) ProtoMessage() {}
 
 func (x *SetLeaderZonesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[75]
+	mi := &file_diarchy_proto_msgTypes[76]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5487,7 +5541,7 @@ func (x *SetLeaderZonesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderZonesRequest.ProtoReflect.Descriptor instead.
 func (*SetLeaderZonesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{75}
+	return file_diarchy_proto_rawDescGZIP(), []int{76}
 }
 
 func (x *SetLeaderZonesRequest) GetZones() []string {
@@ -5505,7 +5559,7 @@ type SetLeaderZonesResponse struct {
 
 func (x *SetLeaderZonesResponse) Reset() {
 	*x = SetLeaderZonesResponse{}
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[77]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5517,7 +5571,7 @@ func (x *SetLeaderZonesResponse) String() string {
 func (*SetLeaderZonesResponse) ProtoMessage() {}
 
 func (x *SetLeaderZonesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[76]
+	mi := &file_diarchy_proto_msgTypes[77]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5530,7 +5584,7 @@ func (x *SetLeaderZonesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetLeaderZonesResponse.ProtoReflect.Descriptor instead.
 func (*SetLeaderZonesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{76}
+	return file_diarchy_proto_rawDescGZIP(), []int{77}
 }
 
 type SetStandbyRequest struct {
@@ -5545,7 +5599,7 @@ type SetStandbyRequest struct {
 
 func (x *SetStandbyRequest) Reset() {
 	*x = SetStandbyRequest{}
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[78]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5557,7 +5611,7 @@ func (x *SetStandbyRequest) String() string {
 func (*SetStandbyRequest) ProtoMessage() {}
 
 func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[77]
+	mi := &file_diarchy_proto_msgTypes[78]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5570,7 +5624,7 @@ func (x *SetStandbyRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyRequest.ProtoReflect.Descriptor instead.
 func (*SetStandbyRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{77}
+	return file_diarchy_proto_rawDescGZIP(), []int{78}
 }
 
 func (x *SetStandbyRequest) GetZones() []string {
@@ -5595,7 +5649,7 @@ type SetStandbyResponse struct {
 
 func (x *SetStandbyResponse) Reset() {
 	*x = SetStandbyResponse{}
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[79]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5607,7 +5661,7 @@ func (x *SetStandbyResponse) String() string {
 func (*SetStandbyResponse) ProtoMessage() {}
 
 func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[78]
+	mi := &file_diarchy_proto_msgTypes[79]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5620,7 +5674,7 @@ func (x *SetStandbyResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetStandbyResponse.ProtoReflect.Descriptor instead.
 func (*SetStandbyResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{78}
+	return file_diarchy_proto_rawDescGZIP(), []int{79}
 }
 
 type TakeOverRequest struct {
@@ -5633,7 +5687,7 @@ type TakeOverRequest struct {
 
 func (x *TakeOverRequest) Reset() {
 	*x = TakeOverRequest{}
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[80]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5645,7 +5699,7 @@ func (x *TakeOverRequest) String() string {
 func (*TakeOverRequest) ProtoMessage() {}
 
 func (x *TakeOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[79]
+	mi := &file_diarchy_proto_msgTypes[80]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5658,7 +5712,7 @@ func (x *TakeOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeOverRequest.ProtoReflect.Descriptor instead.
 func (*TakeOverRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{79}
+	return file_diarchy_proto_rawDescGZIP(), []int{80}
 }
 
 func (x *TakeOverRequest) GetAcceptLoss() bool {
@@ -5679,7 +5733,7 @@ type TakeOverResponse struct {
 
 func (x *TakeOverResponse) Reset() {
 	*x = TakeOverResponse{}
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[81]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5691,7 +5745,7 @@ func (x *TakeOverResponse) String() string {
 func (*TakeOverResponse) ProtoMessage() {}
 
 func (x *TakeOverResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[80]
+	mi := &file_diarchy_proto_msgTypes[81]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5704,7 +5758,7 @@ func (x *TakeOverResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeOverResponse.ProtoReflect.Descriptor instead.
 func (*TakeOverResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{80}
+	return file_diarchy_proto_rawDescGZIP(), []int{81}
 }
 
 func (x *TakeOverResponse) GetOut() []string {
@@ -5739,7 +5793,7 @@ type TakenGroup struct {
 
 func (x *TakenGroup) Reset() {
 	*x = TakenGroup{}
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[82]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5751,7 +5805,7 @@ func (x *TakenGroup) String() string {
 func (*TakenGroup) ProtoMessage() {}
 
 func (x *TakenGroup) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[81]
+	mi := &file_diarchy_proto_msgTypes[82]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5764,7 +5818,7 @@ func (x *TakenGroup) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakenGroup.ProtoReflect.Descriptor instead.
 func (*TakenGroup) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{81}
+	return file_diarchy_proto_rawDescGZIP(), []int{82}
 }
 
 func (x *TakenGroup) GetName() string {
@@ -5820,7 +5874,7 @@ type SetQuotaRequest struct {
 
 func (x *SetQuotaRequest) Reset() {
 	*x = SetQuotaRequest{}
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[83]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5832,7 +5886,7 @@ func (x *SetQuotaRequest) String() string {
 func (*SetQuotaRequest) ProtoMessage() {}
 
 func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[82]
+	mi := &file_diarchy_proto_msgTypes[83]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5845,7 +5899,7 @@ func (x *SetQuotaRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaRequest.ProtoReflect.Descriptor instead.
 func (*SetQuotaRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{82}
+	return file_diarchy_proto_rawDescGZIP(), []int{83}
 }
 
 func (x *SetQuotaRequest) GetGroup() string {
@@ -5870,7 +5924,7 @@ type SetQuotaResponse struct {
 
 func (x *SetQuotaResponse) Reset() {
 	*x = SetQuotaResponse{}
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[84]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5882,7 +5936,7 @@ func (x *SetQuotaResponse) String() string {
 func (*SetQuotaResponse) ProtoMessage() {}
 
 func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[83]
+	mi := &file_diarchy_proto_msgTypes[84]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5895,7 +5949,7 @@ func (x *SetQuotaResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetQuotaResponse.ProtoReflect.Descriptor instead.
 func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{83}
+	return file_diarchy_proto_rawDescGZIP(), []int{84}
 }
 
 type SetOnCrashRequest struct {
@@ -5909,7 +5963,7 @@ type SetOnCrashRequest struct {
 
 func (x *SetOnCrashRequest) Reset() {
 	*x = SetOnCrashRequest{}
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[85]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5921,7 +5975,7 @@ func (x *SetOnCrashRequest) String() string {
 func (*SetOnCrashRequest) ProtoMessage() {}
 
 func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[84]
+	mi := &file_diarchy_proto_msgTypes[85]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5934,7 +5988,7 @@ func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashRequest.ProtoReflect.Descriptor instead.
 func (*SetOnCrashRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{84}
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
 }
 
 func (x *SetOnCrashRequest) GetGroup() string {
@@ -5959,7 +6013,7 @@ type SetOnCrashResponse struct {
 
 func (x *SetOnCrashResponse) Reset() {
 	*x = SetOnCrashResponse{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[86]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -5971,7 +6025,7 @@ func (x *SetOnCrashResponse) String() string {
 func (*SetOnCrashResponse) ProtoMessage() {}
 
 func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[86]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -5984,7 +6038,7 @@ func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashResponse.ProtoReflect.Descriptor instead.
 func (*SetOnCrashResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
 }
 
 type SwitchEngineRequest struct {
@@ -6005,7 +6059,7 @@ type SwitchEngineRequest struct {
 
 func (x *SwitchEngineRequest) Reset() {
 	*x = SwitchEngineRequest{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6017,7 +6071,7 @@ func (x *SwitchEngineRequest) String() string {
 func (*SwitchEngineRequest) ProtoMessage() {}
 
 func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6030,7 +6084,7 @@ func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineRequest.ProtoReflect.Descriptor instead.
 func (*SwitchEngineRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SwitchEngineRequest) GetGroup() string {
@@ -6082,7 +6136,7 @@ type SwitchEngineResponse struct {
 
 func (x *SwitchEngineResponse) Reset() {
 	*x = SwitchEngineResponse{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6094,7 +6148,7 @@ func (x *SwitchEngineResponse) String() string {
 func (*SwitchEngineResponse) ProtoMessage() {}
 
 func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6107,7 +6161,7 @@ func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineResponse.ProtoReflect.Descriptor instead.
 func (*SwitchEngineResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 func (x *SwitchEngineResponse) GetFrom() *EngineSettings {
@@ -6152,7 +6206,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6164,7 +6218,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6177,7 +6231,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -6217,7 +6271,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6229,7 +6283,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6242,7 +6296,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -6285,7 +6339,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6297,7 +6351,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6310,7 +6364,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -6349,7 +6403,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6361,7 +6415,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6374,7 +6428,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 type TransferRequest struct {
@@ -6388,7 +6442,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6400,7 +6454,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6413,7 +6467,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -6438,7 +6492,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6450,7 +6504,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6463,7 +6517,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 type UpgradeRequest struct {
@@ -6486,7 +6540,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6498,7 +6552,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6511,7 +6565,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -6570,7 +6624,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6582,7 +6636,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6595,7 +6649,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -6672,7 +6726,7 @@ type TrialReport struct {
 
 func (x *TrialReport) Reset() {
 	*x = TrialReport{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6684,7 +6738,7 @@ func (x *TrialReport) String() string {
 func (*TrialReport) ProtoMessage() {}
 
 func (x *TrialReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6697,7 +6751,7 @@ func (x *TrialReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialReport.ProtoReflect.Descriptor instead.
 func (*TrialReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *TrialReport) GetFieldsCompared() bool {
@@ -6798,7 +6852,7 @@ type UpgradePause struct {
 
 func (x *UpgradePause) Reset() {
 	*x = UpgradePause{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6810,7 +6864,7 @@ func (x *UpgradePause) String() string {
 func (*UpgradePause) ProtoMessage() {}
 
 func (x *UpgradePause) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6823,7 +6877,7 @@ func (x *UpgradePause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePause.ProtoReflect.Descriptor instead.
 func (*UpgradePause) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *UpgradePause) GetCopy() int64 {
@@ -6861,7 +6915,7 @@ type TrialStatus struct {
 
 func (x *TrialStatus) Reset() {
 	*x = TrialStatus{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6873,7 +6927,7 @@ func (x *TrialStatus) String() string {
 func (*TrialStatus) ProtoMessage() {}
 
 func (x *TrialStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6886,7 +6940,7 @@ func (x *TrialStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialStatus.ProtoReflect.Descriptor instead.
 func (*TrialStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *TrialStatus) GetMachine() string {
@@ -6923,7 +6977,7 @@ type KeptStatus struct {
 
 func (x *KeptStatus) Reset() {
 	*x = KeptStatus{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6935,7 +6989,7 @@ func (x *KeptStatus) String() string {
 func (*KeptStatus) ProtoMessage() {}
 
 func (x *KeptStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6948,7 +7002,7 @@ func (x *KeptStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStatus.ProtoReflect.Descriptor instead.
 func (*KeptStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *KeptStatus) GetFile() string {
@@ -6976,7 +7030,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6988,7 +7042,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7001,7 +7055,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *RevertRequest) GetGroup() string {
@@ -7036,7 +7090,7 @@ type RevertResponse struct {
 
 func (x *RevertResponse) Reset() {
 	*x = RevertResponse{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7048,7 +7102,7 @@ func (x *RevertResponse) String() string {
 func (*RevertResponse) ProtoMessage() {}
 
 func (x *RevertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7061,7 +7115,7 @@ func (x *RevertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertResponse.ProtoReflect.Descriptor instead.
 func (*RevertResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *RevertResponse) GetFromMachine() string {
@@ -7116,7 +7170,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7182,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7195,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -7166,7 +7220,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7178,7 +7232,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7191,7 +7245,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 type AcceptRequest struct {
@@ -7203,7 +7257,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7215,7 +7269,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7228,7 +7282,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *AcceptRequest) GetGroup() string {
@@ -7246,7 +7300,7 @@ type AcceptResponse struct {
 
 func (x *AcceptResponse) Reset() {
 	*x = AcceptResponse{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7258,7 +7312,7 @@ func (x *AcceptResponse) String() string {
 func (*AcceptResponse) ProtoMessage() {}
 
 func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7271,7 +7325,7 @@ func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptResponse.ProtoReflect.Descriptor instead.
 func (*AcceptResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 type CheckStatesRequest struct {
@@ -7283,7 +7337,7 @@ type CheckStatesRequest struct {
 
 func (x *CheckStatesRequest) Reset() {
 	*x = CheckStatesRequest{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7295,7 +7349,7 @@ func (x *CheckStatesRequest) String() string {
 func (*CheckStatesRequest) ProtoMessage() {}
 
 func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7308,7 +7362,7 @@ func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesRequest.ProtoReflect.Descriptor instead.
 func (*CheckStatesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *CheckStatesRequest) GetGroup() string {
@@ -7329,7 +7383,7 @@ type CheckStatesResponse struct {
 
 func (x *CheckStatesResponse) Reset() {
 	*x = CheckStatesResponse{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7341,7 +7395,7 @@ func (x *CheckStatesResponse) String() string {
 func (*CheckStatesResponse) ProtoMessage() {}
 
 func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7354,7 +7408,7 @@ func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesResponse.ProtoReflect.Descriptor instead.
 func (*CheckStatesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *CheckStatesResponse) GetNumber() uint64 {
@@ -7385,7 +7439,7 @@ type CheckedReplica struct {
 
 func (x *CheckedReplica) Reset() {
 	*x = CheckedReplica{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7397,7 +7451,7 @@ func (x *CheckedReplica) String() string {
 func (*CheckedReplica) ProtoMessage() {}
 
 func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7410,7 +7464,7 @@ func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedReplica.ProtoReflect.Descriptor instead.
 func (*CheckedReplica) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *CheckedReplica) GetNode() string {
@@ -7462,7 +7516,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7474,7 +7528,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7487,7 +7541,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -7540,7 +7594,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7552,7 +7606,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7565,7 +7619,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 type TakeSnapshotRequest struct {
@@ -7577,7 +7631,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7589,7 +7643,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7602,7 +7656,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -7632,7 +7686,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7644,7 +7698,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7657,7 +7711,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -7739,7 +7793,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7751,7 +7805,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7764,7 +7818,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -7811,7 +7865,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7823,7 +7877,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7836,7 +7890,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -7869,7 +7923,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7881,7 +7935,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7894,7 +7948,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -7916,7 +7970,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7928,7 +7982,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7941,7 +7995,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -7980,7 +8034,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7992,7 +8046,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8005,7 +8059,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -8054,7 +8108,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8066,7 +8120,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8079,7 +8133,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -8146,7 +8200,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8158,7 +8212,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8171,7 +8225,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *StateCut) GetPath() string {
@@ -8221,7 +8275,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8233,7 +8287,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8246,7 +8300,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -8285,7 +8339,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8297,7 +8351,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8310,7 +8364,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -8356,7 +8410,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8368,7 +8422,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8381,7 +8435,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -8431,7 +8485,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8443,7 +8497,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8456,7 +8510,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -8482,7 +8536,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8494,7 +8548,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8507,7 +8561,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -8528,7 +8582,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8540,7 +8594,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8553,7 +8607,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -8589,7 +8643,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8601,7 +8655,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8614,7 +8668,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -8672,7 +8726,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8684,7 +8738,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8697,7 +8751,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -8785,7 +8839,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8797,7 +8851,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8810,7 +8864,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 type ListNodesResponse struct {
@@ -8822,7 +8876,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8834,7 +8888,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8847,7 +8901,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -8879,7 +8933,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8891,7 +8945,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8904,7 +8958,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *PoolMember) GetName() string {
@@ -8980,7 +9034,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8992,7 +9046,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9005,7 +9059,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -9044,7 +9098,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9056,7 +9110,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9069,7 +9123,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 type MembersResponse struct {
@@ -9081,7 +9135,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9093,7 +9147,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9106,7 +9160,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -9125,7 +9179,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9137,7 +9191,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9150,7 +9204,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -9170,7 +9224,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9182,7 +9236,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9195,7 +9249,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -9213,7 +9267,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9225,7 +9279,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9238,7 +9292,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 type LeaveResponse struct {
@@ -9249,7 +9303,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9261,7 +9315,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9274,7 +9328,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 type ForceLeaveRequest struct {
@@ -9286,7 +9340,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9298,7 +9352,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9311,7 +9365,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -9329,7 +9383,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9341,7 +9395,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9354,7 +9408,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 type Plugin struct {
@@ -9374,7 +9428,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9386,7 +9440,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9399,7 +9453,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *Plugin) GetName() string {
@@ -9468,7 +9522,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9480,7 +9534,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9493,7 +9547,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -9546,7 +9600,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9558,7 +9612,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9571,7 +9625,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{142}
+	return file_diarchy_proto_rawDescGZIP(), []int{143}
 }
 
 type ListPluginsResponse struct {
@@ -9583,7 +9637,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9595,7 +9649,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9608,7 +9662,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{143}
+	return file_diarchy_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -9627,7 +9681,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9639,7 +9693,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9652,7 +9706,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{144}
+	return file_diarchy_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -9671,7 +9725,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9683,7 +9737,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9696,7 +9750,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{145}
+	return file_diarchy_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -9714,7 +9768,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9726,7 +9780,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9739,7 +9793,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{146}
+	return file_diarchy_proto_rawDescGZIP(), []int{147}
 }
 
 type StatusResponse struct {
@@ -9757,7 +9811,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9769,7 +9823,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9782,7 +9836,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{147}
+	return file_diarchy_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -9828,7 +9882,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9840,7 +9894,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9853,7 +9907,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{148}
+	return file_diarchy_proto_rawDescGZIP(), []int{149}
 }
 
 type VersionResponse struct {
@@ -9869,7 +9923,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9881,7 +9935,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9894,7 +9948,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{149}
+	return file_diarchy_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -9939,7 +9993,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9951,7 +10005,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9964,7 +10018,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{150}
+	return file_diarchy_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -10006,7 +10060,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10018,7 +10072,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10031,7 +10085,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{151}
+	return file_diarchy_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *Access) GetName() string {
@@ -10077,7 +10131,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10089,7 +10143,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10102,7 +10156,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{152}
+	return file_diarchy_proto_rawDescGZIP(), []int{153}
 }
 
 type ListAccessResponse struct {
@@ -10114,7 +10168,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10126,7 +10180,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10139,7 +10193,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{153}
+	return file_diarchy_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -10161,7 +10215,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10173,7 +10227,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10186,7 +10240,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{154}
+	return file_diarchy_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -10211,7 +10265,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10223,7 +10277,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10236,7 +10290,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{155}
+	return file_diarchy_proto_rawDescGZIP(), []int{156}
 }
 
 type RemoveAccessRequest struct {
@@ -10248,7 +10302,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10260,7 +10314,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10273,7 +10327,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{156}
+	return file_diarchy_proto_rawDescGZIP(), []int{157}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -10291,7 +10345,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10303,7 +10357,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10316,7 +10370,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{157}
+	return file_diarchy_proto_rawDescGZIP(), []int{158}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -10671,7 +10725,10 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04text\x18\x04 \x01(\tR\x04text\x12\x18\n" +
 	"\acommand\x18\x05 \x01(\tR\acommand\"?\n" +
 	"\x12CreateGroupRequest\x12)\n" +
-	"\x04spec\x18\x01 \x01(\v2\x15.diarchy.v1.GroupSpecR\x04spec\"B\n" +
+	"\x04spec\x18\x01 \x01(\v2\x15.diarchy.v1.GroupSpecR\x04spec\"[\n" +
+	"\x16CreateGroupFromRequest\x12)\n" +
+	"\x04spec\x18\x01 \x01(\v2\x15.diarchy.v1.GroupSpecR\x04spec\x12\x16\n" +
+	"\x06source\x18\x02 \x01(\tR\x06source\"B\n" +
 	"\x13CreateGroupResponse\x12+\n" +
 	"\x05group\x18\x01 \x01(\v2\x15.diarchy.v1.GroupInfoR\x05group\"E\n" +
 	"\x13DestroyGroupRequest\x12\x14\n" +
@@ -11075,7 +11132,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\xd8!\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xb0\"\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -11093,7 +11150,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"ListGroups\x12\x1d.diarchy.v1.ListGroupsRequest\x1a\x1e.diarchy.v1.ListGroupsResponse\x12N\n" +
 	"\vGroupStatus\x12\x1e.diarchy.v1.GroupStatusRequest\x1a\x1f.diarchy.v1.GroupStatusResponse\x12N\n" +
-	"\vCreateGroup\x12\x1e.diarchy.v1.CreateGroupRequest\x1a\x1f.diarchy.v1.CreateGroupResponse\x12Q\n" +
+	"\vCreateGroup\x12\x1e.diarchy.v1.CreateGroupRequest\x1a\x1f.diarchy.v1.CreateGroupResponse\x12V\n" +
+	"\x0fCreateGroupFrom\x12\".diarchy.v1.CreateGroupFromRequest\x1a\x1f.diarchy.v1.CreateGroupResponse\x12Q\n" +
 	"\fDestroyGroup\x12\x1f.diarchy.v1.DestroyGroupRequest\x1a .diarchy.v1.DestroyGroupResponse\x12]\n" +
 	"\x10ChangeMembership\x12#.diarchy.v1.ChangeMembershipRequest\x1a$.diarchy.v1.ChangeMembershipResponse\x12B\n" +
 	"\aReplace\x12\x1a.diarchy.v1.ReplaceRequest\x1a\x1b.diarchy.v1.ReplaceResponse\x12E\n" +
@@ -11157,7 +11215,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 160)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 161)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -11218,111 +11276,112 @@ var file_diarchy_proto_goTypes = []any{
 	(*GroupHealth)(nil),              // 56: diarchy.v1.GroupHealth
 	(*Problem)(nil),                  // 57: diarchy.v1.Problem
 	(*CreateGroupRequest)(nil),       // 58: diarchy.v1.CreateGroupRequest
-	(*CreateGroupResponse)(nil),      // 59: diarchy.v1.CreateGroupResponse
-	(*DestroyGroupRequest)(nil),      // 60: diarchy.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),     // 61: diarchy.v1.DestroyGroupResponse
-	(*ChangeMembershipRequest)(nil),  // 62: diarchy.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil), // 63: diarchy.v1.ChangeMembershipResponse
-	(*ReleaseStatusRequest)(nil),     // 64: diarchy.v1.ReleaseStatusRequest
-	(*ReleaseStatusResponse)(nil),    // 65: diarchy.v1.ReleaseStatusResponse
-	(*NodeRelease)(nil),              // 66: diarchy.v1.NodeRelease
-	(*FinishUpgradeRequest)(nil),     // 67: diarchy.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 68: diarchy.v1.FinishUpgradeResponse
-	(*RebalanceRequest)(nil),         // 69: diarchy.v1.RebalanceRequest
-	(*RebalanceResponse)(nil),        // 70: diarchy.v1.RebalanceResponse
-	(*PlannedMove)(nil),              // 71: diarchy.v1.PlannedMove
-	(*SkippedGroup)(nil),             // 72: diarchy.v1.SkippedGroup
-	(*SetAutoMovesRequest)(nil),      // 73: diarchy.v1.SetAutoMovesRequest
-	(*SetAutoMovesResponse)(nil),     // 74: diarchy.v1.SetAutoMovesResponse
-	(*SetTiedRequest)(nil),           // 75: diarchy.v1.SetTiedRequest
-	(*SetTiedResponse)(nil),          // 76: diarchy.v1.SetTiedResponse
-	(*PlaceLeaderRequest)(nil),       // 77: diarchy.v1.PlaceLeaderRequest
-	(*PlaceLeaderResponse)(nil),      // 78: diarchy.v1.PlaceLeaderResponse
-	(*SetLeaderZonesRequest)(nil),    // 79: diarchy.v1.SetLeaderZonesRequest
-	(*SetLeaderZonesResponse)(nil),   // 80: diarchy.v1.SetLeaderZonesResponse
-	(*SetStandbyRequest)(nil),        // 81: diarchy.v1.SetStandbyRequest
-	(*SetStandbyResponse)(nil),       // 82: diarchy.v1.SetStandbyResponse
-	(*TakeOverRequest)(nil),          // 83: diarchy.v1.TakeOverRequest
-	(*TakeOverResponse)(nil),         // 84: diarchy.v1.TakeOverResponse
-	(*TakenGroup)(nil),               // 85: diarchy.v1.TakenGroup
-	(*SetQuotaRequest)(nil),          // 86: diarchy.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),         // 87: diarchy.v1.SetQuotaResponse
-	(*SetOnCrashRequest)(nil),        // 88: diarchy.v1.SetOnCrashRequest
-	(*SetOnCrashResponse)(nil),       // 89: diarchy.v1.SetOnCrashResponse
-	(*SwitchEngineRequest)(nil),      // 90: diarchy.v1.SwitchEngineRequest
-	(*SwitchEngineResponse)(nil),     // 91: diarchy.v1.SwitchEngineResponse
-	(*DrainNodeRequest)(nil),         // 92: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 93: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 94: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 95: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 96: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 97: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 98: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 99: diarchy.v1.UpgradeResponse
-	(*TrialReport)(nil),              // 100: diarchy.v1.TrialReport
-	(*UpgradePause)(nil),             // 101: diarchy.v1.UpgradePause
-	(*TrialStatus)(nil),              // 102: diarchy.v1.TrialStatus
-	(*KeptStatus)(nil),               // 103: diarchy.v1.KeptStatus
-	(*RevertRequest)(nil),            // 104: diarchy.v1.RevertRequest
-	(*RevertResponse)(nil),           // 105: diarchy.v1.RevertResponse
-	(*RebuildRequest)(nil),           // 106: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 107: diarchy.v1.RebuildResponse
-	(*AcceptRequest)(nil),            // 108: diarchy.v1.AcceptRequest
-	(*AcceptResponse)(nil),           // 109: diarchy.v1.AcceptResponse
-	(*CheckStatesRequest)(nil),       // 110: diarchy.v1.CheckStatesRequest
-	(*CheckStatesResponse)(nil),      // 111: diarchy.v1.CheckStatesResponse
-	(*CheckedReplica)(nil),           // 112: diarchy.v1.CheckedReplica
-	(*ResolveRequest)(nil),           // 113: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 114: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 115: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 116: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 117: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 118: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 119: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 120: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),         // 121: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),        // 122: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                 // 123: diarchy.v1.StateCut
-	(*SelectRequest)(nil),            // 124: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),           // 125: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),              // 126: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),      // 127: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 128: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 129: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 130: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 131: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 132: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 133: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 134: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 135: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 136: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 137: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 138: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 139: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 140: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 141: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 142: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 143: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 144: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 145: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 146: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 147: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 148: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 149: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 150: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 151: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 152: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 153: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 154: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 155: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 156: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 157: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 158: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 159: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 160: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 161: diarchy.v1.RemoveAccessResponse
-	nil,                              // 162: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 163: diarchy.v1.EngineSettings.OptionsEntry
+	(*CreateGroupFromRequest)(nil),   // 59: diarchy.v1.CreateGroupFromRequest
+	(*CreateGroupResponse)(nil),      // 60: diarchy.v1.CreateGroupResponse
+	(*DestroyGroupRequest)(nil),      // 61: diarchy.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),     // 62: diarchy.v1.DestroyGroupResponse
+	(*ChangeMembershipRequest)(nil),  // 63: diarchy.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil), // 64: diarchy.v1.ChangeMembershipResponse
+	(*ReleaseStatusRequest)(nil),     // 65: diarchy.v1.ReleaseStatusRequest
+	(*ReleaseStatusResponse)(nil),    // 66: diarchy.v1.ReleaseStatusResponse
+	(*NodeRelease)(nil),              // 67: diarchy.v1.NodeRelease
+	(*FinishUpgradeRequest)(nil),     // 68: diarchy.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),    // 69: diarchy.v1.FinishUpgradeResponse
+	(*RebalanceRequest)(nil),         // 70: diarchy.v1.RebalanceRequest
+	(*RebalanceResponse)(nil),        // 71: diarchy.v1.RebalanceResponse
+	(*PlannedMove)(nil),              // 72: diarchy.v1.PlannedMove
+	(*SkippedGroup)(nil),             // 73: diarchy.v1.SkippedGroup
+	(*SetAutoMovesRequest)(nil),      // 74: diarchy.v1.SetAutoMovesRequest
+	(*SetAutoMovesResponse)(nil),     // 75: diarchy.v1.SetAutoMovesResponse
+	(*SetTiedRequest)(nil),           // 76: diarchy.v1.SetTiedRequest
+	(*SetTiedResponse)(nil),          // 77: diarchy.v1.SetTiedResponse
+	(*PlaceLeaderRequest)(nil),       // 78: diarchy.v1.PlaceLeaderRequest
+	(*PlaceLeaderResponse)(nil),      // 79: diarchy.v1.PlaceLeaderResponse
+	(*SetLeaderZonesRequest)(nil),    // 80: diarchy.v1.SetLeaderZonesRequest
+	(*SetLeaderZonesResponse)(nil),   // 81: diarchy.v1.SetLeaderZonesResponse
+	(*SetStandbyRequest)(nil),        // 82: diarchy.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),       // 83: diarchy.v1.SetStandbyResponse
+	(*TakeOverRequest)(nil),          // 84: diarchy.v1.TakeOverRequest
+	(*TakeOverResponse)(nil),         // 85: diarchy.v1.TakeOverResponse
+	(*TakenGroup)(nil),               // 86: diarchy.v1.TakenGroup
+	(*SetQuotaRequest)(nil),          // 87: diarchy.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),         // 88: diarchy.v1.SetQuotaResponse
+	(*SetOnCrashRequest)(nil),        // 89: diarchy.v1.SetOnCrashRequest
+	(*SetOnCrashResponse)(nil),       // 90: diarchy.v1.SetOnCrashResponse
+	(*SwitchEngineRequest)(nil),      // 91: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),     // 92: diarchy.v1.SwitchEngineResponse
+	(*DrainNodeRequest)(nil),         // 93: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),        // 94: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),           // 95: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),          // 96: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),          // 97: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),         // 98: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),           // 99: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 100: diarchy.v1.UpgradeResponse
+	(*TrialReport)(nil),              // 101: diarchy.v1.TrialReport
+	(*UpgradePause)(nil),             // 102: diarchy.v1.UpgradePause
+	(*TrialStatus)(nil),              // 103: diarchy.v1.TrialStatus
+	(*KeptStatus)(nil),               // 104: diarchy.v1.KeptStatus
+	(*RevertRequest)(nil),            // 105: diarchy.v1.RevertRequest
+	(*RevertResponse)(nil),           // 106: diarchy.v1.RevertResponse
+	(*RebuildRequest)(nil),           // 107: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 108: diarchy.v1.RebuildResponse
+	(*AcceptRequest)(nil),            // 109: diarchy.v1.AcceptRequest
+	(*AcceptResponse)(nil),           // 110: diarchy.v1.AcceptResponse
+	(*CheckStatesRequest)(nil),       // 111: diarchy.v1.CheckStatesRequest
+	(*CheckStatesResponse)(nil),      // 112: diarchy.v1.CheckStatesResponse
+	(*CheckedReplica)(nil),           // 113: diarchy.v1.CheckedReplica
+	(*ResolveRequest)(nil),           // 114: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 115: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 116: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 117: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 118: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 119: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 120: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 121: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),         // 122: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),        // 123: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                 // 124: diarchy.v1.StateCut
+	(*SelectRequest)(nil),            // 125: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),           // 126: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),              // 127: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),      // 128: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 129: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 130: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 131: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 132: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 133: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 134: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 135: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 136: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 137: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 138: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 139: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 140: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 141: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 142: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 143: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 144: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 145: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 146: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 147: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 148: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 149: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 150: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 151: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 152: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 153: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 154: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 155: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 156: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 157: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 158: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 159: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 160: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 161: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 162: diarchy.v1.RemoveAccessResponse
+	nil,                              // 163: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 164: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -11346,16 +11405,16 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	162, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	163, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	163, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	164, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	102, // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
-	103, // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
+	103, // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
+	104, // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
 	48,  // 31: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
 	47,  // 32: diarchy.v1.MachineStatus.timers:type_name -> diarchy.v1.TimerStatus
 	46,  // 33: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
@@ -11368,156 +11427,159 @@ var file_diarchy_proto_depIdxs = []int32{
 	55,  // 40: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
 	57,  // 41: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
 	39,  // 42: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
-	40,  // 43: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
-	3,   // 44: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
-	66,  // 45: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
-	71,  // 46: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
-	72,  // 47: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
-	85,  // 48: diarchy.v1.TakeOverResponse.groups:type_name -> diarchy.v1.TakenGroup
-	41,  // 49: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
-	41,  // 50: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
-	41,  // 51: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	100, // 52: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	101, // 53: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
-	5,   // 54: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
-	112, // 55: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
-	118, // 56: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	117, // 57: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	123, // 58: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	126, // 59: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	116, // 60: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	131, // 61: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	135, // 62: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	134, // 63: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	145, // 64: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	144, // 65: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	144, // 66: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	131, // 67: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	50,  // 68: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	154, // 69: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	155, // 70: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	155, // 71: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 72: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 73: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 74: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 75: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 76: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 77: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 78: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 79: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 80: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 81: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 82: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 83: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	51,  // 84: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	53,  // 85: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	58,  // 86: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	60,  // 87: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	62,  // 88: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	94,  // 89: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	96,  // 90: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	98,  // 91: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	98,  // 92: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	104, // 93: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
-	106, // 94: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	108, // 95: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	110, // 96: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
-	113, // 97: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	115, // 98: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	119, // 99: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	121, // 100: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	124, // 101: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	127, // 102: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	128, // 103: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	130, // 104: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	132, // 105: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	136, // 106: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	138, // 107: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	140, // 108: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	142, // 109: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	146, // 110: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	148, // 111: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	150, // 112: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	152, // 113: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	64,  // 114: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	67,  // 115: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	92,  // 116: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	69,  // 117: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	73,  // 118: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	75,  // 119: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	77,  // 120: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	79,  // 121: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
-	81,  // 122: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
-	83,  // 123: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
-	86,  // 124: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	88,  // 125: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	90,  // 126: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	156, // 127: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	158, // 128: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	160, // 129: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 130: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 131: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 132: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 133: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 134: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 135: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 136: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 137: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 138: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 139: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 140: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 141: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 142: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 143: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	59,  // 144: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	61,  // 145: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	63,  // 146: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	95,  // 147: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	97,  // 148: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	99,  // 149: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	99,  // 150: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	105, // 151: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	107, // 152: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	109, // 153: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	111, // 154: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
-	114, // 155: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	116, // 156: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	120, // 157: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	122, // 158: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	125, // 159: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	129, // 160: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	129, // 161: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	116, // 162: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	133, // 163: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	137, // 164: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	139, // 165: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	141, // 166: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	143, // 167: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	147, // 168: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	149, // 169: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	151, // 170: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	153, // 171: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	65,  // 172: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	68,  // 173: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	93,  // 174: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	70,  // 175: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	74,  // 176: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	76,  // 177: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	78,  // 178: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	80,  // 179: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
-	82,  // 180: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
-	84,  // 181: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
-	87,  // 182: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	89,  // 183: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	91,  // 184: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	157, // 185: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	159, // 186: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	161, // 187: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	130, // [130:188] is the sub-list for method output_type
-	72,  // [72:130] is the sub-list for method input_type
-	72,  // [72:72] is the sub-list for extension type_name
-	72,  // [72:72] is the sub-list for extension extendee
-	0,   // [0:72] is the sub-list for field type_name
+	39,  // 43: diarchy.v1.CreateGroupFromRequest.spec:type_name -> diarchy.v1.GroupSpec
+	40,  // 44: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
+	3,   // 45: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
+	67,  // 46: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
+	72,  // 47: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
+	73,  // 48: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
+	86,  // 49: diarchy.v1.TakeOverResponse.groups:type_name -> diarchy.v1.TakenGroup
+	41,  // 50: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 51: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 52: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	101, // 53: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	102, // 54: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
+	5,   // 55: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
+	113, // 56: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
+	119, // 57: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	118, // 58: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	124, // 59: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	127, // 60: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	117, // 61: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	132, // 62: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	136, // 63: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	135, // 64: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	146, // 65: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	145, // 66: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	145, // 67: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	132, // 68: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 69: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	155, // 70: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	156, // 71: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	156, // 72: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 73: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 74: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 75: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 76: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 77: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 78: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 79: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 80: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 81: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 82: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 83: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 84: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 85: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 86: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 87: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	59,  // 88: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
+	61,  // 89: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	63,  // 90: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	95,  // 91: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	97,  // 92: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	99,  // 93: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	99,  // 94: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	105, // 95: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	107, // 96: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	109, // 97: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	111, // 98: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
+	114, // 99: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	116, // 100: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	120, // 101: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	122, // 102: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	125, // 103: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	128, // 104: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	129, // 105: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	131, // 106: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	133, // 107: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	137, // 108: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	139, // 109: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	141, // 110: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	143, // 111: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	147, // 112: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	149, // 113: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	151, // 114: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	153, // 115: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	65,  // 116: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	68,  // 117: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	93,  // 118: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	70,  // 119: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	74,  // 120: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	76,  // 121: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	78,  // 122: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	80,  // 123: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	82,  // 124: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	84,  // 125: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	87,  // 126: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	89,  // 127: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	91,  // 128: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	157, // 129: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	159, // 130: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	161, // 131: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 132: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 133: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 134: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 135: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 136: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 137: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 138: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 139: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 140: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 141: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 142: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 143: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 144: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 145: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	60,  // 146: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 147: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
+	62,  // 148: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	64,  // 149: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	96,  // 150: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	98,  // 151: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	100, // 152: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	100, // 153: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	106, // 154: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	108, // 155: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	110, // 156: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	112, // 157: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
+	115, // 158: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	117, // 159: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	121, // 160: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	123, // 161: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	126, // 162: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	130, // 163: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	130, // 164: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	117, // 165: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	134, // 166: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	138, // 167: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	140, // 168: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	142, // 169: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	144, // 170: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	148, // 171: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	150, // 172: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	152, // 173: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	154, // 174: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	66,  // 175: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	69,  // 176: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	94,  // 177: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	71,  // 178: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	75,  // 179: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	77,  // 180: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	79,  // 181: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	81,  // 182: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	83,  // 183: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	85,  // 184: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	88,  // 185: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	90,  // 186: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	92,  // 187: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	158, // 188: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	160, // 189: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	162, // 190: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	132, // [132:191] is the sub-list for method output_type
+	73,  // [73:132] is the sub-list for method input_type
+	73,  // [73:73] is the sub-list for extension type_name
+	73,  // [73:73] is the sub-list for extension extendee
+	0,   // [0:73] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -11525,14 +11587,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[151].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[152].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   160,
+			NumMessages:   161,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

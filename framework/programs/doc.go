@@ -11,5 +11,5 @@
 //
 // Nothing else is trusted: not the sender of a bundle, and not the catalogue.
 //
-// Read build.go first, then bundle.go, signers.go and store.go.
+// Read build.go first, then bundle.go, signers.go, store.go and store_share.go.
 package programs

@@ -20,13 +20,14 @@ import (
 	"github.com/diarchy/diarchy/storage"
 )
 
-// A Store has a node's bundles, one file for each group and build. Groups share nothing, so that nobody gets
-// another group's program by knowing its name. It is safe for concurrent use.
+// A Store has a node's bundles, one file for each group and build. Each group has its own names, so that nobody
+// gets another group's program by knowing its name. It is safe for concurrent use.
 //
 // Invariants:
 //   - a file has its name only if the signers allowed its key when it came, and it was whole and durable;
 //   - no text of a sender is part of a path: see fileName;
-//   - each group has at most one unfinished file.
+//   - each group has at most one unfinished file;
+//   - a file is never written once it has a name, because other names may be links to it: see [Store.Share].
 type Store struct {
 	fs      storage.FS
 	dir     string
@@ -64,6 +65,10 @@ const (
 // Put checks a bundle's key, and only then reads its files. It replaces a copy that the store has. After an
 // error, the store has what it had.
 func (s *Store) Put(ctx context.Context, group string, b Bundle) error {
+	return s.put(ctx, group, b, false)
+}
+
+func (s *Store) put(ctx context.Context, group string, b Bundle, mayLink bool) error {
 	signers, err := s.signers()
 	if err != nil {
 		return engine.ErrDenied.Because("the file of signers cannot be used: %s", err)
@@ -77,22 +82,35 @@ func (s *Store) Put(ctx context.Context, group string, b Bundle) error {
 		return err
 	}
 	defer end()
-	runs, _, _ := b.FileFor(ThisSystem) // a process runs a copy of it
-	if err := s.checkRoom(prefix, name, b.Bytes()+runs.Bytes); err != nil {
+	temp := filepath.Join(s.dir, prefix+unfinished)
+	if err := s.checkCount(prefix, name); err != nil {
 		return err
 	}
-	temp := filepath.Join(s.dir, prefix+unfinished)
-	if err = s.write(ctx, temp, b); err == nil {
-		s.mu.Lock()
-		delete(s.unused, name)
-		err = s.fs.Rename(temp, filepath.Join(s.dir, name))
-		s.mu.Unlock()
+	if err := s.removeUnfinished(temp); err != nil {
+		return err
 	}
+	// A rename leaves both names if they are links to one file. If this fails too, Sweep removes it.
+	defer func() { _ = s.removeUnfinished(temp) }()
+	if !mayLink || !s.linkTwin(temp, b.Head) {
+		if err := s.write(ctx, temp, b); err != nil {
+			return err
+		}
+	}
+	s.mu.Lock()
+	delete(s.unused, name)
+	err = s.fs.Rename(temp, filepath.Join(s.dir, name))
+	s.mu.Unlock()
 	if err != nil {
-		_ = s.fs.Remove(temp) // or else Sweep does
 		return err
 	}
 	return s.fs.SyncDir(s.dir)
+}
+
+func (s *Store) removeUnfinished(path string) error {
+	if err := s.fs.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
 }
 
 func (s *Store) beginWriting(ctx context.Context, prefix string) (end func(), _ error) {
@@ -119,13 +137,13 @@ func (s *Store) beginWriting(ctx context.Context, prefix string) (end func(), _ 
 	}
 }
 
-func (s *Store) checkRoom(prefix, name string, bytes int64) error {
+func (s *Store) checkCount(prefix, name string) error {
 	others, _ := s.fs.ReadDir(s.dir) // if it cannot be read, it cannot be written either
 	others = slices.DeleteFunc(others, func(n string) bool { return n == name })
 	if len(others) >= storeFilesMax || len(slices.DeleteFunc(others, func(n string) bool { return !strings.HasPrefix(n, prefix) })) >= groupFilesMax {
 		return engine.ErrTooLarge.Because("the node has too many programs: try again when it has deleted those that never ran")
 	}
-	return s.fits(bytes)
+	return nil
 }
 
 func (s *Store) fits(bytes int64) error {
@@ -136,10 +154,14 @@ func (s *Store) fits(bytes int64) error {
 }
 
 func (s *Store) write(ctx context.Context, path string, b Bundle) error {
+	runs, _, _ := b.FileFor(ThisSystem) // a process runs a copy of it
+	if err := s.fits(b.Bytes() + runs.Bytes); err != nil {
+		return err
+	}
 	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
 		return err
 	}
-	f, err := s.fs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_TRUNC)
+	f, err := s.fs.OpenFile(path, os.O_WRONLY|os.O_CREATE|os.O_EXCL)
 	if err != nil {
 		return err
 	}
@@ -169,15 +191,18 @@ func (g *growingFile) Write(p []byte) (int, error) {
 // With passes a bundle to a function. The error matches fs.ErrNotExist if the store lacks it. A bundle that
 // turns out to be damaged is deleted, so that it is fetched again.
 func (s *Store) With(r Ref, use func(Bundle) error) error {
-	path := filepath.Join(s.dir, fileName(r))
+	return s.read(filepath.Join(s.dir, fileName(r)), r.Machine, use)
+}
+
+func (s *Store) read(path, machine string, use func(Bundle) error) error {
 	f, err := s.fs.OpenFile(path, os.O_RDONLY)
 	if err != nil {
 		return err
 	}
-	b, err := ReadMachine(io.NewSectionReader(f, 0, math.MaxInt64), r.Machine)
+	b, err := ReadMachine(io.NewSectionReader(f, 0, math.MaxInt64), machine)
 	switch {
 	case errors.Is(err, engine.ErrInvalid), errors.Is(err, engine.ErrTooLarge):
-		err = fmt.Errorf("%s %w: %v", r.Machine, ErrDamaged, err)
+		err = fmt.Errorf("%s %w: %v", machine, ErrDamaged, err)
 	case err == nil:
 		err = use(b)
 	}
