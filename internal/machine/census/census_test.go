@@ -44,6 +44,7 @@ func TestCompare(t *testing.T) {
 		{"a small map becomes pairs", `{"ann":{"n":1},"bob":{"n":2},"7":{"n":3}}`, `{"k":"ann","v":{"n":1}} {"k":"bob","v":{"n":2}} {"k":"7","v":{"n":3}}`, "", ""},
 		{"a small map becomes a list", `{"a":{"ann":1,"bob":2}}`, `{"format":2,"a":[{"id":"ann","n":1},{"id":"bob","n":2}]}`, "", ""},
 		{"the list lacks a field", `{"ann":{"n":1,"m":3},"bob":{"n":2,"m":4}}`, `[{"n":1},{"n":2}]`, "", "field ann.m (1 of 1 values), bob.m ("},
+		{"several fields", `{"a":1,"b":{"c":2,"d":3},"e":{"c":4,"f":5}}`, `{"b":{"d":3},"e":{"f":5}}`, "", "add --drop-field 'a' --drop-field 'c'"},
 		{"a loss at the root", `[1,2,3]`, `[1,2]`, "", "--drop-field '*', which turns this check off"},
 		{"the list lacks an element", `{"ann":1,"bob":2,"cy":3}`, `[1,2]`, "", "cy (1 of 1"},
 		{"keys are escaped", `{"ä":1,"ö":2}`, `{"\u00e4":1,"\u00f6":2}`, "", ""},

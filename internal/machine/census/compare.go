@@ -23,23 +23,35 @@ func Compare(before, after *Census, drop []string) error {
 	if len(losses) == 0 {
 		return nil
 	}
-	var list []string
+	var list, names []string
 	for _, l := range losses {
 		list = append(list, fmt.Sprintf("%s (%d of %d values)", l.field(), l.lost, l.of))
+		names = append(names, l.field()[strings.LastIndex(l.field(), ".")+1:])
 	}
-	first := losses[0].field()
-	name, warning := first[strings.LastIndex(first, ".")+1:], ""
-	if name == each {
-		warning = ", which turns this check off for all fields"
+	return fmt.Errorf("%w: its snapshot lacks the field %s. Let its Restore read the old form, or, if this is meant, add %s",
+		ErrLost, shortList(list), dropFlags(names))
+}
+
+// listedMax is how many losses an error names.
+const listedMax = 10
+
+// dropFlags returns the flags that allow the losses which an error names, and no others.
+func dropFlags(names []string) string {
+	var flags []string
+	for _, name := range names[:min(len(names), listedMax)] {
+		if name == each {
+			return "--drop-field '*', which turns this check off for all fields"
+		}
+		if flag := "--drop-field '" + name + "'"; !slices.Contains(flags, flag) {
+			flags = append(flags, flag)
+		}
 	}
-	return fmt.Errorf("%w: its snapshot lacks the field %s. Let its Restore read the old form, or, if this is meant, add --drop-field '%s'%s",
-		ErrLost, shortList(list), name, warning)
+	return strings.Join(flags, " ")
 }
 
 func shortList(all []string) string {
-	const most = 10
-	if len(all) > most {
-		all = append(all[:most], fmt.Sprintf("%d more", len(all)-most))
+	if len(all) > listedMax {
+		all = append(all[:listedMax], fmt.Sprintf("%d more", len(all)-listedMax))
 	}
 	return strings.Join(all, ", ")
 }

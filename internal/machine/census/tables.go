@@ -110,13 +110,8 @@ func CompareTables(before, after *Tables, drop []string) error {
 		return nil
 	}
 	c := compare(&before.Census, &after.Census, drop)
-	var list []string
-	var first string
-	add := func(field, how string) {
-		if list = append(list, field+" ("+how+")"); len(list) == 1 {
-			first = field
-		}
-	}
+	var list, names []string
+	add := func(field, how string) { list, names = append(list, field+" ("+how+")"), append(names, field) }
 	for _, name := range slices.Sorted(maps.Keys(before.root.below)) {
 		was, is := before.root.below[name], after.root.at(name)
 		if rows := c.loss("."+name, was, is); rows > 0 {
@@ -135,8 +130,7 @@ func CompareTables(before, after *Tables, drop []string) error {
 	if len(list) == 0 {
 		return nil
 	}
-	return fmt.Errorf("%w in its migrations: %s. Let them keep it, or, if this is meant, add --drop-field '%s'",
-		ErrLost, shortList(list), first)
+	return fmt.Errorf("%w in its migrations: %s. Let them keep it, or, if this is meant, add %s", ErrLost, shortList(list), dropFlags(names))
 }
 
 // movedAway reports whether a column's values are in another now.

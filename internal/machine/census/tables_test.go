@@ -44,6 +44,7 @@ func TestCompareTables(t *testing.T) {
 		{"a column gets a table", two, `t id [1] [2]; u t,v [1,100] [2,200]`, "", ""},
 		{"deleted rows", two, `t id,v [1,100]`, "", "migrations: t (1 of 2 rows). "},
 		{"rows of zeros", `t rowid,v [1,0] [2,0]`, `t rowid,v`, "", "t (2 of 2 rows)"},
+		{"several losses", two + "; u v [7]", `t id [1] [2]`, "", "add --drop-field 't.v' --drop-field 'u'"},
 		{"a dropped table", two + "; u v [7]", `u v [7]`, "", "--drop-field 't'"},
 		{"by the table's name", two + "; u v [7]", `u v [7]`, "t", ""},
 		{"all is meant", two, `u v`, "*", ""},
