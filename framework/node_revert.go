@@ -61,6 +61,7 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 	}
 	rest := slices.DeleteFunc(memberIDs(s.Membership), func(id engine.NodeID) bool { return id == co.cfg.ID })
 	var reasons []string
+	nodesWith := map[string][]string{} // by reason
 	for _, node := range append([]engine.NodeID{co.cfg.ID}, rest...) {
 		kept := keptOn{co, g, info.ID, node, m.UpgradedAt}
 		var r replica.Revert
@@ -82,10 +83,19 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 			err = co.commitRevert(ctx, info, g, &r, hash)
 			return r.RevertReport, err
 		}
-		reasons = append(reasons, fmt.Sprintf("on %s, %s", co.views.Get().NodeName(node), engine.AsError(err).Message))
+		why := engine.AsError(err).Message
+		if nodesWith[why] == nil {
+			reasons = append(reasons, why)
+		}
+		nodesWith[why] = append(nodesWith[why], co.views.Get().NodeName(node))
 	}
-	return none, engine.ErrConflict.Because("the state from before group %q changed to %s cannot be used (%s); nothing was changed. "+
-		"None is kept by a revert, or of a group without a command or without a disk", info.Name, m.Machine, strings.Join(reasons, "; "))
+	for i, why := range reasons {
+		reasons[i] = fmt.Sprintf("on %s: %s", strings.Join(slices.Sorted(slices.Values(nodesWith[why])), ", "), why)
+	}
+	return none, engine.ErrConflict.Because("group %q has no state to return to, and goes on with %s (%s). "+
+		"A revert goes back one step only, and keeps nothing; nor does an upgrade of a group without a command or without a disk. "+
+		"'diarchy deploy --back BUILD' changes the build alone, and 'diarchy group snapshot restore' loads a backup",
+		info.Name, strings.TrimPrefix(m.Machine, service.DeployedPrefix), strings.Join(reasons, "; "))
 }
 
 // admitEarlier refuses a deployed program that the cluster no longer has, or no longer trusts.

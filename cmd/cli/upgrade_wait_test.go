@@ -63,6 +63,6 @@ func TestUpgradeWaitsWhileThereIsProgress(t *testing.T) {
 		expect("kv put k w --group g", false, "")
 		expect("group revert g", true, "discards 1 command.", "--confirm g")
 		expect("group revert g --confirm g", false, "has returned to builtin:kv")
-		expect("group revert g --confirm g", true, "None is kept by a revert")
+		expect("group revert g --confirm g", true, "A revert goes back one step only")
 	})
 }
