@@ -32,7 +32,7 @@ var lanes = [][]struct {
 	run  func(*testing.T, *cluster)
 }{
 	{{"keys", keys}, {"errors", refusals}, {"skipped", skipped}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"watch", watch}},
-	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}},
+	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}},
 	{{"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},
 	{

@@ -37,6 +37,7 @@ type settings struct {
 //	add       key number               number: the sum
 //	swap      key expect value         ok: a transaction found "expect", and wrote the value
 //	list      key (a prefix)           value: all keys, joined by spaces
+//	create    key (a group) number     it has created the request's group from that one. "number" is its replicas, unless 0
 //	propose   value wait               value. A later answer is given up after "wait" seconds, unless that is 0
 //	query     value                    value
 //	lock      name key ttl wait        number: the token. "wait" is as above

@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/base/certs"
 )
@@ -102,6 +103,9 @@ func (d *goDriver) serve(r request) (reply, error) {
 				return reply{Value: strings.Join(keys, " ")}, err
 			}
 		}
+	case "create":
+		_, err := d.CreateGroupFrom(ctx, r.Key, &pb.GroupSpec{Name: r.Group, Replicas: r.Number})
+		return reply{}, err
 	case "propose":
 		res, err := g.Propose(ctx, value)
 		return reply{Value: string(res.Value)}, err

@@ -41,6 +41,8 @@ def serve(client, r):
             }
         case "list":
             return {"value": " ".join(item.key for item in kv.items(r.key))}
+        case "create":
+            client.create_group_from(r.key, r.group, replicas=r.number, timeout=r.timeout)
         case "propose":
             return {"value": group.propose(r.value, timeout=r.timeout, wait=r.wait or None).value}
         case "query":

@@ -13,6 +13,15 @@ export type { DeleteOptions, KV, ListOptions, PutOptions, WatchOptions } from ".
 export type { Lock, LockOptions } from "./client/lock.js";
 export type { Session } from "./client/session.js";
 export type { Typed } from "./client/typed.js";
-export type { ClientOptions, Consistency, ProposeOptions, ReadOptions, RequestOptions, Result, Token } from "./client/values.js";
+export type {
+  ClientOptions,
+  Consistency,
+  CreateOptions,
+  ProposeOptions,
+  ReadOptions,
+  RequestOptions,
+  Result,
+  Token,
+} from "./client/values.js";
 export type { Change } from "./client/watch.js";
 export { AbortError, Conflict, DiarchyError, type Happened, Refused } from "./errors.js";

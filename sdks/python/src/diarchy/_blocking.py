@@ -255,4 +255,5 @@ class Client:
 
     group = _wrapping(aio.Client.group, Group)
     kv = _wrapping(aio.Client.kv, KV)
+    create_group_from = _blocking(aio.Client.create_group_from)
     close = _blocking(aio.Client.close)

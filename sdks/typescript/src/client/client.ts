@@ -6,8 +6,9 @@ import { Cluster } from "./cluster.js";
 import { readEnvironment } from "./environment.js";
 import { Group } from "./group.js";
 import { KV } from "./kv.js";
+import { Attempts } from "./retry.js";
 import type { Session } from "./session.js";
-import type { ClientOptions } from "./values.js";
+import type { ClientOptions, CreateOptions } from "./values.js";
 
 /** A client of one cluster. It connects with its first request. While it is idle, it does not keep the process alive. */
 export class Client implements AsyncDisposable {
@@ -38,6 +39,18 @@ export class Client implements AsyncDisposable {
   /** The group with this name, as a key-value store. */
   kv(name: string): KV {
     return new KV(this.group(name));
+  }
+
+  /**
+   * Creates the empty group `name`, with the build and the settings of `source`. The token must administer both.
+   * This may be repeated, and succeeds if such a group exists already.
+   */
+  async createGroupFrom(source: string, name: string, options: CreateOptions = {}): Promise<void> {
+    if (typeof source !== "string" || typeof name !== "string") throw new TypeError("expected the names of two groups");
+    const spec = { name, replicas: BigInt(options.replicas ?? 0), quota: BigInt(options.quota ?? 0) };
+    const [route, limit] = [{ cluster: this.#cluster, group: name, address: "" }, this.#cluster.limit(options)];
+    const attempts = new Attempts(route, limit, { writes: true, waitsMs: limit.leftMs });
+    await attempts.ask((rpc, call) => rpc.createGroupFrom({ source, spec }, call));
   }
 
   /** Closes all sessions, and so releases all locks. Requests that are under way fail. */

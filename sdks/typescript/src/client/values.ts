@@ -27,6 +27,13 @@ export interface ProposeOptions extends RequestOptions {
   waitMs?: number;
 }
 
+/** What a new group does not take from its source. */
+export interface CreateOptions extends RequestOptions {
+  replicas?: number;
+  /** The limit on the size of its state, in bytes. */
+  quota?: number;
+}
+
 export type Consistency = "linearizable" | "leader" | "stale";
 
 export interface ReadOptions extends RequestOptions {

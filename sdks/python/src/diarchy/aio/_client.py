@@ -5,10 +5,11 @@ from collections.abc import Iterable
 from typing import Self
 
 from .._environment import read_environment
+from .._pb import diarchy_pb2 as pb
 from .._values import TLS
 from ._cluster import Cluster
 from ._group import Group
-from ._retry import Route
+from ._retry import Attempts, Route
 from ._session import Session
 from ._store import KV
 
@@ -51,6 +52,18 @@ class Client:
     def kv(self, name: str) -> KV:
         """The group with this name, as a key-value store."""
         return KV(self.group(name))
+
+    async def create_group_from(
+        self, source: str, name: str, *, replicas: int = 0, quota: int = 0, timeout: float | None = None
+    ) -> None:
+        """Creates the empty group `name`, with the build that `source` runs. The token must administer both.
+
+        It has the source's settings, except for `replicas` and `quota` (in bytes) if they are given.
+        This may be repeated, and succeeds if such a group exists already.
+        """
+        request = pb.CreateGroupFromRequest(source=source, spec=pb.GroupSpec(name=name, replicas=replicas, quota=quota))
+        attempts = Attempts(Route(self._cluster, name), timeout, writes=True)
+        await attempts.ask("CreateGroupFrom", request, waits=attempts.left)
 
     async def close(self) -> None:
         """Closes all sessions, and so releases all locks. Requests that are under way fail."""
