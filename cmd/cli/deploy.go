@@ -34,6 +34,9 @@ finish an interrupted one.
 Each node runs a program only if its deploy.signers_file allows the key for the program's name.
 --key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.
 
+--group 'shop-*' upgrades all groups with that prefix: one alone, and then four at a time. After
+a failure no other begins, and a second run goes on. With --dry-run it tries them all.
+
 --history lists the group's builds. --back returns to the one before, or to BUILD, through the
 same trial; 'diarchy group revert' also returns to the earlier state. --sign-again gives BUILD
 the signature of another key, if the file of --signers allows its old one.`
@@ -51,17 +54,21 @@ func deployCommand() *cobra.Command {
 	f := &deployFlags{}
 	cmd := &cobra.Command{
 		Use: "deploy {PATH | --history | --back [BUILD] | --sign-again BUILD} --group GROUP", Short: "Ship a state machine to a group, with one command", Long: deployLong,
-		Example: "  diarchy deploy . --group orders --key ~/.ssh/id_ed25519\n  diarchy deploy --history --group orders\n  diarchy deploy --back --group orders",
-		Args:    between(nil, []string{"PATH"}),
+		Example: "  diarchy deploy . --group orders --key ~/.ssh/id_ed25519\n" +
+			"  diarchy deploy . --group 'shop-*' --key ~/.ssh/id_ed25519\n" +
+			"  diarchy deploy --history --group orders\n  diarchy deploy --back --group orders",
+		Args: between(nil, []string{"PATH"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			arg := strings.Join(args, "")
-			do, err := f.choose(arg)
+			do, err := f.choose(cmd, arg)
 			if err != nil {
 				return err
 			}
 			return follow(cmd, func(ctx context.Context, t *target) (err error) {
 				d := &deployment{deployFlags: f, cmd: cmd, t: t}
-				if err := d.look(ctx); err != nil {
+				if isPattern(f.group) {
+					do = (*deployment).rollOut
+				} else if err := d.look(ctx); err != nil {
 					return err
 				}
 				if err = do(d, ctx, arg); err != nil && (ctx.Err() != nil || client.CodeOf(err) != "" && client.HappenedOf(err) == client.Maybe) {
@@ -76,7 +83,7 @@ func deployCommand() *cobra.Command {
 	fs.VisitAll(func(flag *pflag.Flag) { f.forNewGroups = append(f.forNewGroups, flag.Name) })
 	upgradeFlags(cmd, &f.upgrade)
 	f.build.add(cmd)
-	fs.StringVar(&f.group, "group", "", "the group that shall run the program")
+	fs.StringVar(&f.group, "group", "", "the group that shall run the program, or a pattern of groups such as 'shop-*'")
 	fs.StringVar(&f.key, "key", "", "the SSH key that signs: a private key's file, or a public one's if ssh-agent has the key")
 	fs.BoolVar(&f.history, "history", false, "list who has deployed which builds")
 	fs.BoolVar(&f.back, "back", false, "return to the build that ran before, or to BUILD")
@@ -86,14 +93,21 @@ func deployCommand() *cobra.Command {
 }
 
 // choose checks the flags, and returns what they ask for.
-func (f *deployFlags) choose(arg string) (func(*deployment, context.Context, string) error, error) {
+func (f *deployFlags) choose(cmd *cobra.Command, arg string) (func(*deployment, context.Context, string) error, error) {
 	if _, err := f.spec(f.group); err != nil {
 		return nil, err
+	}
+	if isPattern(f.group) {
+		if err := f.checkMany(cmd, arg); err != nil {
+			return nil, err
+		}
 	}
 	switch badName := service.ValidName(f.group); {
 	case f.group == "":
 		return nil, usagef("'diarchy deploy' needs --group GROUP")
-	case badName != nil:
+	case badName != nil && strings.ContainsAny(f.group, "*?[") && !isPattern(f.group):
+		return nil, usagef("--group %.80q: a pattern is the beginning of a name and then one star, such as 'shop-*'", f.group)
+	case badName != nil && !isPattern(f.group):
 		return nil, usagef("--group: %v", badName)
 	case f.signAgain && f.upgrade.DryRun:
 		return nil, usagef("--sign-again has no --dry-run")
@@ -137,16 +151,20 @@ func buildName(machine string) string { return strings.TrimPrefix(machine, servi
 
 func machineOfBuild(build string) string { return service.DeployedPrefix + buildName(build) }
 
-func (d *deployment) ship(ctx context.Context, path string) error {
+func (d *deployment) signedBuild(ctx context.Context, path string, systems []string) (head programs.Head, content []byte, _ error) {
 	sign, err := signerOf(d.cmd, d.key)
 	if err != nil {
-		return err
+		return head, nil, err
 	}
-	build, content, err := d.build.make(ctx, path, d.have.Systems, d.say)
-	if err != nil {
-		return err
+	build, content, err := d.build.make(ctx, path, systems, d.say)
+	if err == nil {
+		head, err = sign(build)
 	}
-	head, err := sign(build)
+	return head, content, err
+}
+
+func (d *deployment) ship(ctx context.Context, path string) error {
+	head, content, err := d.signedBuild(ctx, path, d.have.Systems)
 	if err != nil {
 		return err
 	}
@@ -200,7 +218,7 @@ func (d *deployment) create(ctx context.Context, rep client.ProgramReport) error
 		}
 		return done(d.cmd, d.outcome(rep.Machine, false), "%s starts on %s; group %s would be created, and nothing was changed", buildName(rep.Machine), strings.Join(rep.Nodes, ", "), d.group)
 	}
-	r, err := createGroup(ctx, d.cmd, d.t, spec)
+	r, err := createGroup(ctx, d.cmd, d.t, spec, "")
 	if err == nil {
 		err = d.awaitServing(ctx, rep.Machine)
 	}

@@ -15,19 +15,28 @@ import (
 func groupCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create GROUP", Short: "Create a group",
-		Long:    "Create a group. Every node that gets a replica must have the state machine. Every node\nhas builtin:kv; plugin:NAME needs a plugin block of that name in the node's configuration.",
-		Example: "  diarchy group create cache --machine builtin:kv\n  diarchy group create cache --engine vsr --durability memory\n  diarchy group create orders --machine plugin:orders --replicas 5 --option log_store=boltdb", Args: exactly("GROUP"),
+		Long: "Create a group. Every node that gets a replica must have the state machine. Every node\nhas builtin:kv; plugin:NAME needs a plugin block of that name in the node's configuration.\n\n" +
+			"With --from, the new group is empty and runs the build that another group runs. That needs\n" +
+			"the right to administer both, and no signing key. It also has that group's settings, except\n" +
+			"its nodes and those that you give.",
+		Example: "  diarchy group create cache --machine builtin:kv\n  diarchy group create shop-ann --from shop-template\n" +
+			"  diarchy group create cache --engine vsr --durability memory\n  diarchy group create orders --machine plugin:orders --replicas 5 --option log_store=boltdb", Args: exactly("GROUP"),
 	}
 	specOf := groupSpecFlags(cmd)
 	machine := cmd.Flags().String("machine", "builtin:kv", "the state machine: builtin:NAME or plugin:NAME")
+	source := cmd.Flags().String("from", "", "the `GROUP` whose build and settings the new one gets")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		spec, err := specOf(args[0])
 		if err != nil {
 			return err
 		}
-		spec.Machine = *machine
+		if !cmd.Flags().Changed("from") {
+			spec.Machine = *machine
+		} else if err := leaveToSource(cmd, spec, *source); err != nil {
+			return err
+		}
 		return call(cmd, func(ctx context.Context, t *target) error {
-			r, err := createGroup(ctx, cmd, t, spec)
+			r, err := createGroup(ctx, cmd, t, spec, *source)
 			if err != nil {
 				return err
 			}
@@ -37,8 +46,37 @@ func groupCreateCommand() *cobra.Command {
 	return cmd
 }
 
-func createGroup(ctx context.Context, cmd *cobra.Command, t *target, spec *pb.GroupSpec) (groupRow, error) {
-	g, err := t.CreateGroup(ctx, spec)
+// leaveToSource takes the defaults of the flags out of the spec of a group that is created from another.
+func leaveToSource(cmd *cobra.Command, spec *pb.GroupSpec, source string) error {
+	given := cmd.Flags().Changed
+	switch {
+	case source == "":
+		return usagef("--from needs the name of a group")
+	case given("machine"):
+		return usagef("--machine does not go with --from, which gives the machine")
+	case given("quota") && spec.Quota == 0:
+		return usagef("with --from, the group gets a quota if %s has one: 'diarchy group quota' removes it afterwards", source)
+	}
+	if !given("engine") {
+		spec.Engine = ""
+	}
+	if !given("durability") {
+		spec.Durability = ""
+	}
+	if !given("replicas") {
+		spec.Replicas = 0
+	}
+	return nil
+}
+
+// createGroup creates a group from a source, unless that is "".
+func createGroup(ctx context.Context, cmd *cobra.Command, t *target, spec *pb.GroupSpec, source string) (_ groupRow, err error) {
+	var g *pb.GroupInfo
+	if source == "" {
+		g, err = t.CreateGroup(ctx, spec)
+	} else {
+		g, err = t.CreateGroupFrom(ctx, source, spec)
+	}
 	if err != nil {
 		return groupRow{}, err
 	}

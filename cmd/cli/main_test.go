@@ -4,11 +4,13 @@ package cli
 
 import (
 	"bytes"
+	"context"
 	"errors"
 	"flag"
 	"fmt"
 	"os"
 	"os/exec"
+	"os/signal"
 	"path/filepath"
 	"strconv"
 	"strings"
@@ -45,6 +47,9 @@ func TestMain(m *testing.M) {
 	if f := flag.Lookup("test.parallel"); f.Value.String() == f.DefValue {
 		_ = f.Value.Set("4") // four tests in parallel, because they mostly wait for processes
 	}
+	// A command listens for signals. If the first one did so in a bubble, the runtime's goroutine for them would crash.
+	_, stop := signal.NotifyContext(context.Background(), os.Interrupt)
+	stop()
 	code := m.Run()
 	_ = os.RemoveAll(dir)
 	os.Exit(code)
