@@ -31,6 +31,10 @@ func (p *probe) findings() string {
 func loadsWhatAFileHolds(t *testing.T, path probeProgram) {
 	const noJSON = "the generated column u.kind cannot be computed for a row: malformed JSON"
 	const addKind, addFlag = "; alter table u add kind text as (json_extract(body, '$.kind'))", "; alter table u add flag text default false"
+	// With equal columns and indexes, SQLite copies the rows as they are.
+	copyTo := func(table string) string {
+		return "; create table v " + table + "; insert into v select * from u; drop table u; alter table v rename to u"
+	}
 	for name, c := range map[string]struct {
 		table, steps string
 		mayBeRefused bool
@@ -61,6 +65,23 @@ func loadsWhatAFileHolds(t *testing.T, path probeProgram) {
 				b as ("twice" + 1) stored, twice as (n * 2), n int default 1 /* , */)`,
 			steps:    addFlag + addKind + "; create index some on u (kind) where json_valid(body)",
 			findings: noJSON,
+		},
+		"a copy with a key": {
+			table: "(body)", steps: addFlag + "; create unique index k on u (body, flag)" +
+				copyTo("(body, flag text default false, unique (body, flag) on conflict abort)"),
+		},
+		"a copy with a constraint on a later column": {
+			table: "(body unique)", steps: addFlag + "; alter table u add n" +
+				copyTo("(body unique, flag text default false, n, foreign key (n) references v (body))"),
+		},
+		"a copy with generated columns": {
+			table: "(body, a as ('flag' || body) stored)", steps: addFlag + "; alter table u add b as (nullif(flag, flag))" +
+				copyTo("(body, a as ('flag' || body) stored, flag text default false, b as (nullif(flag, flag)),"+
+					"foreign key (b) references t (id))"),
+		},
+		"a check of a generated column": {
+			table: "(body)", steps: addKind + "; alter table u add n check (n is null or (kind = 'a'))",
+			mayBeRefused: true, findings: noJSON,
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -105,6 +126,24 @@ func loadsASpoiltSnapshot(t *testing.T, path probeProgram) {
 	same(t, "the loaded state", p.rows(), snapshot)
 	p.run("x|integer|", "select n, typeof(flag), none from u")
 	p.run("error: …", "insert into u values ('1', 'x', '', '')")
+}
+
+// loadsOddValuesUnderKeys has what a copied default leaves on any version of SQLite that gives it the wrong type.
+func loadsOddValuesUnderKeys(t *testing.T, path probeProgram) {
+	const table = `CREATE TABLE "u(" (/* , */ "a,""b" varchar(3, 4) not null default false collate -- ,
+		nocase unique on conflict replace check ("a,""b" not null), [unique] real default (0) references "u(" ("a,""b"),
+		'ä' text default ',' collate rtrim, d text default 1 unique, twice as (d = 1) stored, unique ([unique], ä), check ([unique] > 0))`
+	p := path.start(t, nil)
+	snapshot := strings.NewReplacer(
+		`"CREATE INDEX diarchy_calls_caller`, strings.ReplaceAll(toJSON(table), `\u003e`, ">")+",\n"+`"CREATE INDEX diarchy_calls_caller`,
+		"]}\n}}\n", "]},\n"+`"u(":{"columns":["rowid","a,\"b","unique","ä","d"],"rows":[`+"\n"+
+			`[1,0,"x","y ","1"],`+"\n"+`[2,"B",2.0,"Z","2"],`+"\n"+`[3,"a",2.0,"z","3"]`+"\n]}\n}}\n",
+	).Replace(p.rows())
+	check(t, p.restore(snapshot))
+	same(t, "the loaded state", p.rows(), snapshot)
+	same(t, "the findings", p.findings(), "")
+	p.run("2", `select rowid from "u(" where "a,""b" = 'b'`)
+	p.run("1", `select twice from "u(" where rowid = 1`)
 }
 
 func loadsTheLongestRow(t *testing.T, path probeProgram) {

@@ -67,6 +67,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"a restore that fails changes nothing":    restoresWholeOrNotAtAll,
 	"files: what a file holds is loaded":      loadsWhatAFileHolds,
 	"files: a spoilt snapshot is loaded":      loadsASpoiltSnapshot,
+	"files: odd values under keys are loaded": loadsOddValuesUnderKeys,
 	"files: the longest row is loaded":        loadsTheLongestRow,
 	"files: equal states give equal bytes":    writesEqualBytes,
 	"files: damage is found":                  findsDamage,

@@ -3,6 +3,7 @@ package format
 import (
 	"cmp"
 	"fmt"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -13,25 +14,24 @@ import (
 
 // ADD COLUMN does not touch the rows that exist. So they can have what no INSERT would store: a generated column that
 // cannot be computed, or a default that breaks NOT NULL, STRICT or the column's affinity.
+// INSERT … SELECT * can copy such rows unchanged, also into a table with keys on those columns.
 //
 // Such a table is therefore loaded under a loose definition, and gets its own back afterwards. Both store a row in
-// the same way. The loose one lacks the virtual columns, which take no room, and its last columns have no type.
+// the same way. The loose one lacks checks, the table's foreign keys, and the virtual columns, which take no room.
+// A column with a doubtful default keeps only what shapes an index.
 //
-// SQLite itself edits the text, in a scratch database. What was added can be dropped again, the last column first.
-// And what cannot be dropped, because a key or a stored column needs it, was there when the rows were inserted.
+// The definition is tried in a scratch database, where SQLite tells which columns a key or a generated column needs.
 
 const createTable = "CREATE TABLE "
 
-// doubtfulColumns lists the scratch table's columns from the first that may hold such a value. The two usual
-// kinds of default cannot, which spares most tables the detour.
-const doubtfulColumns = `with c as (select * from pragma_table_xinfo(?, 'scratch'))
-	select name, hidden from c where cid >= (select min(cid) from c where hidden = 2 or dflt_value is not null
+// Conditions on a column. The two usual kinds of default fit theirs, so most tables have no doubtful one.
+const (
+	isVirtual   = "hidden = 2"
+	isGenerated = "hidden <> 0"
+	isDoubtful  = `dflt_value is not null and not pk
 		and not (type like 'integer' and dflt_value = cast(cast(dflt_value as integer) as text))
-		and not (type like 'text' and dflt_value like '''%'))
-	order by cid desc`
-
-// The values of "hidden" for generated columns.
-const virtualColumn, storedColumn = 2, 3
+		and not (type like 'text' and dflt_value like '''%')`
+)
 
 // loosen returns the name of a table and its loose definition. The connection must be in no transaction.
 func loosen(c *conn.Conn, definition string) (name, loose string, err error) {
@@ -39,55 +39,139 @@ func loosen(c *conn.Conn, definition string) (name, loose string, err error) {
 		return "", "", err
 	}
 	defer func() { err = cmp.Or(err, c.Script("detach scratch")) }()
-	if err := c.Exec(createTable + "scratch." + strings.TrimPrefix(definition, createTable)); err != nil {
+	unchecked := textOf(slices.DeleteFunc(split(definition), part.isForeignKey))
+	if err := c.Exec(createTable + "scratch." + strings.TrimPrefix(unchecked, createTable)); err != nil {
 		return "", "", err
 	}
-	var isStrict bool
-	var columns []looseColumn
-	err = c.Each("select name, strict from pragma_table_list where schema = 'scratch' and name not glob 'sqlite_*'", func(s *sqlite3.Stmt) {
-		name, isStrict = s.ColumnText(0), s.ColumnBool(1)
-	})
-	err = cmp.Or(err, c.Each(doubtfulColumns, func(s *sqlite3.Stmt) {
-		columns = append(columns, looseColumn{s.ColumnText(0), s.ColumnInt(1)})
-	}, name))
-	if err != nil || columns == nil {
-		return name, definition, err
+	t := scratchTable{c: c}
+	const listed = "select name, strict from pragma_table_list where schema = 'scratch' and name not glob 'sqlite_*'"
+	t.err = c.Each(listed, func(s *sqlite3.Stmt) { t.name, t.isStrict = s.ColumnText(0), s.ColumnBool(1) })
+	for _, column := range t.columns(isVirtual) {
+		// What a key or a stored column needs was there when the rows were inserted. A fault stays with the connection.
+		_ = t.alter("drop column " + quoted(column.name))
 	}
-	// A table needs one column at all times. This one's name is longer than any other.
-	spare, anyType := strings.Repeat("_", len(definition)), ""
-	if isStrict {
-		anyType = " any"
-	}
-	alter := func(verb, column, rest string) error {
-		return c.Script(fmt.Sprintf("alter table scratch.%s %s column %s%s", quoted(name), verb, quoted(column), rest))
-	}
-	hasSpare := alter("add", spare, anyType) == nil
-	var dropped []string
-	isTail := true // only virtual columns can be taken from the middle
-	for _, column := range columns {
-		switch {
-		case column.kind == virtualColumn:
-			_ = alter("drop", column.name, "") // a fault stays with the connection
-		case isTail && column.kind != storedColumn && alter("drop", column.name, "") == nil:
-			dropped = append(dropped, column.name)
-		default:
-			isTail = false
+	parts, generated := t.read(), t.columns(isGenerated)
+	for _, column := range t.columns(isDoubtful) {
+		// Without its type, a column could give a generated one other values.
+		if !t.isNeededBy(generated, column, len(definition)) && t.err == nil {
+			parts[column.part] = parts[column.part].stripped(column.name, t.isStrict)
 		}
 	}
-	for _, column := range slices.Backward(dropped) {
-		err = cmp.Or(err, alter("add", column, anyType))
-	}
-	if hasSpare {
-		err = cmp.Or(err, alter("drop", spare, ""))
-	}
-	read := func(s *sqlite3.Stmt) { loose = s.ColumnText(0) }
-	err = cmp.Or(err, c.Each("select sql from scratch.sqlite_master where type = 'table' and name = ?", read, name))
-	return name, loose, err
+	return t.name, textOf(parts), t.err
 }
 
-type looseColumn struct {
+// A scratchTable is the one table of the scratch database.
+type scratchTable struct {
+	c        *conn.Conn
+	name     string
+	isStrict bool
+	err      error // the first
+}
+
+type scratchColumn struct {
 	name string
-	kind int
+	part int // its place among the parts of the definition
+}
+
+// columns returns those that meet a condition, the last first.
+func (t *scratchTable) columns(condition string) (found []scratchColumn) {
+	query := "select name, cid from pragma_table_xinfo(?, 'scratch') where " + condition + " order by cid desc"
+	add := func(s *sqlite3.Stmt) { found = append(found, scratchColumn{s.ColumnText(0), 1 + s.ColumnInt(1)}) }
+	t.err = cmp.Or(t.err, t.c.Each(query, add, t.name))
+	return found
+}
+
+func (t *scratchTable) alter(change string) error {
+	return t.c.Script("alter table scratch." + quoted(t.name) + " " + change)
+}
+
+func (t *scratchTable) read() (parts []part) {
+	take := func(s *sqlite3.Stmt) { parts = split(s.ColumnText(0)) }
+	t.err = cmp.Or(t.err, t.c.Each("select sql from scratch.sqlite_master where type = 'table' and name = ?", take, t.name))
+	return parts
+}
+
+// isNeededBy renames a column, and looks for the new name in the definitions of others. No name is longer than nameBytesMax.
+func (t *scratchTable) isNeededBy(others []scratchColumn, column scratchColumn, nameBytesMax int) bool {
+	if len(others) == 0 {
+		return false
+	}
+	mark := fmt.Sprintf("%s%d_", strings.Repeat("_", nameBytesMax), column.part)
+	t.err = cmp.Or(t.err, t.alter("rename column "+quoted(column.name)+" to "+quoted(mark)))
+	marked := t.read()
+	return t.err == nil && slices.ContainsFunc(others, func(o scratchColumn) bool { return strings.Contains(marked[o.part].text, mark) })
+}
+
+// A part is a piece of a definition: its head, a column, a constraint, or its end.
+type part struct {
+	text  string   // that of a column begins with the bracket or the comma before it
+	words []string // the tokens that are not in further brackets
+}
+
+var (
+	tokenPattern = regexp.MustCompile(
+		`(?s)(?:'[^']*')+|(?:"[^"]*")+|(?:\x60[^\x60]*\x60)+|\[[^\]]*\]|--[^\n]*|/\*.*?\*/|[\w$[:^ascii:]]+|.`)
+	blankPattern = regexp.MustCompile(`^(?:\s|--|/\*)`)
+)
+
+func textOf(parts []part) string {
+	var b strings.Builder
+	for _, p := range parts {
+		b.WriteString(p.text)
+	}
+	return b.String()
+}
+
+// split empties each check.
+func split(definition string) []part {
+	parts, depth := []part{{}}, 0
+	for _, token := range tokenPattern.FindAllString(definition, -1) {
+		switch token {
+		case "(":
+			depth++
+		case ")":
+			depth--
+		}
+		if depth == 1 && (token == "(" || token == ",") || depth == 0 && token == ")" {
+			parts = append(parts, part{text: token})
+			continue
+		}
+		p := &parts[len(parts)-1]
+		if depth < 2 || len(p.words) == 0 || !strings.EqualFold(p.words[len(p.words)-1], "check") {
+			p.text += token
+		} else if depth == 2 && token == "(" {
+			p.text += "(1"
+		}
+		if depth == 1 && !blankPattern.MatchString(token) {
+			p.words = append(p.words, token)
+		}
+	}
+	return parts
+}
+
+// isForeignKey knows that SQLite needs no comma between constraints, so that a part can have a key as well.
+func (p part) isForeignKey() bool {
+	has := func(word string) bool {
+		return slices.ContainsFunc(p.words, func(w string) bool { return strings.EqualFold(w, word) })
+	}
+	return has("foreign") && !has("unique") && !has("primary")
+}
+
+// stripped leaves a column only its collation and its index.
+func (p part) stripped(name string, isStrict bool) part {
+	p.text = p.text[:1] + quoted(name)
+	if isStrict {
+		p.text += " any"
+	}
+	before := ""
+	for _, word := range p.words {
+		lower := strings.ToLower(word)
+		if lower == "unique" || lower == "collate" || before == "collate" {
+			p.text += " " + word
+		}
+		before = lower
+	}
+	return p
 }
 
 // tighten gives tables their own definitions back, by name.
