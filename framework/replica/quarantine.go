@@ -80,13 +80,15 @@ func (a *applier) logFindings(number uint64) {
 		if s.Cause != "" { // a check of the states has quarantined it, perhaps after the same command
 			continue
 		}
-		switch number {
+		switch name := a.cfg.NameOf(s.Node); number { // the key "node" names the one that logs
 		case s.Differs:
-			a.log.Error("replica quarantined: its results differ from the majority's", "node", s.Node, "agreed_at", s.Agreed, "differs_at", s.Differs)
+			a.log.Error("replica quarantined: its results differ from the majority's",
+				"replica", name, "agreed_at", s.Agreed, "differs_at", s.Differs)
 		case s.Disputed:
-			a.log.Error("machines differ and none has a majority: no replica is quarantined", "node", s.Node, "agreed_at", s.Agreed, "differs_at", s.Disputed)
+			a.log.Error("machines differ and none has a majority: no replica is quarantined",
+				"replica", name, "agreed_at", s.Agreed, "differs_at", s.Disputed)
 		case s.Silent:
-			a.log.Info("a replica reported no digest", "node", s.Node, "number", number) // it may only be capturing
+			a.log.Info("a replica reported no digest", "replica", name, "number", number) // it may only be capturing
 		}
 	}
 }
