@@ -248,7 +248,11 @@ func openCluster(cmd *cobra.Command, args []string) (io.ReadSeekCloser, string, 
 		return nil, "", err
 	}
 	if p.location != "-" {
-		return backup.OpenFile(cmd.Context(), p.location, p.s3, p.cluster)
+		f, name, err := backup.OpenFile(cmd.Context(), p.location, p.s3, p.cluster)
+		if warning := backup.WarnOfMark(cmd.Context(), name, p.s3); err == nil && warning != "" {
+			fmt.Fprintln(cmd.ErrOrStderr(), "warning:", warning)
+		}
+		return f, name, err
 	}
 	f, err := os.CreateTemp(workDir(), "diarchy-*.partial")
 	if err != nil {

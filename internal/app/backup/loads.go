@@ -1,6 +1,7 @@
 package backup
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -172,20 +173,58 @@ func putMark(ctx context.Context, s Store, f File, sum *Summary) error {
 	return s.Put(ctx, tmp.Name(), f.markName())
 }
 
+// readMark returns the groups that count as failed in a backup.
+func readMark(ctx context.Context, s Store, f File) ([]service.UnloadableBackup, error) {
+	r, err := s.Open(ctx, f.markName())
+	if err != nil {
+		return nil, err
+	}
+	defer r.Close()
+	var content markContent
+	if err := json.NewDecoder(io.LimitReader(r, markBytesMax)).Decode(&content); err != nil {
+		return nil, err
+	}
+	return content.Unloadable, nil
+}
+
+// WarnOfMark returns a warning if the backup at a location, as OpenFile has returned it, is marked as unloadable. Otherwise, and
+// if its place cannot be listed, it returns "".
+//
+// Such a backup is still the one to begin with: it has the newest state of all other groups, and the machine may have been mended.
+func WarnOfMark(ctx context.Context, location string, o S3Options) string {
+	place, name := filepath.Split(location)
+	s, err := OpenStore(cmp.Or(place, "."), o)
+	if _, ok := parseName(name); !ok || err != nil {
+		return ""
+	}
+	files, _ := s.List(ctx)
+	i := slices.IndexFunc(files, func(f File) bool { return f.Name == name })
+	if i < 0 || files[i].Load != Unloadable {
+		return ""
+	}
+	failed, _ := readMark(ctx, s, files[i])
+	var names []string
+	for _, u := range failed {
+		names = append(names, u.Group)
+	}
+	text := fmt.Sprintf("%s is marked as unloadable: a spare machine has failed to load %s. ",
+		location, cmp.Or(strings.Join(names, ", "), "a group"))
+	earlier := slices.DeleteFunc(OfCluster(files[:i], files[i].Cluster), func(f File) bool { return f.Load == Unloadable })
+	if f, ok := Newest(earlier); ok {
+		return text + "If that fails again, restore it with --group from the newest backup without that mark: " + s.Location(f.Name)
+	}
+	return text + "No earlier backup there is complete and without that mark"
+}
+
 // unloadableIn returns the groups that count as failed according to a store. If their mark cannot be read, all do.
 func unloadableIn(ctx context.Context, s Store, files []File, groups []service.GroupInfo) (found []service.UnloadableBackup) {
 	f := newestMarked(files)
 	if f.Load != Unloadable {
 		return nil
 	}
-	var content markContent
-	r, err := s.Open(ctx, f.markName())
+	found, err := readMark(ctx, s, f)
 	if err == nil {
-		defer r.Close()
-		err = json.NewDecoder(io.LimitReader(r, markBytesMax)).Decode(&content)
-	}
-	if err == nil {
-		return content.Unloadable
+		return found
 	}
 	for _, g := range groups {
 		if !g.System {

@@ -1,0 +1,34 @@
+package cli
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestBackupThatIsMarkedUnloadableIsNotTakenSilently(t *testing.T) {
+	dir := t.TempDir()
+	put := func(day int, mark, content string) string {
+		path := filepath.Join(dir, fmt.Sprintf("diarchy-202612%02dT030000Z-1a2b3c4d.backup", day))
+		for name, content := range map[string]string{path: "", path + mark: content} {
+			if err := os.WriteFile(name, []byte(content), 0o600); err != nil {
+				t.Fatal(err)
+			}
+		}
+		return path
+	}
+	const failed = `{"unloadable":[{"group":"orders"}]}`
+	first, good := put(1, ".unloadable", "{"), put(2, ".loaded", "{}")
+	put(3, ".unloadable", failed)
+	newest := put(4, ".unloadable", failed)
+	warning := newest + " is marked as unloadable: a spare machine has failed to load orders. " +
+		"If that fails again, restore it with --group from the newest backup without that mark: " + good
+	for place, want := range map[string]string{dir: warning, newest: warning, first: "a group. No earlier backup", good: ""} {
+		out, _ := diarchy(t, "backup", "restore", place, "--addr", closedPort(t), "--timeout", "10ms")
+		if !strings.Contains(out, want) || strings.Contains(out, "warning:") != (want != "") {
+			t.Errorf("%s: %s", place, out)
+		}
+	}
+}
