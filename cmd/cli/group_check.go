@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -15,7 +16,8 @@ const groupCheckLong = `Have the replicas compare their whole states and check t
 A group does this by itself, as often as the size of its state allows. Commands go on meanwhile.
 
 The verdict has its usual effects: a replica that the majority outvotes is quarantined and rebuilt.
-The exit code is 1 unless every replica was checked and has passed.`
+The exit code is 1 unless every replica was checked and has passed. Without --timeout, the command
+waits as long as the check takes, if the group has a leader whose machine runs.`
 
 func groupCheckCommand() *cobra.Command {
 	return &cobra.Command{
@@ -23,7 +25,7 @@ func groupCheckCommand() *cobra.Command {
 		Example: "  diarchy group check orders", Args: exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				found, err := t.Group(args[0]).CheckStates(ctx)
+				found, err := t.checkStates(ctx, args[0], cmd.Flags().Changed("timeout"))
 				if err != nil {
 					return err
 				}
@@ -31,6 +33,27 @@ func groupCheckCommand() *cobra.Command {
 			})
 		},
 	}
+}
+
+// checkStates keeps to the timeout only if it was given, or if no check can begin: the client would then retry for ever.
+func (t *target) checkStates(ctx context.Context, group string, hasTimeout bool) (*pb.CheckStatesResponse, error) {
+	if hasTimeout || !t.canBeginCheck(ctx, group) {
+		var cancel context.CancelFunc
+		ctx, cancel = context.WithTimeout(ctx, t.timeout)
+		defer cancel()
+	}
+	return t.Group(group).CheckStates(ctx)
+}
+
+// canBeginCheck reports whether a group has a leader whose machine runs.
+func (t *target) canBeginCheck(ctx context.Context, group string) bool {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout/3)
+	defer cancel()
+	s, _ := t.Group(group).Status(ctx) // the check itself reports the error
+	return slices.ContainsFunc(s.GetReplicas(), func(r *pb.ReplicaStatus) bool {
+		state := r.GetMachine().GetState()
+		return r.GetNode() == s.GetLeader() && (state == "running" || state == "slow")
+	})
 }
 
 func printCheck(cmd *cobra.Command, group string, found *pb.CheckStatesResponse) error {
