@@ -2,8 +2,10 @@ package health
 
 import (
 	"cmp"
+	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -27,22 +29,21 @@ func (e *examination) checkStates(leader *Report) {
 	var differing, damaged []*service.ReplicaStatus
 	for _, m := range e.Membership.Members {
 		r, found := Of(e.GroupStatus, m.ID), d.States.Standing(m.ID)
-		mended := found.IsNewlyMended(leader.Status.Clock)
 		switch s := d.Standing(m.ID); {
 		case s != nil && s.Cause != "":
-			e.addQuarantine(r, s, mended, d.States.Standing(leader.Status.Node).Vouched)
+			e.addQuarantine(r, s, &leader.Status)
 		case d.Quarantined(m.ID), donor.DiesOfDamage(&r.Machine): // these have a problem already
 		case found.Damaged || damageOf(r) != "":
 			damaged = append(damaged, r)
 		case found.Differs:
 			differing = append(differing, r)
-		case mended:
+		case found.IsNewlyMended(leader.Status.Clock):
 			e.add(service.Note, "mended", r.Name, "replica %s was rebuilt at %s, because its state differed or its file was damaged: "+
 				"test its disk and memory. Its former files, if it had any, are in its directory as replaced-*",
 				r.Name, found.MendedAt.UTC().Format(time.RFC3339))
 		}
 	}
-	e.addDamage(damaged)
+	e.addDamage(damaged, &leader.Status)
 	if len(differing) > 0 {
 		e.add(service.Critical, "states-differ", "", "the whole state of %s differs from other replicas', and no majority with the same "+
 			"build and without a finding decides: none is quarantined; see 'diarchy group rebuild'%s",
@@ -59,16 +60,34 @@ func (e *examination) checkStates(leader *Report) {
 	}
 }
 
-func (e *examination) addQuarantine(r *service.ReplicaStatus, s *service.Standing, mended, vouched bool) {
+// soundVoters counts the voters, and those that are neither quarantined nor known to be damaged.
+func (e *examination) soundVoters(d *service.DigestReport) (sound, all int) {
+	for _, m := range e.Membership.Members {
+		if m.Suffrage != engine.Voter {
+			continue
+		}
+		if all++; !d.Quarantined(m.ID) && !d.States.Standing(m.ID).Damaged {
+			sound++
+		}
+	}
+	return sound, all
+}
+
+func (e *examination) addQuarantine(r *service.ReplicaStatus, s *service.Standing, leader *service.ReplicaStatus) {
 	p := e.add(service.Critical, "quarantined", r.Name, "replica %s is quarantined: %s", r.Name, s)
 	p.Command = e.command("rebuild", r.Name)
 	if found := damageOf(r); found != "" {
 		p.Text += ". The machine says: " + found
 	}
-	switch {
-	case mended:
+	verdict := &leader.Digests.States
+	switch sound, voters := e.soundVoters(leader.Digests); {
+	case verdict.Standing(r.Node).IsNewlyMended(leader.Clock):
 		p.Text += ". It was rebuilt less than a day ago, so that is not repeated by itself yet: test its disk and memory"
-	case vouched:
+	case 2*sound <= voters:
+		p.Text += ". It is not rebuilt by itself, because too few voters are left to agree on a state"
+	case !donor.VouchesFor(&leader.Machine, &r.Machine) || r.Machine.Replay != nil:
+		p.Text += ". It is not rebuilt by itself, because of another build of the machine"
+	case verdict.Standing(leader.Node).Vouched:
 		p.Text += ". The leader rebuilds it by itself"
 	default:
 		p.Text += ". It is rebuilt by itself once a majority of the voters has agreed on a state"
@@ -76,22 +95,33 @@ func (e *examination) addQuarantine(r *service.ReplicaStatus, s *service.Standin
 }
 
 // addDamage describes the replicas that serve on with a damaged file.
-func (e *examination) addDamage(damaged []*service.ReplicaStatus) {
+func (e *examination) addDamage(damaged []*service.ReplicaStatus, leader *service.ReplicaStatus) {
 	const unknown = "its last check has failed"
-	if len(damaged) > 1 && len(damaged) == len(e.Membership.Members) {
+	if len(damaged) > 1 && len(damaged) == len(e.Membership.Members) && failAlike(damaged) {
 		e.add(service.Warning, "data-inconsistent", "", "the machine's file fails its check on every replica, so the data is at fault, "+
 			"and no disk: %s; mend the rows with a command or a migration, and run '%s'", cmp.Or(damageOf(damaged[0]), unknown), e.command("check"))
 		return
 	}
+	sound, _ := e.soundVoters(leader.Digests)
 	for _, r := range damaged {
 		p := e.add(service.Warning, "file-damaged", r.Name,
 			"the machine's file on replica %s is damaged: %s", r.Name, cmp.Or(damageOf(r), unknown))
-		if len(e.Membership.Members) == 1 {
+		if len(e.Membership.Members) == 1 || sound == 0 && r.Node == leader.Node { // no other can pass
 			advise(p, renewAdvice, e.command("rebuild", r.Name))
 		} else {
 			mention(p, "; it serves until another replica has passed the same check, which '%s' makes now", e.command("check"))
 		}
 	}
+}
+
+// failAlike reports whether the same build has found the same everywhere. Disks that fail do not.
+func failAlike(damaged []*service.ReplicaStatus) bool {
+	return !slices.ContainsFunc(damaged, func(a *service.ReplicaStatus) bool {
+		return slices.ContainsFunc(damaged, func(b *service.ReplicaStatus) bool {
+			x, y := a.States.Result.Finding, b.States.Result.Finding
+			return x != y && x != "" && y != "" && !donor.BuildsDiffer(&a.Machine, &b.Machine)
+		})
+	})
 }
 
 func namesOf(replicas []*service.ReplicaStatus) string {

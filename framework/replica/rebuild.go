@@ -33,7 +33,9 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 	case id == g.cfg.Self && allAreQuarantined(g.a.compared.Load(), s.Membership):
 		_, err := g.proposer.controlUnchecked(ctx, append([]byte{byte(codec.ControlReadmit)}, id...))
 		return err
-	case id == g.cfg.Self && g.mayRenew(&s):
+	case id == g.cfg.Self && len(s.Membership.Members) == 1:
+		return g.renewAlone(ctx)
+	case id == g.cfg.Self && g.mayRenew():
 		return g.renew(ctx)
 	case id == g.cfg.Self:
 		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself: hand leadership over first, see 'diarchy group transfer'")

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/donor"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -23,10 +24,11 @@ const (
 	replacedDirTime   = "20060102T150405Z"
 )
 
-// isFoundFaulty reports whether a check has quarantined this replica, or would if its machine ran.
+// isFoundFaulty reports whether a check has found fault with this replica, or would if its machine ran. That includes a state
+// that only differs: the operator who has chosen another had no majority to go by.
 func (a *applier) isFoundFaulty() bool {
-	s := a.st.digests.Standing(a.cfg.Self)
-	return s != nil && s.Cause != "" || a.diesOfDamage()
+	s, found := a.st.digests.Standing(a.cfg.Self), a.st.digests.States.Standing(a.cfg.Self)
+	return s != nil && s.Cause != "" || found.Differs || found.Damaged || a.diesOfDamage()
 }
 
 func (s *shared) diesOfDamage() bool {
@@ -78,13 +80,28 @@ func (a *applier) keepMachineDir() error {
 	return nil
 }
 
-// mayRenew reports whether a leader has a file to build anew, and no reason to prefer another replica's state.
-func (g *Group) mayRenew(s *engine.Status) bool {
-	opened, _ := g.a.state.openedAs()
-	if len(s.Membership.Members) == 1 {
-		return opened.Capabilities.Durable || g.a.diesOfDamage()
-	}
+// mayRenew reports whether a leader has no reason to prefer another replica's state to a new file of its own.
+func (g *Group) mayRenew() bool {
 	return g.a.stateVerdict().Standing(g.cfg.Self).Damaged && !g.a.isDistrusted()
+}
+
+// renewAlone rebuilds a group's only replica. A machine that dies of its file is started again and again, and does not
+// show meanwhile that it has one.
+func (g *Group) renewAlone(ctx context.Context) error {
+	var hasFile bool
+	if err := g.awaitChange(ctx, func() bool {
+		now := g.a.life()
+		opened, _ := g.a.state.openedAs()
+		hasFile = opened.Capabilities.Durable || g.a.diesOfDamage()
+		return hasFile || now.Phase() != life.Starting && now == g.a.life()
+	}); err != nil {
+		return engine.ErrConflict.Because(
+			"the machine is still starting: see 'diarchy group status %s'; nothing was changed", g.cfg.Identity.Name)
+	}
+	if !hasFile {
+		return engine.ErrConflict.Because("the group has no other replica, and its machine has no file to build anew; nothing was changed")
+	}
+	return g.renew(ctx)
 }
 
 // renew builds the machine's file anew from this replica's own snapshot and log, and has it checked.

@@ -19,6 +19,7 @@ import (
 type stateChecks struct {
 	open     engine.Position // the check that was last seen open
 	openedAt time.Time       // when it was first seen
+	dueAt    time.Time       // since when the next is due; zero while it is not
 
 	rebuilding   atomic.Bool // the goroutine of a rebuild runs; only that one uses the next two fields meanwhile
 	rebuildAfter time.Time
@@ -42,7 +43,7 @@ func (c *stateChecks) consider(ctx context.Context, l *leader, s *engine.Status)
 	p := l.group.panel(s)
 	if open := p.Report.States.Open.At; open != 0 {
 		if c.open != open {
-			c.open, c.openedAt = open, time.Now()
+			c.open, c.openedAt, c.dueAt = open, time.Now(), time.Time{}
 		}
 		if r := p.Results(time.Since(c.openedAt)); r != nil {
 			l.propose(ctx, r.Encode())
@@ -55,9 +56,20 @@ func (c *stateChecks) consider(ctx context.Context, l *leader, s *engine.Status)
 	if id := p.NextToRebuild(); id != "" && l.cfg.SendState != nil && !time.Now().Before(c.rebuildAfter) {
 		c.rebuilding.Store(true)
 		l.group.loops.Go(func() { c.rebuild(ctx, l.group, id, rebuildWithin+100*p.Report.States.Cost) })
-	} else if p.IsCheckDue() {
+	} else if c.mayOpen(p) {
 		l.propose(ctx, []byte{byte(codec.ControlCheckStates)})
 	}
+}
+
+func (c *stateChecks) mayOpen(p *digests.Panel) bool {
+	if !p.IsCheckDue() {
+		c.dueAt = time.Time{}
+		return false
+	}
+	if c.dueAt.IsZero() {
+		c.dueAt = time.Now()
+	}
+	return !p.PutsOffCheck(time.Since(c.dueAt))
 }
 
 // panel may be called once a machine has run.

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,6 +34,8 @@ const (
 	flippedRow  = "row"   // changes its snapshots, but no answer
 	brokenIndex = "index" // only the check of the file finds it
 	zeroedPage  = "page"  // queries and snapshots fail too
+	zeroedHead  = "head"  // the machine cannot be opened, which it finds after a second
+	slowStart   = "slow"  // it takes 15 seconds to open
 )
 
 // A fakeDisk is what the fileMachines of one replica share.
@@ -57,6 +60,13 @@ func (m *fileMachine) Open(ctx context.Context) (fsm.Opened, error) {
 	o, err := m.sumMachine.Open(ctx)
 	m.dir, o.Capabilities.CanonicalSnapshots = fsm.Dir(ctx), true
 	m.disk.dir.Store(m.dir)
+	if m.has(slowStart) {
+		time.Sleep(15 * time.Second)
+	}
+	if m.has(zeroedHead) {
+		time.Sleep(time.Second)
+		return fsm.Opened{}, errors.New("file is not a database")
+	}
 	if !m.disk.inMemory {
 		o.Capabilities.SQL, o.Capabilities.Durable, o.CheckFile = true, true, m.checkFile
 	}
@@ -275,6 +285,58 @@ func TestLoneReplicaBuildsItsFileAnew(t *testing.T) {
 	})
 }
 
+func TestLoneReplicaIsRebuiltWhileItsMachineStartsAgain(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disk fakeDisk
+		r := newRig(t, func(r *rig) { r.useFiles(&disk) })
+		r.mustAdd(2, service.Session{})
+		r.close()
+		disk.spoil(t, zeroedHead)
+		r.open()
+		if s := r.g.Status().Machine; s.State != "starting" {
+			t.Fatalf("%+v", s)
+		}
+		if err := r.g.Rebuild(t.Context(), "self", nil); err != nil || r.sum() != 2 || r.keptFiles(zeroedHead) != 1 {
+			t.Errorf("%v, and %d files are kept", err, r.keptFiles(zeroedHead))
+		}
+	})
+}
+
+func TestMachineThatStartsSlowlyDoesNotMissTheCheck(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckedTrio(t, nil)
+		leader, slow := c.trio[0], c.trio[2]
+		elapse(2 * time.Minute)
+		before := leader.g.a.stateVerdict().Last.At
+		slow.close()
+		c.disks[2].spoil(t, slowStart)
+		slow.open()
+		leader.mustAdd(1, service.Session{})
+		if elapse(10 * time.Second); leader.g.a.stateVerdict().Last.At != before {
+			t.Error("the check has begun without it")
+		}
+		if elapse(20 * time.Second); leader.g.a.stateVerdict().Standing("c").Checked <= before {
+			t.Errorf("%+v", leader.g.a.stateVerdict())
+		}
+	})
+}
+
+func TestOperatorsChoiceAmongStatesKeepsTheOtherFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckedTrio(t, nil)
+		leader := c.trio[0]
+		c.disks[1].spoil(t, flippedRow)
+		c.disks[2].spoil(t, zeroedPage)
+		if got := leader.outcomes(); got != "differs differs damaged" {
+			t.Fatal(got)
+		}
+		err := leader.g.Rebuild(t.Context(), "b", func(ctx context.Context) error { return leader.cfg.SendState(ctx, "b") })
+		if err != nil || c.trio[1].keptFiles(flippedRow) != 1 {
+			t.Errorf("%v, and %d files are kept", err, c.trio[1].keptFiles(flippedRow))
+		}
+	})
+}
+
 // openSlowCheck begins a check whose hashes last until the result is called.
 func (c *checkedTrio) openSlowCheck(t *testing.T) (finish func()) {
 	var unblocks []func()
@@ -326,6 +388,17 @@ func TestUpgradeVoidsAnOpenCheck(t *testing.T) {
 		}
 		if elapse(20 * time.Second); leader.g.a.stateVerdict().Agreed.At <= open {
 			t.Errorf("the new version's states were not compared: %+v", leader.g.a.stateVerdict())
+		}
+	})
+}
+
+func TestLogNamesTheQuarantinedReplicaByAKeyOfItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		logger := slog.New(slog.NewTextHandler(&log, nil))
+		newQuarantined(t, 2, func(r *rig) { r.cfg.Logger = logger })
+		if synctest.Wait(); !strings.Contains(log.String(), " replica=c agreed_at=") || strings.Contains(log.String(), " node=") {
+			t.Error(log.String())
 		}
 	})
 }

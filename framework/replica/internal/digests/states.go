@@ -178,10 +178,19 @@ func (j *jury) amend(s *service.StateStanding, m *memberResult, check engine.Pos
 		s.Damaged = m.is(isDamaged)
 	}
 	if m.hash != 0 && j.hashes() > 1 {
-		s.Agrees = 2*j.holders(m.hash) > j.hashes()
+		s.Agrees = j.prevails(m.hash)
 		s.Differs = !s.Agrees
 	}
 	s.Vouched = j.isVouched(m)
+}
+
+// prevails reports whether a hash is that of the voters' majority, however many learners have another. If there is no such
+// majority, it must be that of most replicas.
+func (j *jury) prevails(hash uint64) bool {
+	if j.has(j.isVouched) {
+		return j.has(func(o *memberResult) bool { return o.hash == hash && j.isVouched(o) })
+	}
+	return 2*j.holders(hash) > j.hashes()
 }
 
 // isVouched reports whether a member is one of a majority of all voters that have one hash and one build, and no finding.

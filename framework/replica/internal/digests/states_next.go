@@ -24,6 +24,9 @@ const (
 	gapMax = 10 * time.Minute
 )
 
+// startWithin is how long a check is put off for a machine that is starting.
+const startWithin = time.Minute
+
 // freshFor is how long after a verdict the majority's state is taken to be what it was then.
 const freshFor = 10 * time.Minute
 
@@ -79,7 +82,8 @@ func (p *Panel) IsCheckDue() bool {
 		return true
 	case since < min(gapMin<<min(v.Misses, 16), gapMax):
 		return false
-	case p.anyMember(p.isSuspect): // its queries fail meanwhile, so this check may come before the last is paid for
+	case p.anyMember(p.isSuspect), p.anyMember(p.mayBeCleared):
+		// Queries fail meanwhile, or an operator waits for a remedy to show. So this check may come before the last is paid for.
 		return owed <= credit+costFactor*v.Cost
 	case owed > credit:
 		return false
@@ -92,6 +96,22 @@ func (p *Panel) IsCheckDue() bool {
 func (p *Panel) isUnchecked(r *service.ReplicaStatus) bool {
 	v := &p.Report.States
 	return p.takesPart(r) && (r.States.Result.At == 0 || v.Standing(r.Node).Checked != v.Last.At)
+}
+
+// PutsOffCheck reports whether a check that has been due for the given time should wait for a machine that is starting. That
+// machine needs it most, and would otherwise serve unchecked until this check is paid for.
+func (p *Panel) PutsOffCheck(waited time.Duration) bool {
+	isStarting := func(r *service.ReplicaStatus) bool {
+		return r.Machine.State == "starting" || r.Machine.State == "replaying"
+	}
+	return waited < startWithin && p.anyMember(isStarting) && !p.anyMember(p.isSuspect)
+}
+
+// mayBeCleared reports whether the finding on a member that serves is from before a rebuild, or of an earlier machine.
+func (p *Panel) mayBeCleared(r *service.ReplicaStatus) bool {
+	v := &p.Report.States
+	s := v.Standing(r.Node)
+	return (s.Differs || s.Damaged) && p.takesPart(r) && (v.Outdated || r.States.Result.At == 0)
 }
 
 // isSuspect reports whether a member has met damage that no verdict knows of.
@@ -200,6 +220,8 @@ func (p *Panel) Outcome(r *service.ReplicaStatus) (_ service.StateOutcome, detai
 		return service.StateNotChecked, "it cannot be reached"
 	case r.Machine.State != "running":
 		return service.StateNotChecked, "its machine is " + r.Machine.State
+	case !r.States.Checkable:
+		return service.StateNotChecked, "its node is short of disk or memory, or its machine cannot be compared"
 	}
 	return service.StateNotChecked, r.States.Result.Err
 }

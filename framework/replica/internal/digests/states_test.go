@@ -92,6 +92,7 @@ func TestVerdictOnStates(t *testing.T) {
 		{"two have no majority", "1 2", "??"},
 		{"voters that are down count", "1 1 2 x x", "--?--"},
 		{"learners are no majority", "1 1l 1l 2 x", "---?-"},
+		{"nor do they outvote one", "1 1 2 2l 2l 2l", "VVQQQQ"},
 		{"the loser has another build", "1 1 2b", "VV?"},
 		{"the loser has another interpreter", "1 1 2i", "VV?"},
 		{"one of the majority has another build", "1 1b 2", "--?"},
@@ -257,6 +258,16 @@ func TestWhenACheckIsDue(t *testing.T) {
 		{"a start, with a large state", time.Minute, time.Minute, func(_ *State, p *Panel) { p.Members[2].States.Result.At = 0 }, false},
 		{"damage, with a large state", time.Minute, 3 * time.Second, func(_ *State, p *Panel) { p.Members[2].States.Damage = "x" }, true},
 		{"an upgrade", time.Second, 3 * time.Second, func(d *State, _ *Panel) { d.VoidCheck(noon) }, true},
+		{"a finding, with a large state", time.Minute, time.Minute, func(d *State, _ *Panel) {
+			d.States.Standings[0].Differs = true
+		}, false},
+		{"a finding, and another replica's rebuild", time.Minute, 3 * time.Second, func(d *State, _ *Panel) {
+			d.States.Standings[0].Differs = true
+			d.StateWasRebuilt("b", noon)
+		}, true},
+		{"a finding, and a new file", time.Minute, 3 * time.Second, func(d *State, p *Panel) {
+			d.States.Standings[2].Damaged, p.Members[2].States.Result.At = true, 0
+		}, true},
 		{"the last check had a wrong clock", time.Minute, -365 * 24 * time.Hour, func(*State, *Panel) {}, true},
 	} {
 		var d State
@@ -265,6 +276,29 @@ func TestWhenACheckIsDue(t *testing.T) {
 		if c.change(&d, p); p.IsCheckDue() != c.want {
 			t.Errorf("%s: expected %v", c.why, c.want)
 		}
+	}
+}
+
+func TestCheckWaitsAWhileForAMachineThatStarts(t *testing.T) {
+	p := panelOf(new(State), "1 1 1", noon)
+	if p.PutsOffCheck(0) {
+		t.Error("it waits although all machines run")
+	}
+	if p.Members[2].Machine.State = "starting"; !p.PutsOffCheck(time.Second) || p.PutsOffCheck(startWithin) {
+		t.Error("it does not wait, or for ever")
+	}
+	if p.Members[1].States.Damage = "malformed"; p.PutsOffCheck(0) {
+		t.Error("it waits while queries fail")
+	}
+}
+
+func TestReplicaThatTakesNoPartIsGivenAReason(t *testing.T) {
+	var d State
+	judge(t, &d, "1 1 x", noon, 0)
+	p := panelOf(&d, "1 1 1", noon)
+	p.Members[2].Reachable, p.Members[2].States = true, service.StateStatus{}
+	if outcome, detail := p.Outcome(&p.Members[2]); outcome != service.StateNotChecked || !strings.Contains(detail, "short of disk") {
+		t.Errorf("%s: %q", outcome, detail)
 	}
 }
 
