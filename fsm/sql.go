@@ -15,6 +15,10 @@ type Statement struct {
 	Text string
 	// RowsMax limits the number of rows, and BytesMax their bytes together. Both are positive.
 	RowsMax, BytesMax int
+	// ScratchFile is set only by a tool that has no SQLite, and never by a node. It is the absolute path of a database
+	// that is no state. The machine opens it for writing, on a plain connection without its rules, runs the statements of
+	// ScratchScript and then Text, and closes it. A machine that ignores both fields cannot import a SQLite file.
+	ScratchFile, ScratchScript string
 }
 
 // A Selection is the answer to a [Statement].

@@ -36,6 +36,7 @@ type adapters struct {
 	releaseStatus optional[service.Releases]
 	reverter      optional[service.Reverter]
 	selector      optional[service.Selector]
+	shrinker      optional[service.Shrinker]
 	sites         optional[service.Sites]
 	stateChecker  optional[service.StateChecker]
 	switcher      optional[service.Switcher]
@@ -71,6 +72,7 @@ func adapt(s service.Service) adapters {
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),
 		reverter:      orRefuse[service.Reverter](s, "this node cannot revert an upgrade"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),
+		shrinker:      orRefuse[service.Shrinker](s, "this node cannot shrink files"),
 		sites:         orRefuse[service.Sites](s, "this node knows nothing of sites"),
 		stateChecker:  orRefuse[service.StateChecker](s, "this node cannot check states"),
 		switcher:      orRefuse[service.Switcher](s, "this node cannot switch engines"),

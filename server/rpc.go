@@ -41,6 +41,7 @@ var procedures = map[string]need{
 	pb.DiarchyRebuildProcedure:          {admin, groupData},
 	pb.DiarchyAcceptProcedure:           {admin, groupData},
 	pb.DiarchyCheckStatesProcedure:      {admin, groupData},
+	pb.DiarchyShrinkProcedure:           {admin, groupData},
 	pb.DiarchyResolveProcedure:          {admin, groupData},
 	pb.DiarchyTakeSnapshotProcedure:     {admin, groupData},
 	pb.DiarchyChecksumProcedure:         {reader, groupData},
@@ -119,7 +120,7 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 		return ctx, func() {}
 	case pb.DiarchyRebuildProcedure, pb.DiarchyAcceptProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
 		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure, pb.DiarchyRevertProcedure,
-		pb.DiarchyCheckStatesProcedure: // no limit unless the client has set one
+		pb.DiarchyCheckStatesProcedure, pb.DiarchyShrinkProcedure: // no limit unless the client has set one
 		limit = 0
 	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,
 		pb.DiarchyTransferProcedure, pb.DiarchyTakeSnapshotProcedure, pb.DiarchyUpgradeProcedure, pb.DiarchyTryUpgradeProcedure,

@@ -95,6 +95,15 @@ func (p *rpc) CheckStates(ctx context.Context, m *pb.CheckStatesRequest) (*pb.Ch
 	})}, toConnect(err)
 }
 
+func (p *rpc) Shrink(ctx context.Context, m *pb.ShrinkRequest) (*pb.ShrinkResponse, error) {
+	s, err := p.opt.shrinker.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	rep, err := s.Shrink(ctx, m.Group, m.Node)
+	return &pb.ShrinkResponse{BytesBefore: rep.BytesBefore, BytesAfter: rep.BytesAfter}, toConnect(err)
+}
+
 func (p *rpc) TakeSnapshot(ctx context.Context, m *pb.TakeSnapshotRequest) (*pb.SnapshotReport, error) {
 	rep, err := p.svc.TakeSnapshot(ctx, m.Group)
 	return reportPB(rep), toConnect(err)

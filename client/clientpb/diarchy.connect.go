@@ -88,6 +88,8 @@ const (
 	DiarchyAcceptProcedure = "/diarchy.v1.Diarchy/Accept"
 	// DiarchyCheckStatesProcedure is the fully-qualified name of the Diarchy's CheckStates RPC.
 	DiarchyCheckStatesProcedure = "/diarchy.v1.Diarchy/CheckStates"
+	// DiarchyShrinkProcedure is the fully-qualified name of the Diarchy's Shrink RPC.
+	DiarchyShrinkProcedure = "/diarchy.v1.Diarchy/Shrink"
 	// DiarchyResolveProcedure is the fully-qualified name of the Diarchy's Resolve RPC.
 	DiarchyResolveProcedure = "/diarchy.v1.Diarchy/Resolve"
 	// DiarchyTakeSnapshotProcedure is the fully-qualified name of the Diarchy's TakeSnapshot RPC.
@@ -216,6 +218,8 @@ type DiarchyClient interface {
 	Accept(context.Context, *AcceptRequest) (*AcceptResponse, error)
 	// CheckStates has a group's replicas compare their whole states and check their files now, and waits for the verdict.
 	CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error)
+	// Shrink has a node's replica build its machine's files anew, which frees the room of deleted data.
+	Shrink(context.Context, *ShrinkRequest) (*ShrinkResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -458,6 +462,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("CheckStates")),
 			connect.WithClientOptions(opts...),
 		),
+		shrink: connect.NewClient[ShrinkRequest, ShrinkResponse](
+			httpClient,
+			baseURL+DiarchyShrinkProcedure,
+			connect.WithSchema(diarchyMethods.ByName("Shrink")),
+			connect.WithClientOptions(opts...),
+		),
 		resolve: connect.NewClient[ResolveRequest, ResolveResponse](
 			httpClient,
 			baseURL+DiarchyResolveProcedure,
@@ -687,6 +697,7 @@ type diarchyClient struct {
 	rebuild          *connect.Client[RebuildRequest, RebuildResponse]
 	accept           *connect.Client[AcceptRequest, AcceptResponse]
 	checkStates      *connect.Client[CheckStatesRequest, CheckStatesResponse]
+	shrink           *connect.Client[ShrinkRequest, ShrinkResponse]
 	resolve          *connect.Client[ResolveRequest, ResolveResponse]
 	takeSnapshot     *connect.Client[TakeSnapshotRequest, SnapshotReport]
 	checksum         *connect.Client[ChecksumRequest, ChecksumResponse]
@@ -934,6 +945,15 @@ func (c *diarchyClient) Accept(ctx context.Context, req *AcceptRequest) (*Accept
 // CheckStates calls diarchy.v1.Diarchy.CheckStates.
 func (c *diarchyClient) CheckStates(ctx context.Context, req *CheckStatesRequest) (*CheckStatesResponse, error) {
 	response, err := c.checkStates.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// Shrink calls diarchy.v1.Diarchy.Shrink.
+func (c *diarchyClient) Shrink(ctx context.Context, req *ShrinkRequest) (*ShrinkResponse, error) {
+	response, err := c.shrink.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1285,6 +1305,8 @@ type DiarchyHandler interface {
 	Accept(context.Context, *AcceptRequest) (*AcceptResponse, error)
 	// CheckStates has a group's replicas compare their whole states and check their files now, and waits for the verdict.
 	CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error)
+	// Shrink has a node's replica build its machine's files anew, which frees the room of deleted data.
+	Shrink(context.Context, *ShrinkRequest) (*ShrinkResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -1521,6 +1543,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyCheckStatesProcedure,
 		svc.CheckStates,
 		connect.WithSchema(diarchyMethods.ByName("CheckStates")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyShrinkHandler := connect.NewUnaryHandlerSimple(
+		DiarchyShrinkProcedure,
+		svc.Shrink,
+		connect.WithSchema(diarchyMethods.ByName("Shrink")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyResolveHandler := connect.NewUnaryHandlerSimple(
@@ -1775,6 +1803,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyAcceptHandler.ServeHTTP(w, r)
 		case DiarchyCheckStatesProcedure:
 			diarchyCheckStatesHandler.ServeHTTP(w, r)
+		case DiarchyShrinkProcedure:
+			diarchyShrinkHandler.ServeHTTP(w, r)
 		case DiarchyResolveProcedure:
 			diarchyResolveHandler.ServeHTTP(w, r)
 		case DiarchyTakeSnapshotProcedure:
@@ -1952,6 +1982,10 @@ func (UnimplementedDiarchyHandler) Accept(context.Context, *AcceptRequest) (*Acc
 
 func (UnimplementedDiarchyHandler) CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.CheckStates is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) Shrink(context.Context, *ShrinkRequest) (*ShrinkResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Shrink is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error) {

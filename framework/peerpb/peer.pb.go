@@ -2819,6 +2819,50 @@ func (x *CheckStatesRequest) GetGroup() []byte {
 	return nil
 }
 
+type ShrinkRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ShrinkRequest) Reset() {
+	*x = ShrinkRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ShrinkRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ShrinkRequest) ProtoMessage() {}
+
+func (x *ShrinkRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ShrinkRequest.ProtoReflect.Descriptor instead.
+func (*ShrinkRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
+}
+
+func (x *ShrinkRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
 type TakeStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -2828,7 +2872,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2840,7 +2884,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2853,7 +2897,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -2877,7 +2921,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2889,7 +2933,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2902,7 +2946,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -2957,7 +3001,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2969,7 +3013,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2982,7 +3026,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -3009,7 +3053,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3021,7 +3065,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3034,7 +3078,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *RevertRequest) GetGroup() []byte {
@@ -3063,7 +3107,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3075,7 +3119,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3088,7 +3132,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -3125,7 +3169,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3137,7 +3181,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3150,7 +3194,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -3187,7 +3231,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3199,7 +3243,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3212,7 +3256,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -3259,7 +3303,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3271,7 +3315,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3284,7 +3328,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3332,7 +3376,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3344,7 +3388,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3357,7 +3401,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -3566,6 +3610,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\rAcceptRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"*\n" +
 	"\x12CheckStatesRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"%\n" +
+	"\rShrinkRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"\xa6\x01\n" +
@@ -3606,7 +3652,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\x8a\x16\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xd2\x16\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3633,6 +3679,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12E\n" +
 	"\vAcceptState\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12P\n" +
 	"\vCheckStates\x12#.diarchy.peer.v1.CheckStatesRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12F\n" +
+	"\x06Shrink\x12\x1e.diarchy.peer.v1.ShrinkRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12F\n" +
 	"\tTakeState\x12!.diarchy.peer.v1.TakeStateRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\aResolve\x12\x1f.diarchy.peer.v1.ResolveRequest\x1a\x16.diarchy.peer.v1.Empty\x12D\n" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
@@ -3664,7 +3711,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 55)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*TakeOverStep)(nil),        // 0: diarchy.peer.v1.TakeOverStep
 	(*ProgramRequest)(nil),      // 1: diarchy.peer.v1.ProgramRequest
@@ -3712,15 +3759,16 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*RebuildRequest)(nil),      // 43: diarchy.peer.v1.RebuildRequest
 	(*AcceptRequest)(nil),       // 44: diarchy.peer.v1.AcceptRequest
 	(*CheckStatesRequest)(nil),  // 45: diarchy.peer.v1.CheckStatesRequest
-	(*TakeStateRequest)(nil),    // 46: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 47: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 48: diarchy.peer.v1.PayloadRequest
-	(*RevertRequest)(nil),       // 49: diarchy.peer.v1.RevertRequest
-	(*StageRequest)(nil),        // 50: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 51: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 52: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 53: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 54: diarchy.peer.v1.ReportReply
+	(*ShrinkRequest)(nil),       // 46: diarchy.peer.v1.ShrinkRequest
+	(*TakeStateRequest)(nil),    // 47: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 48: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 49: diarchy.peer.v1.PayloadRequest
+	(*RevertRequest)(nil),       // 50: diarchy.peer.v1.RevertRequest
+	(*StageRequest)(nil),        // 51: diarchy.peer.v1.StageRequest
+	(*BackupRequest)(nil),       // 52: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 53: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 54: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 55: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	8,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
@@ -3750,73 +3798,75 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	40, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
 	41, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
 	41, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	49, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
+	50, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
 	41, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
 	41, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
 	32, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
 	43, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
 	44, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
 	45, // 33: diarchy.peer.v1.Peer.CheckStates:input_type -> diarchy.peer.v1.CheckStatesRequest
-	46, // 34: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	47, // 35: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	48, // 36: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	50, // 37: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	51, // 38: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	51, // 39: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	52, // 40: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	53, // 41: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 42: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
-	11, // 43: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	12, // 44: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	9,  // 45: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	4,  // 46: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	5,  // 47: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	6,  // 48: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	1,  // 49: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	1,  // 50: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 51: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
-	16, // 52: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	21, // 53: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	20, // 54: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	12, // 55: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	30, // 56: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	34, // 57: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	24, // 58: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	27, // 59: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	27, // 60: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	12, // 61: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	36, // 62: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	39, // 63: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	12, // 64: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	54, // 65: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	54, // 66: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	54, // 67: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
-	42, // 68: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	42, // 69: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	54, // 70: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	12, // 71: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	12, // 72: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	54, // 73: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
-	12, // 74: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	12, // 75: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	53, // 76: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	12, // 77: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	53, // 78: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	53, // 79: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	53, // 80: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	54, // 81: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 82: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
-	12, // 83: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	12, // 84: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	9,  // 85: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	4,  // 86: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	12, // 87: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	7,  // 88: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	53, // 89: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	12, // 90: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	54, // 91: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
-	52, // [52:92] is the sub-list for method output_type
-	12, // [12:52] is the sub-list for method input_type
+	46, // 34: diarchy.peer.v1.Peer.Shrink:input_type -> diarchy.peer.v1.ShrinkRequest
+	47, // 35: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	48, // 36: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	49, // 37: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	51, // 38: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	52, // 39: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	52, // 40: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	53, // 41: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	54, // 42: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 43: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
+	11, // 44: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	12, // 45: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	9,  // 46: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	4,  // 47: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	5,  // 48: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	6,  // 49: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	1,  // 50: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	1,  // 51: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 52: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
+	16, // 53: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	21, // 54: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	20, // 55: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	12, // 56: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	30, // 57: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	34, // 58: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	24, // 59: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	27, // 60: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	27, // 61: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	12, // 62: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	36, // 63: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	39, // 64: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	12, // 65: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	55, // 66: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	55, // 67: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	55, // 68: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	42, // 69: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	42, // 70: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	55, // 71: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	12, // 72: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	12, // 73: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	55, // 74: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
+	55, // 75: diarchy.peer.v1.Peer.Shrink:output_type -> diarchy.peer.v1.ReportReply
+	12, // 76: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	12, // 77: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	54, // 78: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	12, // 79: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	54, // 80: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	54, // 81: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	54, // 82: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	55, // 83: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 84: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
+	12, // 85: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	12, // 86: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	9,  // 87: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	4,  // 88: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	12, // 89: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	7,  // 90: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	54, // 91: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	12, // 92: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	55, // 93: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
+	53, // [53:94] is the sub-list for method output_type
+	12, // [12:53] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -3833,7 +3883,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   55,
+			NumMessages:   56,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

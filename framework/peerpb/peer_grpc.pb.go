@@ -47,6 +47,7 @@ const (
 	Peer_Rebuild_FullMethodName       = "/diarchy.peer.v1.Peer/Rebuild"
 	Peer_AcceptState_FullMethodName   = "/diarchy.peer.v1.Peer/AcceptState"
 	Peer_CheckStates_FullMethodName   = "/diarchy.peer.v1.Peer/CheckStates"
+	Peer_Shrink_FullMethodName        = "/diarchy.peer.v1.Peer/Shrink"
 	Peer_TakeState_FullMethodName     = "/diarchy.peer.v1.Peer/TakeState"
 	Peer_Resolve_FullMethodName       = "/diarchy.peer.v1.Peer/Resolve"
 	Peer_Payload_FullMethodName       = "/diarchy.peer.v1.Peer/Payload"
@@ -118,6 +119,8 @@ type PeerClient interface {
 	AcceptState(ctx context.Context, in *AcceptRequest, opts ...grpc.CallOption) (*Empty, error)
 	// CheckStates checks the replicas' states now, on the leader. The report is a service.StateReport.
 	CheckStates(ctx context.Context, in *CheckStatesRequest, opts ...grpc.CallOption) (*ReportReply, error)
+	// Shrink has this node's replica build its machine's files anew. The report is a service.ShrinkReport.
+	Shrink(ctx context.Context, in *ShrinkRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -408,6 +411,16 @@ func (c *peerClient) CheckStates(ctx context.Context, in *CheckStatesRequest, op
 	return out, nil
 }
 
+func (c *peerClient) Shrink(ctx context.Context, in *ShrinkRequest, opts ...grpc.CallOption) (*ReportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportReply)
+	err := c.cc.Invoke(ctx, Peer_Shrink_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
@@ -690,6 +703,8 @@ type PeerServer interface {
 	AcceptState(context.Context, *AcceptRequest) (*Empty, error)
 	// CheckStates checks the replicas' states now, on the leader. The report is a service.StateReport.
 	CheckStates(context.Context, *CheckStatesRequest) (*ReportReply, error)
+	// Shrink has this node's replica build its machine's files anew. The report is a service.ShrinkReport.
+	Shrink(context.Context, *ShrinkRequest) (*ReportReply, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(context.Context, *TakeStateRequest) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -810,6 +825,9 @@ func (UnimplementedPeerServer) AcceptState(context.Context, *AcceptRequest) (*Em
 }
 func (UnimplementedPeerServer) CheckStates(context.Context, *CheckStatesRequest) (*ReportReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method CheckStates not implemented")
+}
+func (UnimplementedPeerServer) Shrink(context.Context, *ShrinkRequest) (*ReportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Shrink not implemented")
 }
 func (UnimplementedPeerServer) TakeState(context.Context, *TakeStateRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method TakeState not implemented")
@@ -1253,6 +1271,24 @@ func _Peer_CheckStates_Handler(srv interface{}, ctx context.Context, dec func(in
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Shrink_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ShrinkRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Shrink(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Shrink_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Shrink(ctx, req.(*ShrinkRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_TakeState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TakeStateRequest)
 	if err := dec(in); err != nil {
@@ -1602,6 +1638,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "CheckStates",
 			Handler:    _Peer_CheckStates_Handler,
+		},
+		{
+			MethodName: "Shrink",
+			Handler:    _Peer_Shrink_Handler,
 		},
 		{
 			MethodName: "TakeState",

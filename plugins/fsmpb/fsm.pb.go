@@ -1487,8 +1487,13 @@ type SelectRequest struct {
 	// statement is one statement of SQL.
 	Statement string `protobuf:"bytes,1,opt,name=statement,proto3" json:"statement,omitempty"`
 	// The reply has at most rows_max rows, with at most bytes_max bytes together. Neither is 0.
-	RowsMax       uint32 `protobuf:"varint,2,opt,name=rows_max,json=rowsMax,proto3" json:"rows_max,omitempty"`
-	BytesMax      uint32 `protobuf:"varint,3,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
+	RowsMax  uint32 `protobuf:"varint,2,opt,name=rows_max,json=rowsMax,proto3" json:"rows_max,omitempty"`
+	BytesMax uint32 `protobuf:"varint,3,opt,name=bytes_max,json=bytesMax,proto3" json:"bytes_max,omitempty"`
+	// scratch_file is set only by a tool that has no SQLite, and never by a node. It is the absolute
+	// path of a database that is no state. The library opens it for writing, on a plain connection
+	// without its rules, runs the statements of scratch_script and then statement, and closes it.
+	ScratchFile   string `protobuf:"bytes,4,opt,name=scratch_file,json=scratchFile,proto3" json:"scratch_file,omitempty"`
+	ScratchScript string `protobuf:"bytes,5,opt,name=scratch_script,json=scratchScript,proto3" json:"scratch_script,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1542,6 +1547,20 @@ func (x *SelectRequest) GetBytesMax() uint32 {
 		return x.BytesMax
 	}
 	return 0
+}
+
+func (x *SelectRequest) GetScratchFile() string {
+	if x != nil {
+		return x.ScratchFile
+	}
+	return ""
+}
+
+func (x *SelectRequest) GetScratchScript() string {
+	if x != nil {
+		return x.ScratchScript
+	}
+	return ""
 }
 
 type SelectReply struct {
@@ -2899,11 +2918,13 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"QueryReply\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x124\n" +
 	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\x12\x0e\n" +
-	"\x02id\x18\x03 \x01(\x04R\x02id\"e\n" +
+	"\x02id\x18\x03 \x01(\x04R\x02id\"\xaf\x01\n" +
 	"\rSelectRequest\x12\x1c\n" +
 	"\tstatement\x18\x01 \x01(\tR\tstatement\x12\x19\n" +
 	"\brows_max\x18\x02 \x01(\rR\arowsMax\x12\x1b\n" +
-	"\tbytes_max\x18\x03 \x01(\rR\bbytesMax\"\x85\x01\n" +
+	"\tbytes_max\x18\x03 \x01(\rR\bbytesMax\x12!\n" +
+	"\fscratch_file\x18\x04 \x01(\tR\vscratchFile\x12%\n" +
+	"\x0escratch_script\x18\x05 \x01(\tR\rscratchScript\"\x85\x01\n" +
 	"\vSelectReply\x12\x18\n" +
 	"\acolumns\x18\x01 \x03(\tR\acolumns\x12\x12\n" +
 	"\x04rows\x18\x02 \x03(\fR\x04rows\x12\x12\n" +

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"strings"
+	"unicode/utf8"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -16,7 +17,10 @@ func (s *Server) Select(ctx context.Context, q *fsmpb.SelectRequest) (*fsmpb.Sel
 	if s.selects == nil {
 		return &fsmpb.SelectReply{Failure: failureOf(fsm.ErrUnsupported)}, nil
 	}
-	found, err := s.selects(ctx, fsm.Statement{Text: q.GetStatement(), RowsMax: int(q.GetRowsMax()), BytesMax: int(q.GetBytesMax())})
+	found, err := s.selects(ctx, fsm.Statement{
+		Text: q.GetStatement(), RowsMax: int(q.GetRowsMax()), BytesMax: int(q.GetBytesMax()),
+		ScratchFile: q.GetScratchFile(), ScratchScript: q.GetScratchScript(),
+	})
 	if err != nil {
 		return &fsmpb.SelectReply{Failure: failureOf(err)}, nil
 	}
@@ -42,13 +46,15 @@ func (c *Client) selects(has bool) fsm.Select {
 		return nil
 	}
 	return func(ctx context.Context, s fsm.Statement) (fsm.Selection, error) {
-		if s.Text != strings.ToValidUTF8(s.Text, "") { // protobuf would fail, and that would count as a broken connection
+		// Protobuf would fail, and that would count as a broken connection.
+		if !utf8.ValidString(s.Text) || !utf8.ValidString(s.ScratchFile) || !utf8.ValidString(s.ScratchScript) {
 			return fsm.Selection{}, errors.New("the statement is not UTF-8")
 		}
 		ctx, cancel := c.within(ctx)
 		defer cancel()
 		r, err := c.rpc.Select(ctx, &fsmpb.SelectRequest{
 			Statement: s.Text, RowsMax: uint32(min(max(s.RowsMax, 1), selectRowsMax)), BytesMax: uint32(min(max(s.BytesMax, 1), selectBytesMax)),
+			ScratchFile: s.ScratchFile, ScratchScript: s.ScratchScript,
 		})
 		if err != nil {
 			return fsm.Selection{}, c.failed(ctx, "select", err)

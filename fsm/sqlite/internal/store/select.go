@@ -25,6 +25,9 @@ var errNotSelect = errors.New("expected one SELECT: only reading is allowed")
 
 // Select implements [fsm.Select].
 func (s *Store) Select(ctx context.Context, statement fsm.Statement) (found fsm.Selection, err error) {
+	if statement.ScratchFile != "" {
+		return s.selectInScratch(ctx, statement)
+	}
 	if err := s.wal.Wait(ctx); err != nil {
 		return found, err
 	}
@@ -52,12 +55,16 @@ func (s *Store) Select(ctx context.Context, statement fsm.Statement) (found fsm.
 	return fsm.Selection{}, cmp.Or(ctx.Err(), err)
 }
 
-// runSelect leaves its statements to the connection's Close.
-func runSelect(raw *sqlite3.Conn, statement fsm.Statement) (found fsm.Selection, err error) {
+func runSelect(raw *sqlite3.Conn, statement fsm.Statement) (fsm.Selection, error) {
 	raw.Limit(sqlite3.LIMIT_LENGTH, selectValueBytesMax)
 	if err := raw.SetAuthorizer(onlyReading); err != nil {
-		return found, err
+		return fsm.Selection{}, err
 	}
+	return selectRows(raw, statement)
+}
+
+// selectRows leaves its statements to the connection's Close.
+func selectRows(raw *sqlite3.Conn, statement fsm.Statement) (found fsm.Selection, err error) {
 	s, rest, err := raw.Prepare(statement.Text)
 	if err != nil {
 		return found, err

@@ -10,6 +10,7 @@ import { scriptOf, SMALL_THREAD } from "./apart.js";
 import { written, type RawText } from "./format.js";
 import type { Sqlite, Value } from "./native.js";
 import { statementsOf } from "./rules.js";
+import { selectInScratch } from "./scratch.js";
 
 const PROCESSES_MAX = 3; // a node sends two of operators, and one for its page. They share the plugin's memory
 const IDLE_MS = 10_000;
@@ -32,6 +33,7 @@ const ADVICE: Partial<Record<number, string>> = {
 let running = 0;
 
 export async function select(path: string, request: pb.SelectRequest, signal: AbortSignal): Promise<Selection> {
+  if (request.scratchFile) return selectInScratch(request);
   const { rowsMax, bytesMax } = request;
   const [statement, second] = statementsOf(request.statement);
   if (statement === undefined || second !== undefined) throw new Refused(ONLY_READING);

@@ -14,6 +14,7 @@ from .check import check_file
 from .machine import SqlMachine
 from .reader import open_reader
 from .runner import SqlRunner
+from .scratch import select_in_scratch
 from .select import Selects
 from .waiting import waiting_calls
 
@@ -84,6 +85,8 @@ class SqlService(Service):
         return reply
 
     def Select(self, request: Any, is_wanted: Callable[[], bool]) -> Any:
+        if request.scratch_file:
+            return select_in_scratch(request)
         path = self._machine._store.database.path
         columns, rows, more = self._selects.run(path, request.statement, request.rows_max, request.bytes_max, is_wanted)
         return pb.SelectReply(columns=columns, rows=rows, more=more)
