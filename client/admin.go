@@ -257,7 +257,7 @@ func (g *Group) Rebuild(ctx context.Context, node string) error {
 }
 
 // Shrink has a node's replica build its machine's files anew, which frees the room of deleted data. The machine runs
-// meanwhile, and then restarts. The replica must not lead, unless it is the only voter. A large state takes minutes.
+// meanwhile, and then restarts. A leader hands over just before. A large state takes minutes.
 func (g *Group) Shrink(ctx context.Context, node string) (*pb.ShrinkResponse, error) {
 	return unary(ctx, g.c, true, &pb.ShrinkRequest{Group: g.name, Node: node}, pb.DiarchyClient.Shrink)
 }

@@ -72,6 +72,7 @@ var (
 	forLook         = purpose{name: "a look at the state", borrows: true}
 	forTrial        = purpose{name: "the trial of an upgrade", borrows: true, handover: true}
 	forUpgrade      = purpose{name: "an upgrade", handover: true, staysHere: true}
+	forShrinking    = purpose{name: "shrinking its files", replaces: true}
 	forLoan         = purpose{name: "its leader"}
 	forTrialLoan    = purpose{name: "its leader's trial of an upgrade", handover: true}
 	forMeasuring    = purpose{name: "measuring a snapshot"}

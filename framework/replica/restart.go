@@ -20,6 +20,7 @@ const (
 	toSkip                         // a command has thrown, and may have left some of its effects
 	toUndo                         // the machine has executed a command that the group has skipped
 	toRebuild                      // another replica's state replaces this one's
+	toShrink                       // smaller files with the same state replace the machine's
 	toSpare                        // the node lacks the memory for the machine
 	afterLoss                      // the machine has died, has hung, or could not start
 	withoutState                   // there is no state to start from
@@ -65,6 +66,7 @@ var closeRules = [...]closeRule{
 	toSkip:       {pause: pauseNone},
 	toUndo:       {pause: pauseNone, dir: dirDroppedIfDurable, dropsOutputs: true},
 	toRebuild:    {event: life.Rebuilt, pause: pauseNone, dir: dirDropped, dropsOutputs: true},
+	toShrink:     {event: life.Started, pause: pauseNone},
 	toSpare:      {event: life.StoodAside, pause: pauseNone, leaves: true},
 	afterLoss:    {event: life.Lost, pause: pauseGrowing},
 	withoutState: {event: life.FoundNoState, pause: pauseBrief},

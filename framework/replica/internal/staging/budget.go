@@ -83,6 +83,14 @@ func (b *Budget) Borrowed() int64 {
 	return b.borrowed.Load()
 }
 
+// Disk measures the disk now. The zero value means that its size is unknown.
+func (b *Budget) Disk() service.Room {
+	if b == nil {
+		return service.Room{}
+	}
+	return b.disk()
+}
+
 // grow makes room for n more bytes of a file, or says why there is none.
 func (b *Budget) grow(f *File, n int64) error {
 	if b == nil {

@@ -1,0 +1,79 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
+)
+
+const groupShrinkLong = `Give the disk the room back that a machine's file has kept after many deletes.
+
+One replica at a time takes a snapshot, and loads it into a new file while its machine runs on.
+Then the machine restarts on the new file, and the old one is deleted. So a node needs room for both.
+The leader comes last, and hands over before its restart. With NODE, only that replica shrinks.
+
+The command stops at the first replica that fails. It is safe to interrupt it, and to run it again.`
+
+func groupShrinkCommand() *cobra.Command {
+	return &cobra.Command{
+		Use: "shrink GROUP [NODE]", Short: "Make the file of a machine on SQLite smaller, after many deletes", Long: groupShrinkLong,
+		Example: "  diarchy group shrink orders\n  diarchy group shrink orders n2", Args: between([]string{"GROUP"}, []string{"NODE"}),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				shrunk, err := shrinkGroup(ctx, cmd, t.Group(args[0]), args[1:])
+				if len(shrunk) > 0 && jsonOutput(cmd) {
+					printJSON(cmd.OutOrStdout(), shrunk)
+				}
+				return err
+			})
+		},
+	}
+}
+
+type shrunkReplica struct {
+	Node        string `json:"node"`
+	BytesBefore int64  `json:"bytes_before"`
+	BytesAfter  int64  `json:"bytes_after"`
+}
+
+// shrinkGroup takes all replicas if no nodes are given.
+func shrinkGroup(ctx context.Context, cmd *cobra.Command, g *client.Group, nodes []string) (shrunk []shrunkReplica, _ error) {
+	if len(nodes) == 0 {
+		s, err := g.Status(ctx)
+		if err != nil {
+			return nil, err
+		}
+		if nodes = leaderLast(s); len(nodes) == 0 {
+			return nil, fmt.Errorf("no replica answers: see 'diarchy group status %s'", s.GetInfo().GetSpec().GetName())
+		}
+	}
+	for _, node := range nodes {
+		sizes, err := g.Shrink(ctx, node)
+		if err != nil {
+			return shrunk, fmt.Errorf("the replica on %s: %w", node, err)
+		}
+		r := shrunkReplica{node, sizes.GetBytesBefore(), sizes.GetBytesAfter()}
+		shrunk = append(shrunk, r)
+		if !jsonOutput(cmd) {
+			fmt.Fprintf(cmd.OutOrStdout(), "%s: %s before, %s now\n", node, bytesText(r.BytesBefore), bytesText(r.BytesAfter))
+		}
+	}
+	return shrunk, nil
+}
+
+// leaderLast makes the leadership move only once.
+func leaderLast(s *pb.GroupStatusResponse) []string {
+	var followers, leader []string
+	for _, r := range s.GetReplicas() {
+		if r.GetNode() == s.GetLeader() {
+			leader = append(leader, r.GetName())
+		} else {
+			followers = append(followers, r.GetName())
+		}
+	}
+	return append(followers, leader...)
+}

@@ -1,0 +1,152 @@
+package replica
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io/fs"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage"
+)
+
+// A durable machine's files keep the room of deleted data. To free it, a replica takes a snapshot and loads it on a spare
+// machine, while its own runs on. Then it starts its machine again on the spare's directory. That machine finds files that
+// lack the newest commands, as after a power cut, and executes those from the log. DESIGN.md says why this is safe.
+
+// roomLookEvery is how often the disk is measured while the new files grow.
+const roomLookEvery = 50 * time.Millisecond
+
+var errNoRoomToShrink = engine.ErrNoRoom.Because("the replica's disk lacks the room for the new files beside the old ones")
+
+// Shrink builds the machine's files anew (see service.Shrinker). It returns when the machine has caught up.
+func (g *Group) Shrink(ctx context.Context) (rep service.ShrinkReport, err error) {
+	ctx, cancel := g.a.whileOpen(ctx)
+	defer cancel()
+	if err := g.a.checkShrinkable(); err != nil {
+		return rep, err
+	}
+	dir, err := g.a.machineDirs.create(trialDirPrefix)
+	if err != nil {
+		return rep, err
+	}
+	defer g.a.machineDirs.abandon(dir)() // it has the new files before the exchange, and the old ones after it
+	err = g.a.captures.withState(ctx, forShrinking, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+		if _, err := g.a.storeSnapshot(ctx, w, at); err != nil {
+			return err
+		}
+		if err := g.a.loadSpare(ctx, dir, at, w.Host); err != nil {
+			return fmt.Errorf("build the new files: %w; the replica keeps its old ones", err)
+		}
+		rep.BytesAfter = g.a.home.bytesIn(dir)
+		if err := g.makeWayForRestart(ctx); err != nil {
+			return err
+		}
+		// The wait ignores ctx, because the directory must not be removed while the applier may still take it.
+		return g.a.startAnew(context.WithoutCancel(ctx), func(a *applier) error {
+			rep.BytesBefore = a.home.bytesIn(a.machineDir)
+			return a.exchangeFiles(dir, &w.Info)
+		})
+	})
+	if err != nil {
+		return service.ShrinkReport{}, err
+	}
+	return rep, g.awaitRebuilt(ctx)
+}
+
+// makeWayForRestart hands leadership over, so that clients do not wait for the next machine. It comes last, because
+// a group whose leader has a place would soon hand it back.
+func (g *Group) makeWayForRestart(ctx context.Context) error {
+	if s := g.consensus.status(); s.Role != engine.RoleLeader || s.Membership.Voters() < 2 {
+		return nil
+	}
+	if err := g.Transfer(ctx, ""); err != nil && g.consensus.status().Role == engine.RoleLeader {
+		return engine.ErrConflict.Because("the replica leads, and could not hand over, so it keeps its files: %s", err)
+	}
+	return nil
+}
+
+// checkShrinkable refuses a machine whose files somebody else needs, or may need as evidence.
+func (s *shared) checkShrinkable() error {
+	switch opened, _ := s.state.openedAs(); {
+	case !s.life().IsSound() || s.life().MustStandAside():
+		return engine.ErrConflict.Because("the replica's machine does not serve: see 'diarchy group status %s'", s.cfg.Identity.Name)
+	case !opened.Capabilities.Durable:
+		return engine.ErrUnsupported.Because("the machine %q keeps its state in memory, and has no file to shrink", opened.Name)
+	case s.stateVerdict().Standing(s.cfg.Self).Damaged:
+		return engine.ErrConflict.Because("the replica's file is damaged: see 'diarchy group rebuild'")
+	case s.state.upgrade.Load() != nil || s.kept.Load().isUnfinished():
+		return engine.ErrConflict.Because("the group is being upgraded: retry afterwards")
+	}
+	return nil
+}
+
+// loadSpare fills a directory from the snapshot at a position. It gives up before the disk is full.
+func (s *shared) loadSpare(ctx context.Context, dir string, at engine.Position, host []byte) error {
+	newest, r, err := s.source.openSnapshot()
+	if err != nil {
+		return err
+	}
+	defer r.Close()
+	if newest != at {
+		return engine.ErrConflict.Because("the replica has got another snapshot meanwhile")
+	}
+	p, err := statefile.OpenPayload(r)
+	if err != nil {
+		return err
+	}
+	defer p.Close()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go s.watchRoom(ctx, cancel)
+	m, err := s.newMachine(ctx, p.Info.Active.Name)
+	if err != nil {
+		return cmp.Or(context.Cause(ctx), err)
+	}
+	if _, err = s.machineDirs.open(ctx, m, dir); err == nil {
+		err = restoreFrom(ctx, m, &p.Info, p, host)
+	}
+	return cmp.Or(context.Cause(ctx), err, m.Close())
+}
+
+func (s *shared) watchRoom(ctx context.Context, end context.CancelCauseFunc) {
+	for !health.NearlyOut(s.cfg.TempBudget.Disk()) {
+		if !notify.Sleep(ctx, roomLookEvery) {
+			return
+		}
+	}
+	end(errNoRoomToShrink)
+}
+
+// exchangeFiles closes the machine, and gives the next one a directory that has the described state. The old files get
+// that directory's name.
+func (a *applier) exchangeFiles(dir string, loaded *statefile.Info) error {
+	if err := a.checkShrinkable(); err != nil {
+		return err
+	}
+	if a.st.active != loaded.Active || a.st.history != loaded.History || !slices.Equal(a.st.skippedAt, loaded.SkippedAt) {
+		return engine.ErrConflict.Because("an upgrade, a restore or a skip has come in between, so the replica keeps its files")
+	}
+	a.closeMachine(toShrink, nil)
+	_, err := a.machineDirs.pass(dir, a.st.active, func() error { return a.home.fs.Rename(a.machineDir, dir) })
+	return err
+}
+
+// bytesIn adds up the files in a directory. It leaves out those that vanish meanwhile.
+func (h home) bytesIn(dir string) (bytes int64) {
+	_ = storage.WalkDir(h.fs, dir, func(_ string, e fs.DirEntry, err error) error { // the function returns no error
+		if err == nil && !e.IsDir() {
+			if info, err := e.Info(); err == nil {
+				bytes += info.Size()
+			}
+		}
+		return nil
+	})
+	return bytes
+}
