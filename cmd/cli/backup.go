@@ -38,7 +38,7 @@ func backupCommand(io stdio) *cobra.Command {
 		Example: "  diarchy backup save cluster.backup\n  diarchy backup restore cluster.backup",
 	}
 	parent(cmd, backupSaveCommand(io), backupListCommand(io), backupInspectCommand(io), backupVerifyCommand(io), backupRestoreCommand(io),
-		backupChooseCommand(), backupSQLiteCommand())
+		backupChooseCommand(), backupSQLiteCommand(), backupFromSQLiteCommand())
 	configFlag(cmd.PersistentFlags())
 	return targetFlags(cmd)
 }

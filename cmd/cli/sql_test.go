@@ -113,6 +113,7 @@ func (p sqlProject) create(t *testing.T) (dir, settings string, migrate func(ste
 func (p sqlProject) try(t *testing.T) {
 	t.Run("in production", p.operate)
 	t.Run("a bad step", p.takeBack)
+	t.Run("in and out", p.importAndShrink)
 	t.Run("in dev", p.develop)
 	t.Run("compare", func(t *testing.T) {
 		dir, _, _ := p.create(t)

@@ -207,16 +207,28 @@ func (r *rewinder) play(ctx context.Context, g service.GroupInfo) (plan *archive
 		err = fmt.Errorf("the state that the node has played: %w", err)
 	case info.Played == nil:
 		err = engine.ErrInternal.Because("the node has not said what it has played")
-	case info.Number < plan.Least.Number:
-		err = fmt.Errorf("the play stops after command %d, at an entry from a clock that was ahead. The log goes on, with earlier times, at least up to %s: --until %d", info.Number, plan.Least, plan.Least.Number)
-	case isUnloaded(g, info.Number):
+	case isUnloaded(g, info.Number) && plan.Least.Number == 0:
 		err = fmt.Errorf("%w. After the loss of a cluster, name the lost one with --cluster", errUnloaded)
-	case info.Played.Differs != 0 && !r.AnyVersion:
-		err = fmt.Errorf("the results differ from the group's by command %d; %s. Give the nodes the build of that time, or accept the state with --any-version", info.Played.Differs, agreement(info.Played))
-	case service.IsDeployed(info.Played.Machine): // the nodes may have deleted it during a long play
+	default:
+		err = checkArrival(plan, &info, r.AnyVersion, "Give the nodes the build of that time")
+	}
+	if err == nil && service.IsDeployed(info.Played.Machine) { // the nodes may have deleted it during a long play
 		err = plan.WithProgram(ctx, info.Played.Machine, r.keeperFor(g.Name))
 	}
 	return plan, info, err
+}
+
+// checkArrival refuses a play that has ended too early, or in another state than the group's. The advice is for the latter.
+func checkArrival(plan *archive.Plan, info *replica.BackupInfo, anyVersion bool, advice string) error {
+	switch {
+	case info.Number < plan.Least.Number:
+		return fmt.Errorf("the play stops after command %d, at an entry from a clock that was ahead. "+
+			"The log goes on, with earlier times, at least up to %s: --until %d", info.Number, plan.Least, plan.Least.Number)
+	case info.Played.Differs != 0 && !anyVersion:
+		return fmt.Errorf("the results differ from the group's by command %d; %s. %s, or accept the state with --any-version",
+			info.Played.Differs, agreement(info.Played), advice)
+	}
+	return nil
 }
 
 // compared names what the digests of a play have covered.

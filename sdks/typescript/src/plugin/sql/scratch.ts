@@ -4,9 +4,8 @@ import { Refused } from "../../errors.js";
 import type * as pb from "../../gen/fsm_pb.js";
 import { written } from "./format.js";
 import { connect, type NativeDatabase } from "./native.js";
-import type { Selection } from "./select.js";
 
-export function selectInScratch(request: pb.SelectRequest): Selection {
+export function selectInScratch(request: pb.SelectRequest): Pick<pb.SelectReply, "columns" | "rows" | "more"> {
   let db: NativeDatabase | undefined;
   try {
     db = connect(request.scratchFile, { cacheKib: 16_000 });

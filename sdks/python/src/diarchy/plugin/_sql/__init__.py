@@ -7,6 +7,7 @@ Read machine.py first, and then runner.py. Nothing imports this package until a 
     runner.py       a step is a savepoint
     service.py      what the protocol has for such machines
     select.py       an operator's SELECT; selector.py is its process
+    scratch.py      SQLite for the command line, which has none
     store.py        the files and their connections; checkpoints.py keeps the WAL short
     connection.py   the connection that an author gets; rules.py and functions.py say what it refuses and replaces
     schema.py       the library's tables, and the size; migrations.py runs the author's steps
