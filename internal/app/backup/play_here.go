@@ -21,7 +21,9 @@ type LocalPlay struct {
 
 // To fills an empty file, and rewinds it. The text says where the play has arrived, and what it has compared.
 func (p LocalPlay) To(ctx context.Context, file *os.File) (info replica.BackupInfo, arrival string, err error) {
-	err = stream(ctx, p.Plan, func(export io.Reader) error { return replica.PlayToBackup(ctx, p.PlaybackConfig, export, p.Until, file) })
+	err = stream(ctx, p.Plan, func(export io.Reader) error {
+		return replica.PlayToBackup(ctx, p.PlaybackConfig, export, p.Until, file)
+	})
 	if err == nil {
 		_, err = file.Seek(0, io.SeekStart)
 	}
