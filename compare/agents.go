@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
@@ -42,7 +43,7 @@ func (a Agents) Contestant() Contestant {
 	return Contestant{
 		Engine: Engine{Name: a.Name, Settings: settingsOf(a.Driver, a.Durability, a.Options, a.Timeouts)}, Start: a.start, Suffers: a.suffers,
 		Applies:  func(Work) string { return "" },
-		timeouts: timeoutsOf(a.Driver, a.Options, a.Timeouts),
+		timeouts: timeoutsOf(a.Driver, a.Options, a.Timeouts), hasSites: true, group: a.group,
 	}
 }
 
@@ -61,8 +62,10 @@ type agentCluster struct {
 	tls   *tls.Config // for clients; nil without TLS
 	// own has the settings with which the group was created.
 	own client.SwitchOptions
-	// away is the node that a fault has stopped.
-	away *dev.Node
+	// away has the nodes that a fault has stopped.
+	away []*dev.Node
+	// clientLinks has the links from each site's clients to the nodes, which are named by their addresses. It is nil without a layout.
+	clientLinks map[string]*streamnet.Faults
 }
 
 func (a Agents) start(ctx context.Context, dir string, w Work) (Cluster, error) {
@@ -72,7 +75,8 @@ func (a Agents) start(ctx context.Context, dir string, w Work) (Cluster, error) 
 	}
 	nodes, err := dev.NewCluster(dev.ClusterConfig{
 		Binary: a.Program, Dir: dir, Nodes: w.Nodes, AnyPorts: true, LogLevel: "warn", Faults: w.injects(), OwnTimeouts: !w.equalTimeouts,
-		BlocksOf: func(i int) string { return a.Plugins + a.group(w) + certs.block(i) }, TLS: certs.client,
+		BlocksOf: func(i int) string { return w.zoneSetting(i) + a.Plugins + "\n" + a.group(w) + certs.block(i) },
+		TLS:      certs.client, GossipTiming: w.gossipTiming(), Founders: w.voters(),
 	})
 	if err != nil {
 		return nil, err
@@ -80,7 +84,10 @@ func (a Agents) start(ctx context.Context, dir string, w Work) (Cluster, error) 
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	c := &agentCluster{nodes: nodes, work: w, tls: certs.client, own: client.SwitchOptions{Engine: a.Driver, Durability: a.Durability, Options: a.Options}}
-	err = nodes.Start(ctx)
+	err = c.start(ctx, slices.DeleteFunc(slices.Clone(nodes.Nodes), c.isStandby)...)
+	if err == nil && w.Layout != nil {
+		err = c.spreadOut(ctx)
+	}
 	if err == nil && w.Modelled() { // only now do the nodes have ids, by which links are named
 		err = c.setLinks(false)
 		for _, n := range nodes.Nodes {
@@ -115,23 +122,31 @@ func (a Agents) group(w Work) string {
 	for _, k := range slices.Sorted(maps.Keys(a.Options)) {
 		options = append(options, k+" = "+dev.Quote(a.Options[k]))
 	}
-	text := fmt.Sprintf("\ngroup %s {\n  engine   = %s\n  machine  = %s\n  replicas = %d\n  options  = { %s }\n",
-		dev.Quote(groupName), dev.Quote(a.Driver), dev.Quote(w.Machine), w.Nodes, strings.Join(options, ", "))
+	text := fmt.Sprintf("group %s {\n  engine     = %s\n  machine    = %s\n  replicas   = %d\n",
+		dev.Quote(groupName), dev.Quote(a.Driver), dev.Quote(w.Machine), w.voters())
 	if a.Durability != "" {
 		text += "  durability = " + dev.Quote(a.Durability) + "\n"
+	}
+	if len(options) > 0 {
+		text += "  options    = { " + strings.Join(options, ", ") + " }\n"
 	}
 	return text + "}\n"
 }
 
 // Client implements Cluster.
-func (c *agentCluster) Client() (Client, error) { return newGroupClient(groupName, c.addrs(), c.tls) }
+func (c *agentCluster) Client() (Client, error) {
+	if l := c.work.Layout; l != nil {
+		return c.clientIn(l.home())
+	}
+	return newGroupClient(groupName, client.Config{Addresses: c.addrs(), TLS: c.tls})
+}
 
 func (c *agentCluster) addrs() []string { return c.nodes.ClientAddrs() }
 
 // Trouble implements Cluster.
 func (c *agentCluster) Trouble() string {
 	for _, n := range c.nodes.Nodes {
-		if n.Ended() && n != c.away {
+		if n.Ended() && !slices.Contains(c.away, n) {
 			return fmt.Sprintf("node %s stopped unexpectedly (%v); the last line of its log: %s", n.Name, n.Process().Err(), strings.TrimSpace(n.LastLines(1)))
 		}
 	}

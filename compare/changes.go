@@ -114,6 +114,12 @@ func Changes(old, now *Result) []Change {
 		}
 		pairs = append(pairs, pair{Change{Engine: l.Engine, At: l.At(), What: what}, old.Loads[i].Believed(f), l.Believed(f), l.Rate > 0})
 	}
+	for _, p := range now.Placements {
+		if was := old.placement(p.Engine, p.Leader); len(was.Rounds) > 0 && !wrong[p.Engine] {
+			reads := now.Work.ReadPercent
+			pairs = append(pairs, pair{Change{Engine: p.Engine, At: p.At(), What: "p50"}, was.meanUS(reads), p.meanUS(reads), true})
+		}
+	}
 	for _, f := range now.Faults {
 		i := slices.IndexFunc(old.Faults, func(o Fault) bool { return o.Engine == f.Engine && o.Name == f.Name })
 		if i < 0 || wrong[f.Engine] {

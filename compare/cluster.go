@@ -18,6 +18,10 @@ type Contestant struct {
 	// timeouts identifies the engine's own timeouts: it is equal for engines with equal
 	// timeouts. It is "" if the engine's timeouts cannot be changed.
 	timeouts string
+	// hasSites is true if the clusters can run on a Layout.
+	hasSites bool
+	// group returns the value of Engine.Group. It may be nil.
+	group func(Work) string
 }
 
 // Cluster is one running group. Its replicas may run in this process or in others.

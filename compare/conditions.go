@@ -30,7 +30,9 @@ const lossStall = 200 * time.Millisecond
 func micros(us float64) time.Duration { return time.Duration(us * 1e3) }
 
 // Modelled reports whether the work asks for a slower network or disk than this computer has.
-func (w Work) Modelled() bool { return w.RTTus > 0 || w.LossPercent > 0 || w.SyncUS > 0 }
+func (w Work) Modelled() bool {
+	return w.RTTus > 0 || w.LossPercent > 0 || w.SyncUS > 0 || w.Layout != nil
+}
 
 // injects reports whether the nodes need support for network and disk faults.
 func (w Work) injects() bool { return w.injectable || w.Modelled() }
@@ -47,7 +49,15 @@ func (w Work) link(slow bool) streamnet.LinkFault {
 
 // leeway is how long an operation may take, because of the round trip and the sync, on an
 // engine that keeps up: it may have to wait for others that are under way.
-func (w Work) leeway() time.Duration { return 3 * micros(w.RTTus+w.SyncUS) }
+func (w Work) leeway() time.Duration { return 3 * w.slowestWrite() }
+
+// slowestWrite is what the model of network and disk adds to a write, from the site that is worst off.
+func (w Work) slowestWrite() time.Duration {
+	if w.Layout != nil {
+		return micros(w.Layout.longestWriteUS() + w.SyncUS)
+	}
+	return micros(w.RTTus + w.SyncUS)
+}
 
 // leewayWithLoss adds the stall of a lost packet to leeway.
 func (w Work) leewayWithLoss() time.Duration {
@@ -73,7 +83,7 @@ func (w Work) checkConditions() error {
 	case w.Nodes == 1 && (w.RTTus > 0 || w.LossPercent > 0):
 		return errors.New("round trip and loss apply between nodes, and there is only one: use more nodes")
 	}
-	if write := micros(w.RTTus + w.SyncUS); w.RoundS < (writesPerRoundMin * write).Seconds() {
+	if write := w.slowestWrite(); w.RoundS < (writesPerRoundMin * write).Seconds() {
 		return fmt.Errorf("rounds of %g s are too short when a write takes %s: expected a duration of at least %s", w.RoundS, write, writesPerRoundMin*write)
 	}
 	return nil
@@ -100,6 +110,9 @@ func (c *Config) checkConditions() error {
 		if x.Applies != nil {
 			why = x.Applies(c.Work)
 		}
+		if c.Work.Layout != nil && !x.hasSites {
+			why = "a layout needs nodes that 'diarchy compare' starts as processes"
+		}
 		if why != "" {
 			return fmt.Errorf("engine %s: %s", x.Name, why)
 		}
@@ -114,6 +127,9 @@ func (w Work) Conditions() []string {
 	var out []string
 	if w.RTTus > 0 {
 		out = append(out, "a round trip of "+number(w.RTTus/1e3)+" ms between nodes")
+	}
+	if w.Layout != nil {
+		out = append(out, w.Layout.String())
 	}
 	if w.LossPercent > 0 {
 		out = append(out, number(w.LossPercent)+" % of packets lost")

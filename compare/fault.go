@@ -30,6 +30,18 @@ type faultKind struct {
 	// late is true if writes pause some time after the fault's start. The longest time between two writes
 	// then stands for the time to the next write.
 	late bool
+	// summed is for late faults that can stop writes repeatedly. The sum of those pauses then stands for that time.
+	summed bool
+	// slows is true if writes become slow instead of stopping. Only prompt ones then count as writes.
+	slows bool
+	// long is true if the fault needs a load of long commands.
+	long bool
+	// alone is true if the fault gets a new cluster, because nodes that remember earlier outages react differently to it.
+	alone bool
+	// takes is about how long the operation lasts, if hold is 0.
+	takes time.Duration
+	// model says how the injected fault differs from the real one, if that matters for the figures.
+	model string
 }
 
 var faultKinds = []faultKind{
@@ -42,10 +54,44 @@ var faultKinds = []faultKind{
 	{name: "full-disk", clause: "when the leader's disk was full", sentence: "the leader's disk is full for a while; afterwards its replica is restarted if it has stopped", made: "leader's disk full", undone: "space again", hold: 4 * time.Second, needsInjection: true},
 	{name: "slow-network", clause: "when the network was slow", sentence: "every message between nodes takes 10 to 15 ms longer, and 1 % must be sent again", made: "network slow", undone: "fast again", hold: 4 * time.Second, needsInjection: true},
 	{name: "kill-plugin", clause: "when the leader's state machine was killed", sentence: "the process of the leader's state machine is killed; its node starts a new one", made: "state machine killed", undone: "", hold: 3 * time.Second},
-	{name: "rolling-restart", clause: "while the nodes were restarted", sentence: "all nodes are stopped gracefully and restarted, one after the other, the leader last", made: "first node stopped", undone: "last node back"},
-	{name: "add-remove", clause: "while a replica was replaced", sentence: "a follower is removed from the group, and a new replica takes its place", made: "follower removed", undone: "new replica votes"},
+	{name: "rolling-restart", clause: "while the nodes were restarted", sentence: "all nodes are stopped gracefully and restarted, one after the other, the leader last", made: "first node stopped", undone: "last node back", takes: 5 * time.Second},
+	{name: "add-remove", clause: "while a replica was replaced", sentence: "a follower is removed from the group, and a new replica takes its place", made: "follower removed", undone: "new replica votes", takes: time.Second},
 	{name: "transfer", clause: "when leadership was transferred", sentence: "the leader transfers its leadership to another replica", made: "transfer requested", undone: "transferred"},
-	{name: "switch-engine", clause: "while the engine was switched", sentence: "the group switches to the other engine (in one process: to a new instance of its own), and back", made: "switch requested", undone: "switch back requested", late: true},
+	{name: "switch-engine", clause: "while the engine was switched", sentence: "the group switches to the other engine (in one process: to a new instance of its own), and back", made: "switch requested", undone: "switch back requested", late: true, takes: 4 * time.Second},
+	{
+		name: loseSite, clause: "when the leader's site was lost", made: "site lost", undone: "restarted",
+		sentence: "each site in turn loses its power while it has the leader; without a layout, the leader's node does",
+		hold:     6 * time.Second, needsInjection: true, elects: true,
+		model: "The site's links fall silent, and its processes are killed. Unlike in a power cut, what they had not synced survives. " +
+			"A real router may also report the site as unreachable, which ends waits sooner.",
+	},
+	{
+		name: "forget-connections", clause: "when the connections died silently", made: "connections dead", undone: "fault ended",
+		sentence: "all connections between nodes die without an error, as when a firewall forgets them; new ones work",
+		hold:     10 * time.Second, needsInjection: true, late: true, summed: true,
+		model: "The kernel does not see this fault, so its keep-alives and timeouts end no connection. Only the nodes' own checks do.",
+	},
+	{
+		name: "lose-long-packets", clause: "when the leader's long packets vanished", made: "long packets vanish", undone: "healed",
+		sentence: "the leader's packets of more than 1,400 bytes vanish, as behind a tunnel with a wrong MTU",
+		hold:     12 * time.Second, needsInjection: true, elects: true, late: true, summed: true, long: true,
+		model: "A longer write to a connection blocks, with all behind it. A real kernel would buffer it, may join short writes " +
+			"into long packets, and may probe for a smaller MTU. Handshakes pass here, although those of TLS can be long.",
+	},
+	{
+		name: "narrow-leader", clause: "when the leader's link was narrow", made: "link narrow", undone: "wide again",
+		sentence: "the leader sends only 1 Mbit/s on each connection to another node; writes count only if they take less than 250 ms",
+		hold:     30 * time.Second, needsInjection: true, late: true, summed: true, slows: true, long: true, alone: true,
+		model: "Only writes count that took at most 250 ms more than the distances explain. Each connection has the rate to itself, " +
+			"and loses nothing. On a real port all share it, with clients and gossip, and heartbeats get lost, so an election may come first.",
+	},
+	{
+		name: "flap-leader", clause: "while the preferred leader came and went", made: "first cut", undone: "fault ended",
+		sentence: "the node that place-leader names is cut off for 4 s and back for 6 s, three times",
+		takes:    flaps * (flapAway + flapBack), needsInjection: true, elects: true, late: true, summed: true, alone: true,
+		model: "Bytes that were held up arrive as soon as the link is back. Real TCP would wait for its next retransmission, " +
+			"which can take as long again as the cut. Clients reach the node all the time.",
+	},
 }
 
 // How slow the slow faults are. The descriptions above quote these values.
@@ -72,6 +118,12 @@ func FaultText(name string) string {
 	return ""
 }
 
+// Model says where the model of the fault differs from what a kernel and a network would do. It is "" if that does not matter.
+func (f Fault) Model() string { return trialNamed(f.Name).model }
+
+// IsSummed reports whether the fault's figure is the time without writes in all, and not that until the next write.
+func (f Fault) IsSummed() bool { return trialNamed(f.Name).summed }
+
 // Breakable is a Cluster that can suffer faults.
 type Breakable interface {
 	Cluster
@@ -86,12 +138,15 @@ type Breakable interface {
 
 // checkFaults returns an error if one of the faults cannot be injected into a contestant.
 func (c *Config) checkFaults() error {
+	if c.Recovery && c.Work.voters() < 2 {
+		return errors.New("a replica catches up with another, and the group has only one voter: use more nodes")
+	}
 	for _, name := range c.Faults {
 		if FaultText(name) == "" {
 			return fmt.Errorf("no fault %q: expected one of %s", name, strings.Join(FaultNames(), ", "))
 		}
-		if c.Work.Nodes < 3 {
-			return fmt.Errorf("fault %s: the group needs at least 3 nodes to continue without one, and has %d", name, c.Work.Nodes)
+		if c.Work.voters() < 3 && (name != loseSite || c.Work.Layout == nil) {
+			return fmt.Errorf("fault %s: the group needs at least 3 nodes to continue without one, and has %d", name, c.Work.voters())
 		}
 		for _, x := range c.Contestants {
 			if x.Start == nil {
@@ -111,8 +166,8 @@ func (c *Config) checkFaults() error {
 
 // withInjection sets Work.injectable if one of the faults needs it. Other clusters run
 // without support for such faults, because the support costs a little performance.
-func (w Work) withInjection(faults []string) Work {
-	w.injectable = slices.ContainsFunc(faultKinds, func(k faultKind) bool { return k.needsInjection && slices.Contains(faults, k.name) })
+func (w Work) withInjection(trials []trial) Work {
+	w.injectable = slices.ContainsFunc(trials, func(t trial) bool { return t.needsInjection })
 	return w
 }
 
@@ -126,16 +181,16 @@ const (
 	wholeWithin = 30 * time.Second
 )
 
-// fault injects a fault and undoes it while the stage's clients keep working. It returns
-// what the clients saw.
-func (s *stage) fault(ctx context.Context, name string) (FaultRound, error) {
-	kind := faultKinds[slices.Index(FaultNames(), name)]
+// fault injects a fault and undoes it while the given client keeps working. It returns
+// what the client saw.
+func (s *stage) fault(ctx context.Context, kind trial, from Client) (FaultRound, error) {
 	cluster, ok := s.cluster.(Breakable)
 	if !ok {
 		return FaultRound{}, errors.New("this cluster does not support faults")
 	}
-	seen := &observer{Client: s.client, late: kind.late}
-	t := startTraffic(seen, s.keys, Offered{Rate: faultRate}, fmt.Sprintf("%d.%s", s.turn, name))
+	seen := newObserver(from, kind.faultKind, s.keys.work)
+	keys, offered := kind.load(s.keys)
+	t := startTraffic(seen, keys, offered, fmt.Sprintf("%d.%s", s.turn, kind.name()))
 	h, marks, err := kind.make(ctx, cluster, t, seen)
 	if err != nil || ctx.Err() != nil {
 		return FaultRound{}, err
@@ -147,13 +202,34 @@ func (s *stage) fault(ctx context.Context, name string) (FaultRound, error) {
 	}
 	round.FirstWriteS, round.SilenceS = seen.outage(t.began.Add(h.took))
 	if kind.late {
-		round.PauseFromS = seen.pauseFrom.Seconds() // the clients have stopped
+		round.PauseFromS, round.Pauses = seen.pauseFrom.Seconds(), seen.pauses // the clients have stopped
+	}
+	if kind.hold > 0 && kind.undone != "" {
+		round.Outlasted = round.isStoppedAt(round.Marks[1].AtS)
 	}
 	round.Problem = s.cluster.Trouble()
 	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), readBackWithin+opWithin)
 	defer cancel()
 	round.Verdict = t.witness.verdict(late, s.client)
 	return round, nil
+}
+
+// harm begins a clause that the fault's times end.
+func (k *faultKind) harm() string {
+	if k.slows {
+		return k.clause + ", writes were slow for"
+	}
+	return k.clause + ", writes stopped for"
+}
+
+// load returns the load that the fault is measured under. A machine's own commands cannot be made longer.
+func (k *faultKind) load(usual *keyspace) (*keyspace, Offered) {
+	if !k.long || len(usual.commands) > 0 {
+		return usual, Offered{Rate: faultRate}
+	}
+	w := usual.work
+	w.SizeBytes, w.Mix, w.ReadPercent = longBytes, "", 0
+	return newKeyspace(w, nil), Offered{Rate: longRate}
 }
 
 type moment struct {
@@ -163,14 +239,14 @@ type moment struct {
 
 // make runs the whole sequence: wait, inject the fault, hold it, undo it, and wait for the
 // cluster to recover. When it returns, the clients have stopped.
-func (k *faultKind) make(ctx context.Context, c Breakable, t *traffic, seen *observer) (h totals, marks []moment, err error) {
+func (k trial) make(ctx context.Context, c Breakable, t *traffic, seen *observer) (h totals, marks []moment, err error) {
 	defer func() { h = t.stopAfter(ctx, 0) }()
 	for until := time.Now().Add(wholeWithin); !seen.hears() && time.Now().Before(until) && notify.Sleep(ctx, 20*time.Millisecond); {
 	}
 	if !notify.Sleep(ctx, calmBefore) {
 		return h, nil, nil
 	}
-	undo, err := c.Break(ctx, k.name, seen.markFault)
+	undo, err := c.Break(ctx, k.name(), seen.markFault)
 	defer func() {
 		if undo != nil { // returning early: undo the fault, so that the cluster can stop
 			late, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
@@ -179,7 +255,7 @@ func (k *faultKind) make(ctx context.Context, c Breakable, t *traffic, seen *obs
 		}
 	}()
 	if err != nil {
-		return h, nil, fmt.Errorf("%s: %w", k.name, err)
+		return h, nil, fmt.Errorf("%s: %w", k.name(), err)
 	}
 	marks = []moment{{seen.faultAt, k.made}}
 	if k.hold > 0 {
@@ -195,13 +271,13 @@ func (k *faultKind) make(ctx context.Context, c Breakable, t *traffic, seen *obs
 		err := undo(ctx)
 		undo = nil
 		if err != nil {
-			return h, nil, fmt.Errorf("undo %s: %w", k.name, err)
+			return h, nil, fmt.Errorf("undo %s: %w", k.name(), err)
 		}
 	}
 	whole, cancel := context.WithTimeout(ctx, wholeWithin)
 	defer cancel()
 	if err := c.Whole(whole); err != nil {
-		return h, nil, fmt.Errorf("%s: the group did not recover: %w", k.name, err)
+		return h, nil, fmt.Errorf("%s: the group did not recover: %w", k.name(), err)
 	}
 	if k.hold > 0 {
 		marks = append(marks, moment{time.Now(), "all have caught up"})

@@ -1,6 +1,7 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,6 +20,7 @@ type targets struct {
 	*agentCluster
 	leader, follower *dev.Node
 	onFault          func()
+	site             string // the one to lose
 }
 
 type undoFunc = func(context.Context) error
@@ -37,6 +39,12 @@ var agentFaults = map[string]func(*targets, context.Context) (undoFunc, error){
 	"add-remove":      (*targets).replace,
 	"transfer":        (*targets).transfer,
 	"switch-engine":   (*targets).switchEngine,
+
+	loseSite:             (*targets).loseSite,
+	"forget-connections": (*targets).forgetConnections,
+	"lose-long-packets":  (*targets).loseLongPackets,
+	"narrow-leader":      (*targets).narrowLeader,
+	"flap-leader":        (*targets).flapLeader,
 }
 
 // suffers is the value of Contestant.Suffers for Agents.
@@ -53,8 +61,9 @@ func (c *agentCluster) Break(ctx context.Context, fault string, onFault func()) 
 	if err != nil {
 		return nil, err
 	}
-	v.onFault = onFault
-	return agentFaults[fault](v, ctx)
+	t := trialNamed(fault)
+	v.onFault, v.site = onFault, cmp.Or(t.site, c.siteOf(v.leader))
+	return agentFaults[t.faultKind.name](v, ctx)
 }
 
 func (c *agentCluster) targets(ctx context.Context) (*targets, error) {
@@ -67,7 +76,7 @@ func (c *agentCluster) targets(ctx context.Context) (*targets, error) {
 		return nil, err
 	}
 	for _, n := range c.nodes.Nodes {
-		if n != v.leader {
+		if n != v.leader && !c.isStandby(n) {
 			v.follower = n
 		}
 	}
@@ -85,7 +94,7 @@ func (c *agentCluster) Whole(ctx context.Context) error {
 			}
 		}
 		for _, r := range s.GetReplicas() {
-			if r.GetReachable() && r.GetMachine().GetState() == "running" && r.GetSuffrage() == "voter" && r.GetNumber() >= want && want > 0 {
+			if r.GetReachable() && r.GetMachine().GetState() == "running" && c.inItsRole(r) && r.GetNumber() >= want && want > 0 {
 				here++
 			}
 		}
@@ -97,16 +106,25 @@ func (c *agentCluster) Whole(ctx context.Context) error {
 	return err
 }
 
-func (c *agentCluster) start(ctx context.Context, n *dev.Node) error {
-	if err := n.Start(); err != nil {
-		return err
+func (c *agentCluster) start(ctx context.Context, nodes ...*dev.Node) error {
+	for _, n := range nodes {
+		if err := n.Start(); err != nil {
+			return err
+		}
 	}
 	c.away = nil
-	return n.WaitReady(ctx)
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	for _, n := range nodes {
+		if err := n.WaitReady(ctx); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func (v *targets) kill(n *dev.Node) undoFunc {
-	v.away = n
+	v.away = []*dev.Node{n}
 	v.onFault()
 	n.Process().Kill()
 	return func(ctx context.Context) error { return v.agentCluster.start(ctx, n) }
@@ -150,7 +168,7 @@ func (v *targets) fullDisk(context.Context) (undoFunc, error) {
 		}
 		for _, r := range s.GetReplicas() {
 			if r.GetName() == v.leader.Name && r.GetRole() == "stopped" {
-				v.away = v.leader
+				v.away = []*dev.Node{v.leader}
 				v.leader.Process().Kill()
 				return v.agentCluster.start(ctx, v.leader)
 			}
@@ -187,7 +205,7 @@ func (v *targets) restartAll(ctx context.Context) (undoFunc, error) {
 		}
 	}
 	for _, n := range append(order, v.leader) {
-		v.away = n
+		v.away = []*dev.Node{n}
 		if err := n.Process().Stop(ctx); err != nil {
 			return nil, fmt.Errorf("node %s did not stop gracefully: %w", n.Name, err)
 		}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -17,7 +19,8 @@ import (
 // killed or paused.
 func (p InProcess) suffers(fault string, _ Work) string {
 	switch fault {
-	case "cut-leader", "cut-one-way", "slow-network", "transfer", "switch-engine":
+	case "cut-leader", "cut-one-way", "slow-network", "transfer", "switch-engine",
+		"forget-connections", "lose-long-packets", "narrow-leader", "flap-leader":
 		return ""
 	case "slow-disk":
 		if p.Driver.Features.DiskFaults {
@@ -25,7 +28,8 @@ func (p InProcess) suffers(fault string, _ Work) string {
 		}
 		return "it does not support framework.DiskFaults"
 	}
-	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-network, transfer or switch-engine"
+	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-network, " +
+		"transfer, switch-engine, forget-connections, lose-long-packets, narrow-leader or flap-leader"
 }
 
 // Break implements Breakable.
@@ -49,6 +53,9 @@ func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) 
 	if leader == nil {
 		return nil, errors.New("the group has no leader")
 	}
+	if fault == "flap-leader" {
+		return c.flapLeader(ctx, leader, onFault)
+	}
 	onFault()
 	link := c.work.link(fault == "slow-network")
 	switch fault {
@@ -64,15 +71,42 @@ func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) 
 		}
 	case "slow-disk":
 		leader.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS) + slowSync})
+	case "forget-connections":
+		for _, n := range c.nodes {
+			for _, o := range c.others(n) {
+				n.Faults.Forget(o.Info.ID)
+			}
+		}
+	case "lose-long-packets":
+		for _, o := range c.others(leader) {
+			leader.Faults.LimitPackets(o.Info.ID, packetBytesMax)
+		}
+	case "narrow-leader":
+		link.Rate = narrowRate
+		for _, o := range c.others(leader) {
+			o.Faults.Set(leader.Info.ID, link)
+		}
 	case "transfer":
 		return nil, leader.Node.Transfer(ctx, groupName, string(follower.Info.ID))
 	}
 	return func(context.Context) error { c.heal(); return nil }, nil
 }
 
+func (c *localCluster) flapLeader(ctx context.Context, leader *localNode, onFault func()) (undoFunc, error) {
+	if err := leader.Node.PlaceLeader(ctx, groupName, service.LeaderPlace{Node: string(leader.Info.ID)}); err != nil {
+		return nil, err
+	}
+	onFault()
+	cut := c.work.link(false)
+	cut.Cut = streamnet.BothWays
+	err := flap(ctx, func() error { c.links(leader, cut); return nil }, func() error { c.heal(); return nil })
+	return func(ctx context.Context) error { return leader.Node.PlaceLeader(ctx, groupName, service.LeaderPlace{}) }, err
+}
+
 // heal gives all links and disks the work's conditions, without any fault.
 func (c *localCluster) heal() {
 	for _, n := range c.nodes {
+		n.Faults.Clear()
 		c.links(n, c.work.link(false))
 		n.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS)})
 	}
@@ -80,11 +114,13 @@ func (c *localCluster) heal() {
 
 // links sets a fault on all connections of a node.
 func (c *localCluster) links(n *localNode, f streamnet.LinkFault) {
-	for _, o := range c.nodes {
-		if o != n {
-			n.Faults.Set(o.Info.ID, f)
-		}
+	for _, o := range c.others(n) {
+		n.Faults.Set(o.Info.ID, f)
 	}
+}
+
+func (c *localCluster) others(n *localNode) []*localNode {
+	return slices.DeleteFunc(slices.Clone(c.nodes), func(o *localNode) bool { return o == n })
 }
 
 // Whole implements Breakable.

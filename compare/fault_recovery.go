@@ -26,7 +26,7 @@ type recoverable interface {
 // once for each way to catch up.
 func (r *run) recoveries(ctx context.Context, s *stage) error {
 	c, ok := s.cluster.(recoverable)
-	if !r.Recovery || !ok {
+	if !ok {
 		return nil
 	}
 	for _, way := range ways {

@@ -23,6 +23,21 @@ type observer struct {
 	lastWrite time.Time     // latest acknowledgement of a write since the fault
 	pause     time.Duration // the longest time without one
 	pauseFrom time.Duration // its start, counted from the fault
+
+	// Unless they are 0, pauseMin is the shortest pause to record, and a write that takes longer than writeMax does not end one.
+	pauseMin, writeMax time.Duration
+	pauses             []Pause
+}
+
+func newObserver(c Client, k *faultKind, w Work) *observer {
+	o := &observer{Client: c, late: k.late}
+	if k.summed {
+		o.pauseMin = summedPauseMin + w.leeway()
+	}
+	if k.slows {
+		o.writeMax = promptWithin + w.leewayWithLoss()
+	}
+	return o
 }
 
 // Do implements Client.
@@ -38,13 +53,13 @@ func (o *observer) Do(ctx context.Context, op Op) (Answer, error) {
 func (o *observer) answered(began, now time.Time, write bool) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
+	if o.writeMax > 0 && now.Sub(began) > o.writeMax {
+		write = false
+	}
 	if !o.faultAt.IsZero() {
 		o.silence = max(o.silence, now.Sub(o.last))
 		if write && now.After(o.lastWrite) {
-			if d := now.Sub(o.lastWrite); d > o.pause {
-				o.pause, o.pauseFrom = d, o.lastWrite.Sub(o.faultAt)
-			}
-			o.lastWrite = now
+			o.endPause(now)
 		}
 		if write && o.first.IsZero() && !o.placed.IsZero() && began.After(o.placed) {
 			o.first = now
@@ -53,6 +68,18 @@ func (o *observer) answered(began, now time.Time, write bool) {
 	if now.After(o.last) {
 		o.last = now
 	}
+}
+
+// endPause records the time since the last write. The caller holds mu.
+func (o *observer) endPause(now time.Time) {
+	d, from := now.Sub(o.lastWrite), o.lastWrite.Sub(o.faultAt)
+	if d > o.pause {
+		o.pause, o.pauseFrom = d, from
+	}
+	if o.pauseMin > 0 && d >= o.pauseMin {
+		o.pauses = append(o.pauses, Pause{from.Seconds(), (from + d).Seconds()})
+	}
+	o.lastWrite = now
 }
 
 // hears reports whether there was any answer yet.
@@ -84,14 +111,35 @@ func (o *observer) inPlace() {
 func (o *observer) outage(end time.Time) (firstWriteS, silenceS float64) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	firstWriteS = -1
-	if !o.first.IsZero() {
-		firstWriteS = o.first.Sub(o.faultAt).Seconds()
-		if o.late {
-			firstWriteS = o.pause.Seconds()
+	if o.pauseMin > 0 && end.Sub(o.lastWrite) >= o.pauseMin {
+		o.endPause(end) // writes have not come back
+	}
+	switch {
+	case o.first.IsZero():
+		firstWriteS = -1
+	case len(o.pauses) > 0:
+		for _, p := range o.pauses {
+			firstWriteS += p.ToS - p.FromS
 		}
+	case o.late:
+		firstWriteS = o.pause.Seconds()
+	default:
+		firstWriteS = o.first.Sub(o.faultAt).Seconds()
 	}
 	return firstWriteS, max(o.silence, end.Sub(o.last)).Seconds()
+}
+
+// Gaps returns the round's times without writes: its Pauses, or else the one that FirstWriteS measures.
+func (r FaultRound) Gaps() []Pause {
+	if len(r.Pauses) > 0 || r.FirstWriteS < 0 {
+		return r.Pauses
+	}
+	return []Pause{{r.PauseFromS, r.PauseFromS + r.FirstWriteS}}
+}
+
+// isStoppedAt reports whether writes had stopped for a second at a time, and still did. A shorter gap may be chance.
+func (r FaultRound) isStoppedAt(s float64) bool {
+	return slices.ContainsFunc(r.Gaps(), func(p Pause) bool { return p.FromS+1 <= s && s < p.ToS })
 }
 
 // roundOf converts the clients' answers into a FaultRound. faultAfter is the time from the

@@ -2,7 +2,6 @@ package compare
 
 import (
 	"context"
-	"crypto/tls"
 	"fmt"
 	"strconv"
 	"sync/atomic"
@@ -20,12 +19,12 @@ type groupClient struct {
 	retries atomic.Int64
 }
 
-// newGroupClient connects to a group through its nodes' client ports, with TLS unless
-// secure is nil.
-func newGroupClient(group string, addrs []string, secure *tls.Config) (Client, error) {
+// newGroupClient connects to a group through its nodes' client ports.
+func newGroupClient(group string, c client.Config) (Client, error) {
 	g := &groupClient{}
 	var err error
-	g.c, err = client.New(client.Config{Addresses: addrs, TLS: secure, OnRetry: func(*client.Error) { g.retries.Add(1) }})
+	c.OnRetry = func(*client.Error) { g.retries.Add(1) }
+	g.c, err = client.New(c)
 	if err != nil {
 		return nil, err
 	}

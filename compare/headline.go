@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"maps"
+	"math"
 	"slices"
 	"strings"
 
@@ -16,18 +17,18 @@ func Headline(r *Result) string {
 	if len(j.wrong) > 0 {
 		return figure.List(slices.Sorted(maps.Keys(j.wrong))) + " gave its clients wrong answers or lost writes in this test: do not use it before you know why."
 	}
-	parts := slices.DeleteFunc([]string{j.throughputClause(), j.outageClause()}, func(s string) bool { return s == "" })
+	parts := slices.DeleteFunc([]string{j.placesClause(), j.throughputClause(), j.outageClause()}, func(s string) bool { return s == "" })
 	if len(parts) == 0 {
 		return "This comparison has no figures."
 	}
 	text := strings.Join(parts, "; ") + "."
-	if len(parts) == 1 && parts[0] == j.outageClause() {
-		text = strings.ToUpper(text[:1]) + text[1:]
-	}
-	if r.Host.Busy > busyMax {
+	switch {
+	case r.Host.Busy > busyMax:
 		return "On a machine that was busy with other work, " + text
+	case parts[0] == j.throughputClause(): // it begins with an engine's name
+		return text
 	}
-	return text
+	return capital(text)
 }
 
 // throughputClause compares throughput under the greatest load, where the engine is the bottleneck.
@@ -65,7 +66,7 @@ func (j judge) outageClause() string {
 		if longest < j.Work.OutageMinS() {
 			continue
 		}
-		text := fmt.Sprintf("%s, writes stopped for %s", k.clause, own)
+		text := k.harm() + " " + own
 		if equal, _ := j.outageTimes(k.name + EqualTimeouts); equal != "" {
 			text += " (with equal timeouts: " + equal + ")"
 		}
@@ -76,17 +77,51 @@ func (j judge) outageClause() string {
 
 // outageTimes lists how long writes stopped for each engine under a fault, the shortest first.
 func (j judge) outageTimes(fault string) (text string, longest float64) {
-	var entries []entry
-	for _, f := range j.Faults {
-		if seconds, never := f.Outage(); f.Name == fault && never == 0 && len(seconds) > 0 {
-			entries = append(entries, entry{f.Engine, seconds})
-			longest = max(longest, Typical(seconds))
-		}
+	entries := j.outageEntries(fault)
+	for _, e := range entries {
+		longest = max(longest, Typical(e.rounds))
 	}
-	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(Typical(a.rounds), Typical(b.rounds)) })
+	slices.SortStableFunc(entries, lowestFirst)
 	parts := []string{}
 	for _, e := range entries {
 		parts = append(parts, figure.Seconds(Typical(e.rounds))+" with "+e.engine)
 	}
 	return figure.List(parts), longest
+}
+
+// outageEntries returns the times without writes under a fault, for each engine on which writes always went on. The losses
+// of the leader's site count as one fault: each round has their mean.
+func (j judge) outageEntries(fault string) (out []entry) {
+	for _, e := range j.Engines {
+		var places [][]float64
+		rounds := math.MaxInt
+		for _, f := range j.faultsLike(e.Name, fault) {
+			seconds, never := f.Outage()
+			if places, rounds = append(places, seconds), min(rounds, len(seconds)); never > 0 {
+				rounds = 0
+			}
+		}
+		if len(places) == 0 || rounds == 0 {
+			continue
+		}
+		means := make([]float64, rounds)
+		for _, seconds := range places {
+			for i := range means {
+				means[i] += seconds[i] / float64(len(places))
+			}
+		}
+		out = append(out, entry{e.Name, means})
+	}
+	return out
+}
+
+// faultsLike returns an engine's results for a fault in all places where it hit the leader. The name has no site.
+func (j judge) faultsLike(engine, fault string) (out []Fault) {
+	for _, f := range j.Faults {
+		t := trialNamed(f.Name)
+		if f.Engine == engine && strings.Replace(f.Name, t.name(), t.faultKind.name, 1) == fault && j.Work.hitsLeader(t) {
+			out = append(out, f)
+		}
+	}
+	return out
 }

@@ -6,8 +6,10 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -44,9 +46,11 @@ type InProcess struct {
 
 // Contestant returns the engine as a contestant.
 func (p InProcess) Contestant() Contestant {
+	driver, _, _ := strings.Cut(p.Name, ":")
 	return Contestant{
 		Engine: Engine{Name: p.Name, Settings: settingsOf(p.Name, p.Durability, p.Options, p.Timeouts)}, Start: p.start, Suffers: p.suffers,
 		Applies: p.applies, timeouts: timeoutsOf(p.Name, p.Options, p.Timeouts),
+		group: Agents{Driver: driver, Durability: p.Durability, Options: p.Options}.group,
 	}
 }
 
@@ -168,7 +172,9 @@ func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProc
 }
 
 // Client implements Cluster.
-func (c *localCluster) Client() (Client, error) { return newGroupClient(groupName, c.addrs(), c.tls) }
+func (c *localCluster) Client() (Client, error) {
+	return newGroupClient(groupName, client.Config{Addresses: c.addrs(), TLS: c.tls})
+}
 
 func (c *localCluster) addrs() (addrs []string) {
 	for _, n := range c.nodes {

@@ -12,6 +12,10 @@ type Topic string
 const (
 	// Promises: were all answers correct, and no writes lost?
 	Promises Topic = "promises"
+	// Places: the latency for each place of the leader, if the work has a layout.
+	Places Topic = "places"
+	// Losses: what the loss of each site costs, if the work has a layout.
+	Losses Topic = "losses"
 	// Throughput of closed loops.
 	Throughput Topic = "throughput"
 	// Rates: which offered rates did the engines keep up with, and with what latency?
@@ -110,7 +114,7 @@ type judge struct {
 func Judge(r *Result) []Finding {
 	j := judge{r, Wrong(r)}
 	out := []Finding{j.promises()}
-	for _, f := range []func() (Finding, bool){j.throughput, j.rates, j.slowAnswers, j.againstLeast} {
+	for _, f := range []func() (Finding, bool){j.leaderPlaces, j.losses, j.throughput, j.rates, j.slowAnswers, j.againstLeast} {
 		if found, ok := f(); ok {
 			out = append(out, found)
 		}
@@ -143,9 +147,14 @@ type Where struct {
 	Done int64
 }
 
-// Verdicts returns the verdicts of all rounds, loads before faults.
+// Verdicts returns the verdicts of all rounds: of placements, loads and faults.
 func Verdicts(r *Result) []Where {
 	var out []Where
+	for _, p := range r.Placements {
+		for _, round := range p.Rounds {
+			out = append(out, Where{round.Verdict, p.Engine, p.At(), round.Done})
+		}
+	}
 	for _, l := range r.Loads {
 		for _, round := range l.Rounds {
 			out = append(out, Where{round.Verdict, l.Engine, l.At(), round.Done})

@@ -13,18 +13,34 @@ import (
 // least returns the least possible latency of a write and of a read on an engine. Both are 0
 // if the work has neither a round trip nor a sync of its own.
 func least(w Work, h Host, e Engine) (writeUS, readUS float64) {
+	if w.Layout != nil {
+		return leastFrom(w, h, e, w.Layout.home(), w.Layout.home())
+	}
 	if w.RTTus == 0 && w.SyncUS == 0 {
 		return 0, 0
-	}
-	writeUS = w.RTTus
-	if e.Settings["durability"] != "memory" {
-		writeUS += w.SyncUS + h.FastestSyncUS
 	}
 	if w.ReadLevel == "linearizable" { // a weaker read asks no other node
 		readUS = w.RTTus
 	}
-	return writeUS, readUS
+	return w.RTTus + leastSyncUS(w, h, e), readUS
 }
+
+// leastFrom is least for a layout, with the leader and the client in the given sites.
+func leastFrom(w Work, h Host, e Engine, leader, client string) (writeUS, readUS float64) {
+	if w.hasReads() {
+		readUS = w.Layout.leastReadUS(leader, client, w.ReadLevel)
+	}
+	return w.Layout.leastWriteUS(leader, client) + leastSyncUS(w, h, e), readUS
+}
+
+func leastSyncUS(w Work, h Host, e Engine) float64 {
+	if e.inMemory() {
+		return 0
+	}
+	return w.SyncUS + h.FastestSyncUS
+}
+
+func (e Engine) inMemory() bool { return e.Settings["durability"] == "memory" }
 
 // Excess compares the latency of one kind of operation, on one engine under one load, with
 // the least that is possible.
@@ -44,6 +60,14 @@ func (e Excess) Times(us float64) string {
 		return strconv.FormatFloat(x, 'f', 2, 64)
 	}
 	return figure.Short(us / e.LeastUS)
+}
+
+// Show formats one of the latencies, or a dash if no such operation was answered.
+func (e Excess) Show(us float64) string {
+	if e.P50us == 0 {
+		return "-"
+	}
+	return figure.Micros(us)
 }
 
 // Excesses returns an Excess for each load and kind of operation that has a least possible

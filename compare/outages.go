@@ -1,7 +1,6 @@
 package compare
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"strings"
@@ -24,6 +23,16 @@ func (f Fault) Outage() (seconds []float64, never int) {
 		}
 	}
 	return seconds, never
+}
+
+// Outlasted returns the number of rounds in which writes did not go on while the fault lasted.
+func (f Fault) Outlasted() (rounds int) {
+	for _, r := range f.Rounds {
+		if r.Outlasted || r.FirstWriteS < 0 {
+			rounds++
+		}
+	}
+	return rounds
 }
 
 // Kept returns the lowest throughput of each round, as a share of the throughput before the
@@ -49,7 +58,7 @@ func (j judge) outages() []Finding {
 func (j judge) outage(name string) Finding {
 	out := Finding{Topic: Outages, Name: name}
 	var entries []entry
-	var kept, dead []string
+	var kept, dead, outlasted []string
 	longest := 0.0
 	for _, f := range j.Faults {
 		if f.Name != name || j.wrong[f.Engine] || len(f.Rounds) == 0 {
@@ -59,6 +68,9 @@ func (j judge) outage(name string) Finding {
 		if never > 0 {
 			dead = append(dead, fmt.Sprintf("%s acknowledged no write after the fault in %d of %s", f.Engine, never, plural(len(f.Rounds), "round")))
 			continue
+		}
+		if n := f.Outlasted(); n > 0 {
+			outlasted = append(outlasted, fmt.Sprintf("on %s in %d of %s", f.Engine, n, plural(len(f.Rounds), "round")))
 		}
 		entries = append(entries, entry{f.Engine, seconds})
 		kept = append(kept, fmt.Sprintf("%s %s", f.Engine, figure.Percent(Typical(f.Kept()))))
@@ -73,8 +85,13 @@ func (j judge) outage(name string) Finding {
 	case len(entries) == 0:
 	case longest < j.Work.OutageMinS():
 		out.Text = fmt.Sprintf("No engine stops: the next write is acknowledged within %s. Lowest throughput, compared with before the fault: %s.", figure.Seconds(longest), figure.List(kept))
+	case trialNamed(name).summed:
+		out.Text = inOrder("is without writes ", "for ", entries, out.Standings)
 	default:
-		out.Text = inOrder("acknowledges writes again ", entries, out.Standings)
+		out.Text = inOrder("acknowledges writes again ", "after ", entries, out.Standings)
+	}
+	if len(outlasted) > 0 {
+		out.Text += " Writes went on only when the fault was ended " + figure.List(outlasted) + "."
 	}
 	if len(dead) > 0 {
 		out.Text = strings.TrimSpace(figure.List(dead) + ". " + out.Text)
@@ -84,11 +101,11 @@ func (j judge) outage(name string) Finding {
 
 // inOrder lists the engines' times, the shortest first: "vsr VERB after 0.3 s, raft after
 // 1.4 s".
-func inOrder(verb string, entries []entry, standings []Standing) string {
-	slices.SortStableFunc(entries, func(a, b entry) int { return cmp.Compare(Typical(a.rounds), Typical(b.rounds)) })
+func inOrder(verb, preposition string, entries []entry, standings []Standing) string {
+	slices.SortStableFunc(entries, lowestFirst)
 	var parts []string
 	for _, e := range entries {
-		parts = append(parts, e.engine+" "+verb+"after "+figure.Seconds(Typical(e.rounds)))
+		parts = append(parts, e.engine+" "+verb+preposition+figure.Seconds(Typical(e.rounds)))
 		verb = ""
 	}
 	text := strings.Join(parts, ", ")

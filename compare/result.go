@@ -24,9 +24,13 @@ type Result struct {
 	Loads      []Load     `json:"loads"`
 	Faults     []Fault    `json:"faults,omitempty"`
 	Recoveries []Recovery `json:"recoveries,omitempty"`
+	// Placements has one element for each engine and each place of the leader, if Work has a Layout.
+	Placements []Placement `json:"placements,omitempty"`
 	// Problems are reasons to doubt the figures: the run was interrupted, a node stopped
 	// unexpectedly, or other programs kept the computer busy.
 	Problems []string `json:"problems,omitempty"`
+	// Recommendation is what [Recommend] concluded from the rest, for programs that read only the JSON.
+	Recommendation *Recommendation `json:"recommendation,omitempty"`
 }
 
 // Host is the computer that everything ran on.
@@ -75,6 +79,8 @@ type Work struct {
 	RTTus       float64 `json:"rtt_us,omitempty"`
 	LossPercent float64 `json:"loss_percent,omitempty"`
 	SyncUS      float64 `json:"sync_us,omitempty"`
+	// Layout puts nodes and clients into sites. It replaces RTTus, and decides Nodes.
+	Layout *Layout `json:"layout,omitempty"`
 	// TLS secures the connections between nodes, and those of clients.
 	TLS bool `json:"tls,omitempty"`
 	// Arrivals is [Random] if the operations of open loops start at random times. It is empty
@@ -95,6 +101,8 @@ type Engine struct {
 	// Outside is true if the engine was already running outside this program, for example as
 	// an etcd cluster.
 	Outside bool `json:"outside,omitempty"`
+	// Group is the block of a node's configuration that makes the measured group. It is "" if there is none.
+	Group string `json:"group,omitempty"`
 }
 
 // Load is one engine under one offered load, over several rounds.
@@ -109,7 +117,7 @@ type Load struct {
 	Rounds  []Round `json:"rounds"`
 	// LeastWriteUS and LeastReadUS are the least possible latencies: one round trip and one
 	// sync for a write, and one round trip for a linearizable read. They are absent unless
-	// Work has a round trip or a sync.
+	// Work has a round trip, a layout or a sync.
 	LeastWriteUS float64 `json:"least_write_us,omitempty"`
 	LeastReadUS  float64 `json:"least_read_us,omitempty"`
 }
@@ -140,6 +148,33 @@ type Round struct {
 	Verdict Verdict  `json:"verdict"`
 	// Problem is the reason not to trust this round's figures, if there is one.
 	Problem string `json:"problem,omitempty"`
+}
+
+// Placement is one engine with its leader in one site of a Layout, over several rounds. The load is light and fixed.
+type Placement struct {
+	Engine string           `json:"engine"`
+	Leader string           `json:"leader"`
+	Rounds []PlacementRound `json:"rounds"`
+}
+
+// PlacementRound is one run with clients in all their sites at once. Fields that Round has too mean the same.
+type PlacementRound struct {
+	BeganS  float64          `json:"began_s"`
+	Done    int64            `json:"done"`
+	Errors  map[string]int64 `json:"errors,omitempty"`
+	From    []SiteLatency    `json:"from"`
+	Verdict Verdict          `json:"verdict"`
+	Problem string           `json:"problem,omitempty"`
+}
+
+// SiteLatency is what the clients of one site measured, and the least that the layout allows them.
+type SiteLatency struct {
+	Site string `json:"site"`
+	// Writes and Reads are absent if no such operation was answered.
+	Writes       *Latency `json:"writes,omitempty"`
+	Reads        *Latency `json:"reads,omitempty"`
+	LeastWriteUS float64  `json:"least_write_us"`
+	LeastReadUS  float64  `json:"least_read_us"`
 }
 
 // Latency describes all answered operations, as the clients measured them.
@@ -197,8 +232,8 @@ func (v Verdict) Good() bool { return v.Linearizable == "yes" && v.Lost == 0 && 
 // Fault is one engine under load during one kind of fault.
 type Fault struct {
 	Engine string `json:"engine"`
-	// Name is the fault's name in --fault. [EqualTimeouts] is appended if all engines had
-	// the same timeouts instead of their own.
+	// Name is the fault's name in --fault. On a Layout, a space and the site follow "lose-site".
+	// [EqualTimeouts] is appended if all engines had the same timeouts instead of their own.
 	Name   string       `json:"name"`
 	Rounds []FaultRound `json:"rounds"`
 }
@@ -213,9 +248,13 @@ type FaultRound struct {
 	// FirstWriteS is the time at which the first write after the fault was acknowledged. It
 	// is negative if no write was acknowledged.
 	// For the fault switch-engine, it is the longest time between two acknowledged writes, which
-	// begins at PauseFromS.
+	// begins at PauseFromS. If the round has Pauses, it is their sum.
 	FirstWriteS float64 `json:"first_write_s"`
 	PauseFromS  float64 `json:"pause_from_s,omitempty"`
+	// Pauses are the times without writes, for the faults that can stop them late or repeatedly.
+	Pauses []Pause `json:"pauses,omitempty"`
+	// Outlasted is true if writes went on only after the fault was ended. A longer fault may then stop them for longer.
+	Outlasted bool `json:"outlasted,omitempty"`
 	// SilenceS is the longest time without any answer.
 	SilenceS float64 `json:"silence_s"`
 	// Dip is the greatest drop in throughput, as a share of the throughput before the fault.
@@ -227,6 +266,12 @@ type FaultRound struct {
 	Retries int64            `json:"retries"`
 	Verdict Verdict          `json:"verdict"`
 	Problem string           `json:"problem,omitempty"`
+}
+
+// Pause is a time without acknowledged writes.
+type Pause struct {
+	FromS float64 `json:"from_s"`
+	ToS   float64 `json:"to_s"`
 }
 
 // Tick counts the answers within a short time.

@@ -56,8 +56,11 @@ func (o Offered) String() string { return Load{Clients: o.Clients, Rate: o.Rate}
 // load runs one load for one round and checks the clients' history.
 func (r *run) load(ctx context.Context, s *stage, o Offered) error {
 	r.doing("%s: %s", s.engine, o)
+	if err := s.goHome(ctx); err != nil {
+		return err
+	}
 	length := time.Duration(r.Work.RoundS * float64(time.Second))
-	startTraffic(s.client, s.keys, o, fmt.Sprintf("w%d.%s", s.turn, o)).stopAfter(ctx, min(length/5, time.Second/2)) // warm-up
+	startTraffic(s.client, s.keys, o, fmt.Sprintf("w%d.%s", s.turn, o)).stopAfter(ctx, r.Work.warmUp())
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -93,20 +96,11 @@ func (r *run) load(ctx context.Context, s *stage, o Offered) error {
 	load := r.loadOf(s.engine, o)
 	load.Rounds = append(load.Rounds, round)
 	r.found("%s: %s: %s", s.engine, o, round.brief())
-	r.done += r.step()
+	r.advance(r.Work.loadTakes())
 	if round.Problem != "" {
 		return errors.New("the rest of this turn was skipped")
 	}
 	return nil
-}
-
-// step is roughly the share of an engine's turn that one load or one fault takes.
-func (r *run) step() float64 {
-	steps := len(r.Loads) + len(r.Faults)
-	if r.Auto {
-		steps += autoSteps
-	}
-	return 1 / float64(steps+1)
 }
 
 // stopAfter stops the load after d, or earlier if ctx ends.
@@ -117,7 +111,7 @@ func (t *traffic) stopAfter(ctx context.Context, d time.Duration) totals {
 
 // fillKeys writes every key once if the workload has reads.
 func (s *stage) fillKeys(ctx context.Context) error {
-	if s.keys.work.ReadPercent == 0 || len(s.keys.commands) > 0 {
+	if !s.keys.work.hasReads() {
 		return nil
 	}
 	return s.write(ctx, int64(s.keys.work.Keys))

@@ -20,7 +20,7 @@ type Config struct {
 	// Work's zero fields take defaults: the bundled key-value machine, 3 nodes, 10,000 keys
 	// chosen uniformly, values of 256 bytes, writes only, 3 rounds of 5 s.
 	Work Work
-	// Loads are offered in this order; the default is 1 and 64 clients. Auto adds open
+	// Loads are offered in this order; the default is 1 and 64 clients, and none on a layout. Auto adds open
 	// loops whose rate starts at AutoFrom and doubles until the engine cannot keep up.
 	Loads []Offered
 	Auto  bool
@@ -80,7 +80,7 @@ func (c *Config) fill() (err error) {
 		}
 		seen[x.Name] = true
 	}
-	if len(c.Loads) == 0 && !c.Auto && len(c.Faults) == 0 && !c.Recovery {
+	if len(c.Loads) == 0 && !c.Auto && len(c.Faults) == 0 && !c.Recovery && c.Work.Layout == nil {
 		c.Loads = []Offered{{Clients: 1}, {Clients: 64}}
 	}
 	for _, o := range c.Loads {
@@ -138,8 +138,13 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 		Format: Format, Started: time.Now(), Command: c.Command, Work: c.Work, Loads: []Load{},
 	}}
 	for _, x := range c.Contestants {
+		if x.group != nil {
+			x.Group = x.group(c.Work)
+		}
 		r.result.Engines = append(r.result.Engines, x.Engine)
 	}
+	r.total = c.takes()
+	r.found("%s", c.announcement())
 	r.doing("looking at this machine")
 	if r.result.Host, err = describeHost(ctx, dir); err != nil {
 		return nil, err
@@ -164,6 +169,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 		r.problem("the comparison was interrupted: some rounds are missing")
 	}
 	r.result.TookS = time.Since(r.result.Started).Seconds()
+	r.result.Recommendation = new(Recommend(r.result))
 	return r.result, nil
 }
 
@@ -173,7 +179,8 @@ type run struct {
 	result *Result
 	// saturated maps an engine to the first rate that it could not keep up with.
 	saturated map[string]float64
-	done      float64 // finished turns, for the progress line; a part of a turn counts as a fraction
+	// done and total are the predicted times of the finished steps and of all, for the progress line.
+	done, total time.Duration
 }
 
 func (r *run) doing(format string, args ...any) { r.tell(false, format, args...) }
@@ -181,7 +188,7 @@ func (r *run) found(format string, args ...any) { r.tell(true, format, args...) 
 
 func (r *run) tell(found bool, format string, args ...any) {
 	if r.Progress != nil {
-		r.Progress(Progress{r.done / float64(r.Work.Repeats*len(r.Contestants)), fmt.Sprintf(format, args...), found})
+		r.Progress(Progress{float64(r.done) / float64(r.total), fmt.Sprintf(format, args...), found})
 	}
 }
 
@@ -207,7 +214,7 @@ func (r *run) turns(ctx context.Context) error {
 			}
 			began := r.done
 			err := r.turn(ctx, x, turn)
-			r.done = began + 1
+			r.done = began + r.turnTakes(x)
 			if err == nil || ctx.Err() != nil {
 				continue
 			}
@@ -222,38 +229,33 @@ func (r *run) turns(ctx context.Context) error {
 }
 
 func (r *run) hasResults() bool {
-	return len(r.result.Loads)+len(r.result.Faults)+len(r.result.Recoveries) > 0
+	return len(r.result.Loads)+len(r.result.Faults)+len(r.result.Recoveries)+len(r.result.Placements) > 0
 }
 
-// turn runs all loads on a new cluster of an engine, and then the faults. Network and disk
-// faults get a second cluster, because the support for them costs a little performance.
+// turn runs all batches of an engine, each on a new cluster.
 func (r *run) turn(ctx context.Context, x Contestant, turn int) error {
-	forFaults := r.Work.withInjection(r.Faults)
-	separate := forFaults.injectable && !r.Work.Modelled() && (len(r.Loads) > 0 || r.Auto)
-	first := r.Work
-	if !separate {
-		first = forFaults
-	}
-	err := r.withCluster(ctx, x, turn, first, func(s *stage) error {
-		if err := r.loads(ctx, s); err != nil || separate {
+	for _, b := range r.batches(x) {
+		if err := r.withCluster(ctx, x, turn, b.work, func(s *stage) error { return r.batch(ctx, s, b) }); err != nil || ctx.Err() != nil {
 			return err
 		}
-		return r.faultsAndRecoveries(ctx, s)
-	})
-	if err == nil && separate && ctx.Err() == nil {
-		err = r.withCluster(ctx, x, turn, forFaults, func(s *stage) error { return r.faultsAndRecoveries(ctx, s) })
 	}
-	again := r.againWithEqualTimeouts(x)
-	if err != nil || len(again) == 0 || ctx.Err() != nil {
-		return err
-	}
-	equal := r.Work.withInjection(again)
-	equal.equalTimeouts = true
-	return r.withCluster(ctx, x, turn, equal, func(s *stage) error { return r.faults(ctx, s, again, EqualTimeouts) })
+	return nil
 }
 
-func (r *run) faultsAndRecoveries(ctx context.Context, s *stage) error {
-	if err := r.faults(ctx, s, r.Faults, ""); err != nil || ctx.Err() != nil {
+func (r *run) batch(ctx context.Context, s *stage, b batch) error {
+	if b.loads {
+		if err := r.placements(ctx, s); err != nil || ctx.Err() != nil {
+			return err
+		}
+		if err := r.loads(ctx, s); err != nil || ctx.Err() != nil {
+			return err
+		}
+	}
+	suffix := ""
+	if b.work.equalTimeouts {
+		suffix = EqualTimeouts
+	}
+	if err := r.faults(ctx, s, b.trials, suffix); err != nil || ctx.Err() != nil || !b.recoveries {
 		return err
 	}
 	return r.recoveries(ctx, s)
@@ -264,6 +266,7 @@ type stage struct {
 	engine  string
 	turn    int
 	cluster Cluster
+	sites   sited // the same cluster; nil without a layout
 	client  Client
 	keys    *keyspace
 }
@@ -290,9 +293,19 @@ func (r *run) withCluster(ctx context.Context, x Contestant, turn int, w Work, f
 	}
 	defer to.Close()
 	s := &stage{engine: x.Name, turn: turn, cluster: cluster, client: to, keys: newKeyspace(r.Work, r.Commands)}
+	if w.Layout != nil {
+		var ok bool
+		if s.sites, ok = cluster.(sited); !ok {
+			return errors.New("this cluster does not support a layout")
+		}
+	}
+	if err := s.goHome(ctx); err != nil {
+		return err
+	}
 	if err := s.fillKeys(ctx); err != nil {
 		return fmt.Errorf("write the keys that the workload reads: %w", err)
 	}
+	r.advance(w.startTakes())
 	return f(s)
 }
 

@@ -45,6 +45,15 @@ var excessColumns = []column[Excess]{
 	{"÷ least", 9, func(e Excess) string { return e.Times(e.P99us) }},
 }
 
+var reachColumns = []column[Reach]{
+	{"write p50", 12, func(x Reach) string { return x.Write.Show(x.Write.P50us) }},
+	{"p99", 9, func(x Reach) string { return x.Write.Show(x.Write.P99us) }},
+	{"least", 9, func(x Reach) string { return x.Write.Show(x.Write.LeastUS) }},
+	{"read p50", 14, func(x Reach) string { return x.Read.Show(x.Read.P50us) }},
+	{"p99", 9, func(x Reach) string { return x.Read.Show(x.Read.P99us) }},
+	{"least", 9, func(x Reach) string { return x.Read.Show(x.Read.LeastUS) }},
+}
+
 var faultColumns = []column[Fault]{
 	{"next write", 13, func(f Fault) string {
 		seconds, never := f.Outage()
@@ -70,7 +79,7 @@ var faultColumns = []column[Fault]{
 
 // Table prints the result for a terminal of 100 columns: the headline, the tables, and one
 // sentence for each topic. If baseline is not nil, Table also prints what has changed since
-// the baseline.
+// the baseline. It ends with the recommendation.
 func Table(w io.Writer, r, baseline *Result) error {
 	t := &table{}
 	t.paragraph(Headline(r))
@@ -78,6 +87,7 @@ func Table(w io.Writer, r, baseline *Result) error {
 		t.paragraph("Conditions: " + strings.Join(all, ", ") + ".")
 	}
 	t.text.WriteString("\n")
+	addRows(t, reachColumns, Reaches(r), func(x Reach) (string, string) { return x.Title(), x.Engine }, func(Reach) []Share { return nil })
 	loads := slices.Clone(r.Loads)
 	slices.SortStableFunc(loads, func(a, b Load) int {
 		return cmp.Or(cmp.Compare(a.Rate, b.Rate), cmp.Compare(a.Clients, b.Clients), position(r, a.Engine)-position(r, b.Engine))
@@ -95,6 +105,11 @@ func Table(w io.Writer, r, baseline *Result) error {
 		}
 		t.paragraph(f.Text)
 	}
+	for _, k := range faultKinds {
+		if k.model != "" && slices.ContainsFunc(r.Faults, func(f Fault) bool { return trialNamed(f.Name).faultKind.name == k.name }) {
+			t.paragraph("Note: " + k.name + " is a model. " + k.model)
+		}
+	}
 	if baseline != nil {
 		caution, err := Baseline(baseline, r)
 		if err != nil {
@@ -110,6 +125,7 @@ func Table(w io.Writer, r, baseline *Result) error {
 			t.paragraph(fmt.Sprintf("Note: %s, recovery by %s: %s.", x.Engine, x.Way, x.Problem))
 		}
 	}
+	t.recommendation(Recommend(r))
 	_, err := io.WriteString(w, t.text.String())
 	return err
 }

@@ -50,24 +50,35 @@ type traffic struct {
 // startTraffic starts the clients. The last argument becomes a part of the names of the
 // witness's keys, so that each round uses new keys.
 func startTraffic(to Client, keys *keyspace, o Offered, id string) *traffic {
-	t := &traffic{to: to, keys: keys, offered: o, began: time.Now()}
+	t := newTraffic(to, keys, o, id)
+	t.start(newWitness(id, t.workers(), keys))
+	return t
+}
+
+// newTraffic returns clients that have not started. The seed decides their arrivals.
+func newTraffic(to Client, keys *keyspace, o Offered, seed string) *traffic {
+	t := &traffic{to: to, keys: keys, offered: o}
 	if o.Rate > 0 {
-		t.starts = newSchedule(o.Rate, keys.work.Arrivals, id)
+		t.starts = newSchedule(o.Rate, keys.work.Arrivals, seed)
 	}
-	t.witness = newWitness(id, t.workers(), keys)
 	t.ends, t.cut = context.WithCancel(context.Background())
 	for i := range t.tallies {
 		t.tallies[i] = newTally()
 	}
+	return t
+}
+
+// start starts the clients. Other traffic may have the same witness.
+func (t *traffic) start(w *witness) {
+	t.witness, t.began = w, time.Now()
 	for i := range t.workers() {
-		c := &caller{t: t, id: i, draws: keys.client(i), tally: t.tallies[i%shards], probes: newPacer(i, t.workers())}
-		if o.Rate > 0 {
+		c := &caller{t: t, id: i, draws: t.keys.client(i), tally: t.tallies[i%shards], probes: newPacer(i, t.workers())}
+		if t.offered.Rate > 0 {
 			t.all.Go(c.openLoop)
 		} else {
 			t.all.Go(c.closedLoop)
 		}
 	}
-	return t
 }
 
 // workers returns the number of workers. In an open loop, each operation in flight needs a

@@ -2,22 +2,23 @@ package compare
 
 import "context"
 
-// faults injects the named faults one after the other into the given cluster. In the results, the
+// faults injects the faults one after the other into the given cluster. In the results, the
 // given suffix is appended to each name.
-func (r *run) faults(ctx context.Context, s *stage, names []string, suffix string) error {
-	for _, name := range names {
+func (r *run) faults(ctx context.Context, s *stage, trials []trial, suffix string) error {
+	for _, t := range trials {
 		if ctx.Err() != nil {
 			return nil
 		}
-		r.doing("%s: %s", s.engine, name+suffix)
-		round, err := s.fault(ctx, name)
+		name := t.name() + suffix
+		r.doing("%s: %s", s.engine, name)
+		round, err := s.try(ctx, t)
 		if err != nil || ctx.Err() != nil {
 			return err
 		}
-		f := r.faultOf(s.engine, name+suffix)
+		f := r.faultOf(s.engine, name)
 		f.Rounds = append(f.Rounds, round)
-		r.found("%s: %s: %s", s.engine, name+suffix, round.brief())
-		r.done += r.step()
+		r.found("%s: %s: %s", s.engine, name, round.brief())
+		r.advance(r.Work.trialTakes(t))
 	}
 	return nil
 }

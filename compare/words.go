@@ -17,6 +17,12 @@ func (r *FaultRound) brief() string {
 	if r.FirstWriteS >= 0 {
 		text = "next write after " + figure.Seconds(r.FirstWriteS)
 	}
+	if len(r.Pauses) > 0 {
+		text = "no writes for " + figure.Seconds(r.FirstWriteS)
+	}
+	if r.Outlasted {
+		text += ", until the fault was ended"
+	}
 	return text + r.Verdict.warning()
 }
 

@@ -54,6 +54,10 @@ func (w Work) check() (Work, error) {
 			return w, err
 		}
 	}
+	w, err := w.withLayout()
+	if err != nil {
+		return w, err
+	}
 	_, level := levels[w.ReadLevel]
 	w.Machine, w.Distribution, w.ReadLevel = cmp.Or(w.Machine, "builtin:kv"), cmp.Or(w.Distribution, Uniform), cmp.Or(w.ReadLevel, "linearizable")
 	w.Nodes, w.SizeBytes, w.Keys = cmp.Or(w.Nodes, 3), cmp.Or(w.SizeBytes, 256), cmp.Or(w.Keys, 10_000)
@@ -70,14 +74,17 @@ func (w Work) check() (Work, error) {
 	case w.Nodes < 1 || w.Keys < 1 || w.Keys > 10_000_000 || w.Repeats < 1 || w.RoundS < 0.1:
 		return w, fmt.Errorf("%d nodes, %d keys, %d rounds of %g s: expected 1 or more, 1 to 10000000, 1 or more of at least 0.1 s", w.Nodes, w.Keys, w.Repeats, w.RoundS)
 	}
-	if w.ReadPercent == 0 {
-		w.ReadLevel = "" // there are no reads
+	if !w.hasReads() {
+		w.ReadLevel = ""
 	}
 	if w.Arrivals == Steady {
 		w.Arrivals = ""
 	}
 	return w, w.checkConditions()
 }
+
+// hasReads reports whether any load reads. That of a Placement always does, unless it has a machine's own commands.
+func (w Work) hasReads() bool { return w.Commands == 0 && (w.ReadPercent > 0 || w.Layout != nil) }
 
 // withCommands adapts the description of the work to a machine's own commands.
 func (w Work) withCommands(commands [][]byte) Work {

@@ -21,6 +21,8 @@ lost or wrong answers.
 
 --rtt, --loss, --sync and --tls put the nodes on a model of your network and disks,
 without root. The report then shows latency against the least that is possible there.
+--sites gives your own layout: the report has the latency from each site for each place
+of the leader, and what the loss of each site costs.
 
 An engine can have variants (raft:stock, raft:wal, raft:boltdb, raft:packed, vsr:disk,
 vsr:memory) and options of its group, joined by +: raft:boltdb+heartbeat=200ms+election=200ms.
@@ -33,6 +35,7 @@ const compareExamples = `  diarchy compare
   diarchy compare --engines raft,vsr --clients 1,64,512 --fault kill-leader --out report
   diarchy compare --rate auto --reads 50 --out report
   diarchy compare --rtt 20ms --loss 0.1% --sync 1ms --tls --rate 300 --arrivals random
+  diarchy compare --sites east=2,west=2,small=1 --rtt east-west=12ms,east-small=40ms,west-small=35ms --fault lose-site
   diarchy compare --engines vsr --machine plugin:./orders --baseline before/report.json`
 
 // compareFlags has the flags that all comparison programs share, and those that only
@@ -63,6 +66,7 @@ func compareCommand(io stdio) *cobra.Command {
 	}
 	fs := cmd.Flags()
 	f.Add(fs, engineNames())
+	f.AddLayout(fs)
 	fs.Lookup("engines").Usage = "engines to compare, with variants such as raft:boltdb and vsr:memory"
 	fs.StringSliceVar(&f.etcd, "etcd", nil, "also compare a running etcd: host:port of all its members, without TLS")
 	fs.StringVar(&f.machine, "machine", "builtin:kv", "state machine: builtin:kv, plugin:kv (the same in its own process), or plugin:PATH for your own")
@@ -86,8 +90,12 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 	if f.Recovery && f.inProcess {
 		return usagef("--recovery restarts node processes: leave --in-process out")
 	}
-	if len(f.etcd) > 0 && (f.Work.Modelled() || f.Work.TLS) {
-		return usagef("--rtt, --loss, --sync and --tls do not reach a running etcd, so the comparison would be unfair: leave them or --etcd out")
+	sites := cmd.Flags().Changed("sites")
+	if sites && f.inProcess {
+		return usagef("--sites needs node processes: leave --in-process out")
+	}
+	if len(f.etcd) > 0 && (sites || f.Work.Modelled() || f.Work.TLS) {
+		return usagef("--sites, --rtt, --loss, --sync and --tls do not reach a running etcd, so the comparison would be unfair: leave them or --etcd out")
 	}
 	f.Work.Processes = !f.inProcess
 	if err := f.Fill(); err != nil {

@@ -44,6 +44,7 @@ type Flags struct {
 	round         time.Duration
 	ownTimeouts   bool
 	out, baseline string
+	layout        layoutFlags
 }
 
 // Add defines the flags. By default, --engines has all the given names.
@@ -61,7 +62,7 @@ func (f *Flags) Add(fs *pflag.FlagSet, engines []string) {
 	fs.IntVar(&w.Keys, "keys", 10_000, "number of keys")
 	fs.StringVar(&w.Distribution, "distribution", compare.Uniform, "how keys are chosen: "+strings.Join(compare.Distributions(), ", "))
 	fs.StringVar(&w.Mix, "mix", "", "use a YCSB workload, a to f, instead of --reads and --distribution")
-	addConditions(fs, w)
+	addConditions(fs, w, &f.layout)
 	fs.DurationVar(&f.round, "duration", 5*time.Second, "length of one round")
 	fs.IntVar(&w.Repeats, "repeat", 3, "number of rounds of each load; use 3 or more for useful results")
 	fs.StringSliceVar(&f.Faults, "fault", nil, "also inject these faults under load: "+strings.Join(compare.FaultNames(), ", "))
@@ -83,6 +84,9 @@ func (f *Flags) Fill() (err error) {
 	if f.round <= 0 {
 		return usagef("--duration %s: expected more than 0, such as 5s", f.round)
 	}
+	if err := f.fillLayout(); err != nil {
+		return err
+	}
 	f.Work.RoundS, f.EqualTimeouts = f.round.Seconds(), !f.ownTimeouts
 	for _, n := range f.clients {
 		f.Loads = append(f.Loads, compare.Offered{Clients: n})
@@ -98,7 +102,7 @@ func (f *Flags) Fill() (err error) {
 		}
 		f.Loads = append(f.Loads, compare.Offered{Rate: rate})
 	}
-	if len(f.Loads) == 0 && !f.Auto {
+	if len(f.Loads) == 0 && !f.Auto && f.Work.Layout == nil {
 		f.Loads = []compare.Offered{{Clients: 1}, {Clients: 64}}
 	}
 	if f.baseline != "" {

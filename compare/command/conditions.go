@@ -12,8 +12,8 @@ import (
 
 // addConditions defines the flags for the network, the disks, TLS and the arrivals. Package
 // compare checks their ranges.
-func addConditions(fs *pflag.FlagSet, w *compare.Work) {
-	fs.Var((*micros)(&w.RTTus), "rtt", "round trip between any two nodes, such as 20ms; clients are beside the nodes")
+func addConditions(fs *pflag.FlagSet, w *compare.Work, layout *layoutFlags) {
+	fs.Var(roundTrips{(*micros)(&w.RTTus), layout}, "rtt", "round trip between any two nodes, such as 20ms; clients are beside the nodes")
 	fs.Var((*percent)(&w.LossPercent), "loss", "share of the packets between nodes that are lost and sent again, such as 0.5%")
 	fs.Var((*micros)(&w.SyncUS), "sync", "time to add to each sync of a node's disk, such as 1ms")
 	fs.BoolVar(&w.TLS, "tls", false, "use TLS between nodes and for clients, with certificates made for this comparison")

@@ -68,20 +68,21 @@ func (t timeline) before() float64 {
 	return sum / max(n, 1)
 }
 
-// gap returns the time without writes, or zeros if it was too short to count.
-func (t timeline) gap() (from, to float64) {
+// gaps returns the times without writes that are long enough to count.
+func (t timeline) gaps() []compare.Pause {
 	switch {
 	case t.FirstWriteS < 0:
-		return 0, t.Timeline[len(t.Timeline)-1].AtS
+		return []compare.Pause{{ToS: t.Timeline[len(t.Timeline)-1].AtS}}
 	case t.FirstWriteS < t.outageMinS:
-		return 0, 0
+		return nil
 	}
-	return t.PauseFromS, t.PauseFromS + t.FirstWriteS
+	return t.Gaps()
 }
 
 func (t timeline) Plot(c draw.Canvas, p *plot.Plot) {
 	x, y := p.Transforms(&c)
-	if from, to := t.gap(); to > from {
+	for _, gap := range t.gaps() {
+		from, to := gap.FromS, gap.ToS
 		c.FillPolygon(inkGap, []vg.Point{{X: x(from), Y: c.Min.Y}, {X: x(to), Y: c.Min.Y}, {X: x(to), Y: c.Max.Y}, {X: x(from), Y: c.Max.Y}})
 	}
 	line := make([]vg.Point, 0, len(t.Timeline))

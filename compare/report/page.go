@@ -38,6 +38,7 @@ type page struct {
 	Problems []string
 	Promises compare.Finding
 	Sections []section
+	Advice   compare.Recommendation
 	Facts    []fact
 	Command  string
 }
@@ -56,6 +57,8 @@ type section struct {
 	Scores  []score
 	// Unsure is true if the scores do not differ beyond the noise.
 	Unsure bool
+	// Detail is true if an earlier section sums this one up. The overview leaves it out.
+	Detail bool
 }
 
 // score compares an engine with the best one, in per cent; more is better.
@@ -105,14 +108,20 @@ func (p *page) build() {
 	if !p.Work.Processes {
 		nodes += " in one process"
 	}
+	conditions := p.Work
+	if p.Work.Layout != nil { // the picture has the details
+		conditions.Layout = nil
+		nodes += " in sites"
+	}
 	p.About = fmt.Sprintf("%s, %s; %s", p.Started.Format("2 January 2006"), nodes, p.work())
-	if all := p.Work.Conditions(); len(all) > 0 {
+	if all := conditions.Conditions(); len(all) > 0 {
 		p.About += "; " + strings.Join(all, ", ")
 	}
 	p.Style = template.CSS(style) //nolint:gosec // a file of ours
 	p.Promises = p.finding(compare.Promises, "")
 	p.Problems = p.problems()
-	for _, make := range []func() []section{p.loads, p.rates, p.againstLeast, p.latencies, p.faults, p.costs, p.recoveries} {
+	p.Advice = compare.Recommend(p.Result)
+	for _, make := range []func() []section{p.layout, p.loads, p.rates, p.againstLeast, p.latencies, p.faults, p.costs, p.recoveries} {
 		p.Sections = append(p.Sections, make()...)
 	}
 	p.Facts = p.facts()
@@ -124,6 +133,7 @@ func (p *page) build() {
 func (p *page) ran(engine string) bool {
 	return slices.ContainsFunc(p.Loads, func(l compare.Load) bool { return l.Engine == engine && len(l.Rounds) > 0 }) ||
 		slices.ContainsFunc(p.Faults, func(f compare.Fault) bool { return f.Engine == engine && len(f.Rounds) > 0 }) ||
+		slices.ContainsFunc(p.Placements, func(x compare.Placement) bool { return x.Engine == engine }) ||
 		slices.ContainsFunc(p.Recoveries, func(r compare.Recovery) bool { return r.Engine == engine })
 }
 
@@ -169,7 +179,7 @@ func unsure(f compare.Finding) bool {
 
 // HasScores reports whether any section has scores. If so, the page explains what a score is.
 func (p *page) HasScores() bool {
-	return slices.ContainsFunc(p.Sections, func(s section) bool { return len(s.Scores) > 0 })
+	return slices.ContainsFunc(p.Sections, func(s section) bool { return len(s.Scores) > 0 && !s.Detail })
 }
 
 // atGreatestLoad returns a function that maps an engine's name to its figure under the greatest
@@ -302,7 +312,11 @@ func (p *page) faults() []section {
 		if picture != "" {
 			s.Pictures = []template.HTML{picture}
 			s.Note = "All engines have the same scales. The most typical of the rounds is shown. Shaded: no write was acknowledged."
+			if model := (compare.Fault{Name: f.Name}).Model(); model != "" {
+				s.Note += " This fault is a model. " + model
+			}
 		}
+		s.Detail = p.Work.Layout != nil && strings.HasPrefix(f.Name, "lose-site")
 		s.Scores = p.scores(true, func(engine string) float64 {
 			for _, o := range p.Faults {
 				if seconds, never := o.Outage(); o.Engine == engine && o.Name == f.Name && never == 0 && len(seconds) > 0 {
@@ -385,7 +399,7 @@ func (p *page) facts() []fact {
 
 // network describes the connections between the nodes.
 func (p *page) network() string {
-	w := compare.Work{RTTus: p.Work.RTTus, LossPercent: p.Work.LossPercent}
+	w := compare.Work{RTTus: p.Work.RTTus, LossPercent: p.Work.LossPercent, Layout: p.Work.Layout}
 	text := "loopback"
 	if w.Modelled() {
 		text = "a model on loopback, with " + figure.List(w.Conditions())
@@ -409,6 +423,9 @@ func (p *page) rounds() string {
 	least, most := math.MaxInt, 0
 	for _, l := range p.Loads {
 		least, most = min(least, len(l.Rounds)), max(most, len(l.Rounds))
+	}
+	for _, x := range p.Placements {
+		least, most = min(least, len(x.Rounds)), max(most, len(x.Rounds))
 	}
 	if most == 0 {
 		return "no load was run"

@@ -24,15 +24,18 @@ func kinds() map[string]*compare.Result {
 	noisy.Noise, noisy.Rounds, once.Rounds = 0.4, 3, 1
 	once.Clients, once.Rates, once.Ways = []int{1, 64}, nil, nil
 	out := map[string]*compare.Result{
-		"two":   planted.Result(planted.Two, planted.Usual),
-		"four":  planted.Result(planted.Four, planted.Usual),
-		"one":   planted.Result(planted.Two[1:], planted.Usual),
-		"once":  planted.Result(planted.Two, once),
-		"noisy": planted.Result(planted.Two, noisy),
-		"wrong": wrong(),
-		"far":   far(),
-		"empty": {},
-		"poor":  planted.Result(planted.Two, once),
+		"two":        planted.Result(planted.Two, planted.Usual),
+		"four":       planted.Result(planted.Four, planted.Usual),
+		"one":        planted.Result(planted.Two[1:], planted.Usual),
+		"once":       planted.Result(planted.Two, once),
+		"noisy":      planted.Result(planted.Two, noisy),
+		"wrong":      wrong(),
+		"far":        far(),
+		"two-sites":  spreadOver(2, 1),
+		"four-sites": spreadOver(2, 2, 1, 1),
+		"six-sites":  spreadOver(1, 1, 1, 1, 1, 1),
+		"empty":      {},
+		"poor":       planted.Result(planted.Two, once),
 	}
 	poor := out["poor"] // like the result of a run that failed early
 	for i := range poor.Loads {

@@ -152,6 +152,9 @@ func failed(l compare.Load) string {
 
 func (p *page) faultTable(name string) *table {
 	t := &table{Head: []string{"", "next write after", "shortest to longest", "lowest throughput", "below 90 % for", "errors", "retries"}}
+	if (compare.Fault{Name: name}).IsSummed() {
+		t.Head[1] = "without writes for"
+	}
 	for _, e := range p.Engines {
 		for _, f := range p.Faults {
 			if f.Engine != e.Name || f.Name != name || len(f.Rounds) == 0 {

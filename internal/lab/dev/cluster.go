@@ -51,6 +51,8 @@ type ClusterConfig struct {
 	// OwnTimeouts keeps each engine's default timeouts. If it is false, all groups get the
 	// timeout SameTimeout.
 	OwnTimeouts bool
+	// Founders is the setting gossip.bootstrap_expect; 0 is all nodes. If it is fewer, start those before the others.
+	Founders int
 	// GossipTiming is the setting gossip.timing; "" is "local".
 	GossipTiming string
 	// Faults allows Cut, SlowDisk and other methods to inject faults into the nodes.
@@ -231,7 +233,7 @@ func (cl *Cluster) writeConfig(i int, n *Node, builds string) error {
 		timeouts = ""
 	}
 	text := fmt.Sprintf(nodeConfig, Quote(n.Name), Quote(n.DataDir),
-		Quote(Loopback(n.Gossip)), strings.Join(join, ", "), cl.c.Nodes, Quote(cmp.Or(cl.c.GossipTiming, "local")),
+		Quote(Loopback(n.Gossip)), strings.Join(join, ", "), cmp.Or(cl.c.Founders, cl.c.Nodes), Quote(cmp.Or(cl.c.GossipTiming, "local")),
 		Quote(Loopback(n.Peer)), Quote(n.ClientAddr()), Quote(cl.c.LogLevel), timeouts, builds+blocks)
 	if err := os.WriteFile(n.Config, []byte(text), 0o600); err != nil {
 		return fmt.Errorf("write the configuration of node %s: %w", n.Name, err)

@@ -1,0 +1,235 @@
+package compare
+
+import (
+	"cmp"
+	"fmt"
+	"math"
+	"slices"
+	"strings"
+)
+
+// Recommendation is the answer of a comparison.
+type Recommendation struct {
+	// Engine is the name of the recommended contestant, or "" if none can be recommended.
+	Engine string `json:"engine,omitempty"`
+	// Leader has the places for its leader, the best first. It is empty without a layout.
+	Leader []string `json:"leader,omitempty"`
+	// Sure is false if the figures do not tell the engine, or the place of the leader, from the next best. Text then begins
+	// by saying so.
+	Sure bool `json:"sure"`
+	// Text is the answer in a few sentences. Reasons have the figures behind it, and what speaks against it.
+	Text    string   `json:"text"`
+	Reasons []string `json:"reasons,omitempty"`
+	// Group is the block that the engine ran with. Commands set up what a block cannot say: the standby, and the leader's place.
+	Group    string   `json:"group,omitempty"`
+	Commands []string `json:"commands,omitempty"`
+}
+
+// Recommend draws one conclusion from a result.
+//
+// Engines are compared in latency, in throughput and under each fault, as far as those were measured. Only differences
+// beyond the noise count. The engine whose greatest disadvantage is the smallest is recommended. So an engine that is a
+// little slower beats one that stops three times as long, and no figure needs a weight.
+func Recommend(r *Result) Recommendation {
+	j := judge{r, Wrong(r)}
+	names, leftOut := j.candidates()
+	names, unfinished := bestMeasured(names, j.criteria(names))
+	if len(names) == 0 {
+		return Recommendation{Text: "This comparison cannot tell: no engine that could be recommended has figures.", Reasons: leftOut}
+	}
+	criteria := j.criteria(names)
+	level := leaders(names, criteria)
+	out := Recommendation{Engine: level[0], Group: r.Engines[position(r, level[0])].Group}
+	var doubts []string
+	if len(unfinished) > 0 {
+		doubts = append(doubts, fmt.Sprintf("whether %s would be better: figures are missing", either(unfinished)))
+	}
+	if len(level) > 1 {
+		doubts = append(doubts, fmt.Sprintf("whether %s is better: %s", either(level), whyLevel(level, criteria)))
+	}
+	engineIsSure := len(doubts) == 0
+	places := j.placesOf(out.Engine)
+	if s, ok := rank("", places, true); ok && s.Ahead() == "" {
+		doubts = append(doubts, doubtAboutPlace(s))
+	}
+	for _, p := range places {
+		out.Leader = append(out.Leader, p.engine)
+	}
+	out.Sure = len(doubts) == 0
+	out.Text = out.answer(doubts, engineIsSure)
+	if len(names)+len(unfinished) == 1 {
+		out.Text += " There was no other engine to choose from."
+	}
+	if len(r.Problems) > 0 {
+		out.Text += " But see the reasons to doubt the figures."
+	}
+	out.Reasons = slices.Concat(reasons(out.Engine, criteria), j.layoutReasons(places), leftOut)
+	out.Commands = j.commands(out.Leader)
+	return out
+}
+
+// candidates returns the engines that may be recommended, and a sentence about each of the others.
+func (j judge) candidates() (names, leftOut []string) {
+	usable := func(e Engine) bool { return !j.wrong[e.Name] && !e.Outside }
+	anyOnDisk := slices.ContainsFunc(j.Engines, func(e Engine) bool { return usable(e) && !e.inMemory() })
+	for _, e := range j.Engines {
+		switch {
+		case j.wrong[e.Name]:
+			leftOut = append(leftOut, e.Name+" is left out: it gave wrong answers or lost writes.")
+		case e.Outside:
+			leftOut = append(leftOut, e.Name+" is left out: it is only a reference, and a group cannot run on it.")
+		case e.inMemory() && anyOnDisk:
+			leftOut = append(leftOut, e.Name+" is left out: it keeps its log in memory, so it promises less than the others.")
+		default:
+			names = append(names, e.Name)
+		}
+	}
+	return names, leftOut
+}
+
+// bestMeasured returns the engines that have the most figures, and the others. An engine must not win because it broke
+// down before a test that it would have lost.
+func bestMeasured(names []string, criteria []criterion) (best, others []string) {
+	has, most := map[string]int{}, 1
+	for _, c := range criteria {
+		for _, e := range c.entries {
+			has[e.engine]++
+			most = max(most, has[e.engine])
+		}
+	}
+	for _, name := range names {
+		if has[name] == most {
+			best = append(best, name)
+		} else {
+			others = append(others, name)
+		}
+	}
+	return best, others
+}
+
+// leaders returns the engines whose greatest disadvantage is the smallest, and that no clear difference tells apart.
+// The one to which the figures lean comes first, however slightly they do.
+func leaders(names []string, criteria []criterion) []string {
+	worst, lean := map[string]float64{}, map[string]float64{}
+	for _, name := range names {
+		for _, c := range criteria {
+			worst[name] = max(worst[name], c.disadvantage(name))
+			lean[name] += math.Log(c.behindBest(name))
+		}
+	}
+	names = slices.SortedStableFunc(slices.Values(names), func(a, b string) int {
+		return cmp.Or(cmp.Compare(worst[a], worst[b]), cmp.Compare(lean[a], lean[b]))
+	})
+	first := names[0]
+	return slices.DeleteFunc(names, func(name string) bool {
+		return slices.ContainsFunc(criteria, func(c criterion) bool { return c.clearlyBehind(name, first) > 1 })
+	})
+}
+
+// whyLevel says why no criterion tells the engines apart. The least conclusive one decides.
+func whyLevel(level []string, criteria []criterion) string {
+	least := Even
+	for _, c := range criteria {
+		for _, other := range level[1:] {
+			if a, b := c.roundsOf(level[0]), c.roundsOf(other); a != nil && b != nil {
+				least = min(least, RatioOf(a, b).Outcome())
+			}
+		}
+	}
+	return whyNoDifference[least]
+}
+
+var whyNoDifference = map[Outcome]string{
+	TooFew:   "one round says nothing about the noise, so raise --repeat",
+	TooNoisy: "the noise between rounds hides the difference, so raise --repeat",
+	Even:     "the difference is within the noise, or too small to matter",
+}
+
+func doubtAboutPlace(s Standing) string {
+	sites, why := s.Level, s.Outcome
+	switch s.Outcome {
+	case TooFew:
+		sites = append(sites, s.Next)
+	case Different: // that is about the next place behind the level ones
+		why = Even
+	}
+	return fmt.Sprintf("whether the leader is better in %s: %s", either(sites), whyNoDifference[why])
+}
+
+// answer words the recommendation. The doubts come first.
+func (r Recommendation) answer(doubts []string, engineIsSure bool) string {
+	choice := r.Engine
+	if len(r.Leader) > 0 {
+		choice += ", with the leader in " + r.Leader[0]
+	}
+	if len(doubts) == 0 {
+		return "Use " + choice + "."
+	}
+	text := "This comparison cannot tell " + strings.Join(doubts, ". Nor can it tell ") + ". "
+	if engineIsSure {
+		return text + "Use " + r.Engine + "; for its leader, the figures lean to " + r.Leader[0] + "."
+	}
+	return text + "If you must choose now, use " + choice + "."
+}
+
+// reasons has a sentence for each criterion: first those for the engine, then those against it, then the rest.
+func reasons(engine string, criteria []criterion) []string {
+	var pro, contra, rest []string
+	for _, c := range criteria {
+		ahead := slices.ContainsFunc(c.entries, func(e entry) bool { return c.clearlyBehind(e.engine, engine) > 1 })
+		switch {
+		case c.disadvantage(engine) > 1:
+			contra = append(contra, "Against it: "+c.figures()+".")
+		case ahead:
+			pro = append(pro, "For it: "+c.figures()+".")
+		case len(c.entries) == 1:
+			rest = append(rest, capital(c.figures())+".")
+		default:
+			rest = append(rest, "Not decisive: "+c.figures()+".")
+		}
+	}
+	return slices.Concat(pro, contra, rest)
+}
+
+// layoutReasons gives the figures for the leader's place, and warns of the losses that no engine survives.
+func (j judge) layoutReasons(places []entry) (out []string) {
+	if j.Work.Layout == nil {
+		return nil
+	}
+	if len(places) > 1 {
+		out = append(out, "For the leader's place: "+j.Work.meanName()+" takes "+placesText(places)+".")
+	}
+	for _, loss := range j.Work.Layout.Losses() {
+		if loss.Remedy != "" {
+			out = append(out, loss.sentence()+" No engine changes that.")
+		}
+	}
+	return out
+}
+
+// commands returns the command lines that put a cluster into the measured state.
+func (j judge) commands(places []string) (out []string) {
+	if l := j.Work.Layout; l != nil && len(l.standby()) > 0 {
+		out = append(out, "diarchy standby set "+strings.Join(l.standby(), ","))
+	}
+	if len(places) > 1 { // the worst place is where the leader goes if no other is left
+		out = append(out, "diarchy group place-leader "+groupName+" --zone "+strings.Join(places[:len(places)-1], ","))
+	}
+	return out
+}
+
+// Setup returns the block and the commands as one text, or "".
+func (r Recommendation) Setup() string {
+	return strings.TrimSpace(r.Group + "\n" + strings.Join(r.Commands, "\n"))
+}
+
+func (t *table) recommendation(r Recommendation) {
+	t.text.WriteString("\n")
+	t.paragraph("Recommendation: " + r.Text)
+	for _, reason := range r.Reasons {
+		t.paragraph("- " + reason)
+	}
+	if setup := r.Setup(); setup != "" {
+		t.text.WriteString("\n" + setup + "\n")
+	}
+}

@@ -1,0 +1,76 @@
+package compare
+
+import (
+	"context"
+	"slices"
+	"strings"
+)
+
+// loseSite is the one fault that is injected in several places.
+const loseSite = "lose-site"
+
+// trial is a fault in its place. Each has its own [Fault] in the Result.
+type trial struct {
+	*faultKind
+	// site is the site that loseSite takes away. It is "" for other faults, and without a layout.
+	site string
+}
+
+// name is for Fault.Name and Breakable.Break: "kill-leader", "lose-site east".
+func (t trial) name() string { return strings.TrimSpace(t.faultKind.name + " " + t.site) }
+
+// trialNamed is the inverse of trial.name. It ignores EqualTimeouts.
+func trialNamed(name string) trial {
+	kind, site, _ := strings.Cut(strings.TrimSuffix(name, EqualTimeouts), " ")
+	return trial{faultNamed(kind), site}
+}
+
+// faultNamed returns an empty kind for a name that this release does not know, as in the Result of a later one.
+func faultNamed(name string) *faultKind {
+	if i := slices.IndexFunc(faultKinds, func(k faultKind) bool { return k.name == name }); i >= 0 {
+		return &faultKinds[i]
+	}
+	return &faultKind{name: name}
+}
+
+// trials returns what is injected for the named faults. A site whose loss needs a person is left out: there is nothing to time.
+func (w Work) trials(faults []string) (out []trial) {
+	for _, name := range faults {
+		if name != loseSite || w.Layout == nil {
+			out = append(out, trial{faultKind: faultNamed(name)})
+			continue
+		}
+		for _, loss := range w.Layout.Losses() {
+			if loss.Remedy == "" {
+				out = append(out, trial{faultNamed(name), loss.Site})
+			}
+		}
+	}
+	return out
+}
+
+// hitsLeader is false for the loss of a standby.
+func (w Work) hitsLeader(t trial) bool {
+	return t.site == "" || w.Layout == nil || w.Layout.site(t.site).votes()
+}
+
+// try places the leader and the clients for a trial, and injects it. A site is lost with the leader in it, which is the worst case.
+func (s *stage) try(ctx context.Context, t trial) (FaultRound, error) {
+	w := s.keys.work
+	if t.site == "" || !w.hitsLeader(t) {
+		if err := s.goHome(ctx); err != nil {
+			return FaultRound{}, err
+		}
+	} else if err := s.sites.leadFrom(ctx, t.site); err != nil {
+		return FaultRound{}, err
+	}
+	if t.site == "" {
+		return s.fault(ctx, t, s.client)
+	}
+	from, err := s.sites.clientIn(w.Layout.survivor(t.site))
+	if err != nil {
+		return FaultRound{}, err
+	}
+	defer from.Close()
+	return s.fault(ctx, t, from)
+}
