@@ -125,10 +125,13 @@ func (r *router) clientError(err error) error {
 	return &c
 }
 
-// clientAddr is the address at which a node serves clients, "" if unknown.
+// clientAddr is the address at which a node serves clients, "" if unknown or if clients must not go there.
 func (r *router) clientAddr(id engine.NodeID) string {
 	if id == r.cfg.ID {
 		return r.cfg.ClientAddr
+	}
+	if !mayGetClients(r.views.Get(), id, "") {
+		return ""
 	}
 	for _, m := range r.gossip.Members() {
 		if m.ID == id && m.ClientAddr != "" {

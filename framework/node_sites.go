@@ -2,11 +2,16 @@ package framework
 
 import (
 	"context"
+	"slices"
+	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -17,11 +22,52 @@ var _ service.Sites = (*Node)(nil)
 
 // SetStandby implements service.Sites.
 func (n *Node) SetStandby(ctx context.Context, zones []string, keepTied bool) error {
+	if err := n.awaitReturn(ctx, zones); err != nil {
+		return err
+	}
 	c := catalogue.Command{Op: catalogue.OpStandby, Zones: zones, Nodes: n.gossip.Roster(n.views.Get()).Candidates()}
 	if keepTied {
 		c.Tie = catalogue.Tied
 	}
 	return n.changeSetting(ctx, "a standby", level.Sites, c)
+}
+
+// returnTicks is how long SetStandby waits for a node that is out.
+const returnTicks = 15
+
+// awaitReturn returns an error unless all nodes of some zones answer, if they are out. One that is still cut off may
+// acknowledge writes. So clients must not get its address again, and the problem that says so must stay.
+func (n *Node) awaitReturn(ctx context.Context, zones []string) error {
+	for until := time.Now().Add(returnTicks * n.cfg.Tick); ; {
+		s, ask := n.views.Get().State, map[engine.NodeID][]engine.UUID{}
+		for _, id := range s.NodesOn(catalogue.Out) {
+			if slices.Contains(zones, s.Node(id).Zone) {
+				ask[id] = nil
+			}
+		}
+		var silent []string
+		for id, a := range n.survey.askEach(ctx, ask) {
+			if !a.Reached {
+				silent = append(silent, s.NameOf(id))
+			}
+		}
+		if len(silent) == 0 {
+			return nil
+		}
+		if slices.Sort(silent); time.Now().After(until) || !notify.Sleep(ctx, n.cfg.Tick/2) {
+			return engine.ErrConflict.Because("nothing was changed, because these nodes are out since a take-over, and may not know it yet: %s; "+
+				"they do not answer, so start them and repair the link, or drain those that are gone for good", strings.Join(silent, ", "))
+		}
+	}
+}
+
+// mayGetClients reports whether clients may learn the address of another node, which has a status in gossip. A node that is
+// out acknowledges writes until it hears of the take-over, and still does so after it was drained without hearing of that.
+func mayGetClients(v *view.View, id engine.NodeID, status string) bool {
+	if n := v.Nodes[id]; n != nil {
+		return n.Site != catalogue.Out
+	}
+	return status != "failed" && status != "left"
 }
 
 // SetLeaderZones implements service.Sites.

@@ -260,6 +260,44 @@ func TestAStandbyTakesOverAndTheOldSiteReturns(t *testing.T) {
 	})
 }
 
+// addresses returns the nodes whose addresses clients get from a node.
+func (s *twoSites) addresses(from *rigNode) (names []string) {
+	nodes, err := from.Nodes(s.ctx(time.Minute))
+	s.must(err)
+	for _, n := range nodes {
+		if n.ClientAddr != "" {
+			names = append(names, n.Name)
+		}
+	}
+	return names
+}
+
+func TestClientsAreNotSentToASiteThatIsOut(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTwoSites(t, vsrengine.Driver(), nil)
+		through, ctx := s.west[0], s.ctx(time.Hour)
+		heal := s.cut()
+		s.eventually("the status points to a take-over", func() bool { return slices.Index(s.problemNames(through), "site-lost") == 0 })
+		if got, old := s.addresses(through), s.problemNames(s.east[0]); len(got) != 6 || slices.Contains(old, "site-lost") {
+			t.Fatalf("before the take-over, clients get %q, and the active side has the problems %q", got, old)
+		}
+		s.takeOver(through)
+		s.expectError(through.SetStandby(ctx, eastZones, false), ErrConflict, "may not know it yet: n1, n2, n3;")
+		s.miss(s.east[2])
+		s.eventually("a node of it is drained", func() bool {
+			rep, _ := through.DrainNode(ctx, service.DrainRequest{Node: "n3"})
+			return rep.Done
+		})
+		for _, n := range s.west {
+			s.eventually("clients get only this side", func() bool { return slices.Equal(s.addresses(n), westNames) })
+		}
+		s.stop("n3")
+		heal()
+		s.must(through.SetStandby(ctx, eastZones[:2], false))
+		s.eventually("clients get the new standby", func() bool { return len(s.addresses(through)) == 5 })
+	})
+}
+
 func TestATakeOverNeedsAMajorityThatHearsNoVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, raftengine.Driver(), nil)

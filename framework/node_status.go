@@ -74,6 +74,9 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 		if c := v.Nodes[id]; c != nil {
 			m.Zone = c.Zone
 		}
+		if id != n.cfg.ID && !mayGetClients(v, id, m.Status) {
+			m.ClientAddr = ""
+		}
 		out = append(out, m)
 	}
 	slices.SortFunc(out, func(a, b service.NodeInfo) int {

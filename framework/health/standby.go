@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -15,6 +16,7 @@ const (
 	standbyIncomplete = "standby-incomplete"
 	votesOnStandby    = "votes-on-standby"
 	takingOver        = "taking-over"
+	siteLost          = "site-lost"
 	siteOut           = "site-out"
 
 	// StandbyLagMax is the longest lag of a standby that is no problem.
@@ -95,18 +97,49 @@ func standbySummary(s *catalogue.State, groups []service.GroupSummary) *service.
 	return out
 }
 
+// lostProblems points to a take-over while groups do not serve, and a whole side is silent. Their own problems know only
+// of a recovery by hand. In a planned switch, the silent side may be the one that the catalogue calls the standby.
+func lostProblems(s *catalogue.State, sv Survey, groups []service.GroupSummary) []service.Problem {
+	if len(s.Standby) == 0 {
+		return nil
+	}
+	for _, site := range []catalogue.Site{catalogue.Active, catalogue.Standby} {
+		if slices.ContainsFunc(s.NodesOn(site), func(id engine.NodeID) bool { return sv[id].Reached }) {
+			continue
+		}
+		for i, g := range s.AllGroups() {
+			if !groups[i].Health.Serves && len(s.On(site, g.Voters())) > 0 {
+				return []service.Problem{{
+					Name: siteLost, Severity: service.Critical, Command: "diarchy standby take-over --help",
+					Text: "no node in " + zonesText(s.ZonesOf(site)) + " answers: start them, or repair the link. " +
+						"If that site is lost, let this one take over all groups, and recover none by hand",
+				}}
+			}
+		}
+	}
+	return nil
+}
+
+// zonesText names some zones, as ZonesOf returns them.
+func zonesText(zones []string) string {
+	if len(zones) > 0 && zones[0] == "" {
+		zones[0] = service.NoZone
+	}
+	if len(zones) == 1 {
+		return "zone " + zones[0]
+	}
+	return "zones " + series(zones, "and")
+}
+
 // outProblems stands for all that is wrong with the nodes that are out. It ends when they are the standby, or drained.
 func outProblems(s *catalogue.State) []service.Problem {
 	zones := s.ZonesOf(catalogue.Out)
 	if len(zones) == 0 {
 		return nil
 	}
-	if zones[0] == "" {
-		zones[0] = service.NoZone
-	}
 	return []service.Problem{{
 		Name: siteOut, Severity: service.Warning, Command: "diarchy standby set --help",
-		Text: "zone " + series(zones, "and") + " is out since a take-over: keep clients away from its nodes until they are reachable, " +
-			"then make it the standby; or drain them if they are gone for good",
+		Text: "the nodes in " + zonesText(zones) + " are out since a take-over: keep clients away from them until they are reachable, " +
+			"then make them the standby; or drain them if they are gone for good",
 	}}
 }

@@ -9,7 +9,8 @@ import (
 type Sites interface {
 	// SetStandby says which zones are the standby; none for no standby. It returns when the catalogue has that. The
 	// cluster then moves their votes to the other zones, and gives every group learners there. So naming the zones that
-	// vote now exchanges the two sides. It refuses if tied groups would keep votes there, unless keepTied is true.
+	// vote now exchanges the two sides. It refuses if tied groups would keep votes there, unless keepTied is true. It also
+	// refuses a zone that is out, while one of its nodes does not answer.
 	SetStandby(ctx context.Context, zones []string, keepTied bool) error
 	// TakeOver recovers all groups on this node's side, and marks the other side as out. A repeat, on any node of this
 	// side, finishes the same take-over. Without acceptLoss it changes nothing, and reports what it would do.
