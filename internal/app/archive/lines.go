@@ -298,11 +298,47 @@ func (l Line) turn(ctx context.Context) error {
 var ErrLeft = errors.New("another cluster was chosen as the real one in this place: give this one another, " +
 	"or see 'diarchy backup choose --help'")
 
+// ErrTakenOver means that the cluster is the old site of a take-over, and has yet to hear of that.
+var ErrTakenOver = errors.New("the continuous backup shows that the standby has taken over from these nodes: " +
+	"keep clients away from them, and repair the link")
+
+// isOvertaken reports whether a restore would prefer another incarnation of a group to the one that runs. The store tells
+// that at once, while an idle leader takes minutes to find out.
+func (a Archive) isOvertaken(ctx context.Context, all []Line, s *service.GroupStatus) (bool, error) {
+	others := where(all, func(l Line) bool { return l.ID == s.ID && l.Incarnation != s.Incarnation && isKept(l) })
+	if len(others) == 0 {
+		return false, nil
+	}
+	marks, err := a.readProgress(ctx)
+	if err != nil {
+		return false, err
+	}
+	own := Line{Archive: a, GroupIdentity: engine.GroupIdentity{ID: s.ID, Incarnation: s.Incarnation, Name: s.Name}}
+	company, err := own.companyIn(ctx, others, marks)
+	return len(company.rivals(own, leaderOf(s).Number)) > 0, err
+}
+
+// checkNotTakenOver returns ErrTakenOver if the cluster has a standby, and another catalogue has overtaken its own.
+func (a Archive) checkNotTakenOver(ctx context.Context, all []Line, c Cluster) error {
+	s, err := c.GroupStatus(ctx, service.SystemGroup)
+	if err != nil || s.Health.Standby == nil {
+		return err
+	}
+	overtaken, err := a.isOvertaken(ctx, all, &s)
+	if overtaken {
+		return ErrTakenOver
+	}
+	return err
+}
+
 // Rank returns a small number that differs between the copies of a cluster while their archive has forked, and is
-// otherwise 0. The error is ErrLeft if the cluster writes a line that is left.
+// otherwise 0. The error is ErrLeft if the cluster writes a line that is left, and may be ErrTakenOver.
 func (a Archive) Rank(ctx context.Context, c Cluster) (rank int, _ error) {
 	all, err := a.Lines(ctx)
 	if err != nil {
+		return 0, err
+	}
+	if err := a.checkNotTakenOver(ctx, all, c); errors.Is(err, ErrTakenOver) { // after any other, the rank still matters
 		return 0, err
 	}
 	groups, err := c.Groups(ctx)
@@ -326,7 +362,8 @@ func (a Archive) Rank(ctx context.Context, c Cluster) (rank int, _ error) {
 }
 
 // MayDelete returns an error while the cluster must delete no backup, because it may not be the real one. Then the
-// newest backups would be its own, and those that it deletes the last of the real past.
+// newest backups would be its own, and those that it deletes the last of the real past. It would also take the groups
+// that the real one has created since for destroyed ones.
 func (a Archive) MayDelete(ctx context.Context, c Cluster) error {
 	all, err := a.Lines(ctx)
 	if err != nil {
@@ -335,10 +372,14 @@ func (a Archive) MayDelete(ctx context.Context, c Cluster) error {
 	groups, err := c.Groups(ctx)
 	for _, g := range groups {
 		s, _ := c.GroupStatus(ctx, g.Name) // of a group that is down, only the store can tell
+		s.GroupInfo = g
 		leader := leaderOf(&s)
 		kept := where(all, func(l Line) bool { return l.ID == g.ID && l.Incarnation == g.Incarnation && isKept(l) })
+		overtaken, err := a.isOvertaken(ctx, all, &s)
 		switch check := leader.ArchiveCheck; {
-		case len(kept) > 1, check != nil && check.Forked:
+		case err != nil:
+			return err
+		case overtaken, len(kept) > 1, check != nil && check.Forked:
 			return fmt.Errorf("the continuous backup of group %s has forked: see 'diarchy backup choose --help'", g.Name)
 		case len(kept) > 0 && check == nil && leader.ArchiveLag != nil && leader.Archived == nil:
 			return fmt.Errorf("the leader of group %s has not compared the continuous backup with its own past yet", g.Name)

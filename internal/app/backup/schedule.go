@@ -245,7 +245,7 @@ const turnLasts = 10 * time.Second
 
 // awaitTurn protects the backups of the real cluster from a copy, which has the same id and the same schedule. In the
 // same second, one's file would replace the other's. And once the real one is chosen, it deletes all but the newest
-// files again, so a copy must add none.
+// files again, so a copy must add none. Nor must the old site of a take-over.
 func (s *Schedule) awaitTurn(ctx context.Context) error {
 	if s.Continuous == nil {
 		return nil
@@ -253,7 +253,8 @@ func (s *Schedule) awaitTurn(ctx context.Context) error {
 	rank, err := watched(ctx, s, "list the lines of the continuous backup", func(ctx context.Context) (int, error) {
 		return s.archive().Rank(ctx, s.Cluster)
 	})
-	if errors.Is(err, archive.ErrLeft) { // no other trouble of the archive is a reason to go without a backup
+	// No other trouble of the archive is a reason to go without a backup.
+	if errors.Is(err, archive.ErrLeft) || errors.Is(err, archive.ErrTakenOver) {
 		return err
 	}
 	notify.Sleep(ctx, time.Duration(rank)*turnLasts)
