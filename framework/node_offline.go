@@ -123,3 +123,20 @@ type RecoverConfig struct {
 func RecoverGroup(ctx context.Context, c RecoverConfig) error {
 	return datadir.Recover(ctx, datadir.RecoverConfig(c))
 }
+
+// ExportConfig configures ExportLocal.
+type ExportConfig struct {
+	// Group is a group's name, or the name of a directory in groups/ of DataDir. TempDir is an empty directory with room
+	// for twice the replica's log and snapshots. The caller removes it.
+	DataDir, Group, TempDir string
+	Engines                 map[string]engine.Driver
+	Logger                  *slog.Logger
+}
+
+// ExportLocal writes an export of a replica that does not run, and returns its directory. That is any replica of a stopped
+// node, and on a running node one that was removed or set aside, as after a take-over. It changes no file of the replica.
+// The export has the replica's whole log, whose last commands may never have been committed. The report's Position is the
+// end of that log, and its Number is that of the state with which the export begins.
+func ExportLocal(ctx context.Context, c ExportConfig, w io.Writer) (dir string, _ service.SnapshotReport, _ error) {
+	return datadir.Export(ctx, datadir.ExportConfig(c), w)
+}

@@ -27,8 +27,8 @@ const standbySetLong = `Make some zones the cluster's standby. They get no votes
 Every group gets as many learners there as it has voters, as far as the nodes allow. The cluster
 does that by itself, and 'diarchy status' shows how far it is.
 
-After a take-over, this makes the old site the standby. Its nodes keep their old replicas in
-their data directories, and get new ones.`
+After a take-over, this makes the old site the standby, once all its nodes answer. They get new
+replicas, and keep their old ones for 'diarchy group export --data-dir'.`
 
 const keepTiedUsage = "go on although groups that are tied to their nodes keep their votes on the standby"
 
@@ -68,8 +68,8 @@ Nothing is lost, and all groups keep serving. Groups that are tied to their node
 first, and nothing changes until you untie them or give --keep-tied.
 
 The command waits until all votes have moved. If it is interrupted, the cluster goes on by
-itself, and a repeat before the end only waits. --timeout limits the time without progress.
-To turn back in the middle, use 'diarchy standby set'.`
+itself, and a repeat before the end only waits. --timeout limits the time without progress,
+to a minute at least. To turn back in the middle, use 'diarchy standby set'.`
 
 func standbySwitchCommand() *cobra.Command {
 	var keepTied bool

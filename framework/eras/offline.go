@@ -88,6 +88,17 @@ func pause(ctx context.Context, e engine.Engine) error {
 	}
 }
 
+// Alone returns a driver for the copy of a replica that a recovery has made the only member of an incarnation. Its engines
+// have no network.
+func Alone(d engine.Driver, incarnation uint32) engine.Driver {
+	start := d.New
+	d.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
+		c.Group.Incarnation, c.Streams = incarnation, &alone{}
+		return start(ctx, c)
+	}
+	return d
+}
+
 // alone is the host and the network of an engine that nobody uses.
 type alone struct{ _ byte } // not empty, so that no two have the same address: an engine may keep state for each network
 

@@ -32,5 +32,5 @@
 //   - a recovery changes no file of a replica, and a crash leaves the old one or the new one.
 //
 // Read dir.go first, then node.go and records.go. replica.go makes, sets aside and deletes a replica's
-// directory. Recovery begins in recover.go.
+// directory. Recovery begins in recover.go, and export.go reads a replica that does not run.
 package datadir
