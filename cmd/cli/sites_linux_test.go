@@ -1,12 +1,13 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"fmt"
+	"math/rand/v2"
 	"os"
-	"os/exec"
-	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -91,7 +92,7 @@ func TestSitesPage_long(t *testing.T) {
 	east, west := startSites(r, ownNetwork(), [2]string{}, "")
 	r.run("diarchy group create orders && diarchy kv put greeting hello --group orders", "")
 	page := strings.NewReplacer(
-		"w1.internal", west.hosts[0],
+		"w1.internal", west.hosts[0], "/var/lib/diarchy", "e1",
 		"$ diarchy status\n", "$ for i in $(seq 180); do diarchy status >/dev/null && break; sleep 1; done; diarchy status\n",
 	).Replace(manual(t, "sites"))
 	before, rest, _ := strings.Cut(page, "\n## A take-over")
@@ -99,99 +100,107 @@ func TestSitesPage_long(t *testing.T) {
 	r.follow(before)
 	east.kill(t)
 	r.follow(takeOver)
+	west.kill(t) // so the east returns before its link does
 	east.start(r)
+	r.await("diarchy kv put greeting lost --group orders --addr " + east.addresses()[0])
+	west.start(r)
+	r.await("diarchy status | grep 'are out since a take-over'")
 	r.follow(rest)
 	for line := range strings.Lines(rest) {
 		if command, ok := strings.CutPrefix(line, "    diarchy "); ok {
 			r.run("diarchy "+strings.NewReplacer("east", "east-a", "west", "west-a").Replace(command), "")
 		}
 	}
+	r.await("diarchy status") // the page's last group gets its learners
 	r.run("diarchy status", "leaders should be in east-a, else in west-a")
 	r.run("diarchy kv get greeting --group orders", "hello")
-	r.run("for kept in e1/groups/*.incarnation-0; do diarchy journal inspect $kept || exit; done", "")
 }
 
-// twoNamespaces puts each site into a network namespace. Both hang on one bridge, by which the test reaches them even while
-// they do not reach each other.
-func twoNamespaces(r *reader) (subnet string, prefixes [2]string, setCut func(bool)) {
-	if _, err := exec.LookPath("bridge"); err != nil || os.Geteuid() != 0 {
-		r.t.Skip("needs root and iproute2")
+func (s *dataCentre) client(t *testing.T) *client.Client {
+	cl, err := client.New(client.Config{Addresses: s.addresses()})
+	if err != nil {
+		t.Fatal(err)
 	}
-	id := fmt.Sprint("dst", os.Getpid()%100000)
-	subnet = fmt.Sprintf("198.19.%d.", os.Getpid()%256) // reserved for network tests
-	r.t.Cleanup(func() {
-		_ = exec.Command("sh", "-c", fmt.Sprintf("ip netns del %[1]se; ip netns del %[1]sw; ip link del %[1]s", id)).Run()
-	})
-	script := fmt.Sprintf("ip link add %[1]s type bridge; ip addr add %[2]s254/24 dev %[1]s; ip link set %[1]s up\n", id, subnet)
-	for i, ns := range []string{id + "e", id + "w"} {
-		prefixes[i] = "ip netns exec " + ns
-		script += fmt.Sprintf("ip netns add %[1]s; ip link add %[1]s type veth peer name eth0 netns %[1]s; ip link set %[1]s master %[2]s up\n"+
-			"ip -n %[1]s link set eth0 up; ip -n %[1]s link set lo up\n", ns, id)
-		for n := range 3 {
-			script += fmt.Sprintf("ip -n %s addr add %s%d/24 dev eth0\n", ns, subnet, 3*i+n+1)
-		}
-	}
-	if out, err := exec.Command("sh", "-ec", script).CombinedOutput(); err != nil {
-		r.t.Skipf("no network namespaces here: %v: %s", err, out)
-	}
-	return subnet, prefixes, func(cut bool) {
-		r.run(fmt.Sprintf("for s in e w; do bridge link set dev %s$s isolated %s; done", id, map[bool]string{true: "on", false: "off"}[cut]), "")
-	}
+	t.Cleanup(func() { _ = cl.Close() })
+	return cl
 }
 
 // A tally writes rising numbers to a group.
 type tally struct {
 	group string
-	acked atomic.Int64
+	pause time.Duration // between two writes
+
+	mu    sync.Mutex
+	acked []time.Time // of each write
+}
+
+func (c *tally) count() int64 {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return int64(len(c.acked))
 }
 
 func (c *tally) add(ctx context.Context, cl *client.Client) (err error) {
 	if c.group == "stock" {
 		_, err = cl.Group(c.group).Propose(ctx, []byte(`{"add":{"item":"tea","count":1}}`))
 	} else {
-		_, err = cl.Group(c.group).KV().Put(ctx, "n", fmt.Append(nil, c.acked.Load()+1), 0)
+		_, err = cl.Group(c.group).KV().Put(ctx, "n", fmt.Append(nil, c.count()+1), 0)
 	}
 	if err == nil {
-		c.acked.Add(1)
+		c.mu.Lock()
+		defer c.mu.Unlock()
+		c.acked = append(c.acked, time.Now())
 	}
 	return err
 }
 
-func (c *tally) read(r *reader) int64 {
-	command := "diarchy kv get n --group " + c.group
+func (c *tally) read(t *testing.T, cl *client.Client) int64 {
+	ctx, cancel := context.WithTimeout(t.Context(), eventually.Patience)
+	defer cancel()
+	var stock struct{ Count int64 }
+	var err error
 	if c.group == "stock" {
-		command = `diarchy query stock '{"stock":{"item":"tea"}}' | grep -o '[0-9]\+' | head -1`
+		answer, failure := cl.Group(c.group).Query(ctx, []byte(`{"stock":{"item":"tea"}}`), client.ReadOptions{})
+		err = cmp.Or(failure, json.Unmarshal(answer.Value, &stock))
+	} else {
+		item, _, _, failure := cl.Group(c.group).KV().Get(ctx, "n", client.ReadOptions{})
+		err = cmp.Or(failure, json.Unmarshal(item.Value, &stock.Count))
 	}
-	out, err := r.execute(command)
-	n, bad := strconv.ParseInt(strings.TrimSpace(string(out)), 10, 64)
-	if err != nil || bad != nil {
-		r.t.Fatalf("%s: %v: %s", command, err, out)
+	if err != nil {
+		t.Fatalf("read %s: %v", c.group, err)
 	}
-	return n
+	return stock.Count
 }
 
 // keepWriting writes through a site until the result is called. No request may fail.
 func keepWriting(t *testing.T, through *dataCentre, counters []*tally) (stop func()) {
-	cl, err := client.New(client.Config{Addresses: through.addresses()})
-	if err != nil {
-		t.Fatal(err)
-	}
+	cl := through.client(t)
 	var stopped atomic.Bool
 	var writers sync.WaitGroup
-	for _, c := range counters {
+	took := make([][]time.Duration, len(counters))
+	for i, c := range counters {
 		writers.Go(func() {
+			time.Sleep(rand.N(c.pause)) // so that the groups are not in step
 			for first := true; first || !stopped.Load(); first = false {
 				ctx, cancel := context.WithTimeout(t.Context(), eventually.Patience)
+				began := time.Now()
 				if err := c.add(ctx, cl); err != nil {
 					t.Errorf("a write to %s through the %s: %v", c.group, through.name, err)
 					stopped.Store(true)
 				}
 				cancel()
-				time.Sleep(20 * time.Millisecond) // the rate of the load
+				took[i] = append(took[i], time.Since(began))
+				time.Sleep(c.pause)
 			}
 		})
 	}
-	stop = sync.OnceFunc(func() { stopped.Store(true); writers.Wait(); _ = cl.Close() })
+	stop = sync.OnceFunc(func() {
+		stopped.Store(true)
+		writers.Wait()
+		_ = cl.Close()
+		all := slices.Concat(took...)
+		t.Logf("%d writes through the %s, the slowest in %v", len(all), through.name, slices.Max(all).Round(time.Millisecond))
+	})
 	t.Cleanup(stop)
 	return stop
 }
@@ -200,10 +209,10 @@ func keepWriting(t *testing.T, through *dataCentre, counters []*tally) (stop fun
 var siteGroups, _ = strconv.Atoi(os.Getenv("DIARCHY_SITE_GROUPS"))
 
 // TestSitesUnderLoad_long goes through a switch, a cut, a take-over and a return, with a group on each engine and a deployed
-// machine on SQLite. DIARCHY_SITE_GROUPS adds so many idle groups. The log has the times.
+// machine on SQLite. DIARCHY_SITE_GROUPS adds so many groups, which each get a write a second. The log has the figures.
 func TestSitesUnderLoad_long(t *testing.T) {
 	r := newReader(t, "go")
-	subnet, prefixes, setCut := twoNamespaces(r)
+	subnet, prefixes, cut := twoNamespaces(r)
 	r.run(`ssh-keygen -q -t ed25519 -N '' -f key && echo "stock $(cat key.pub)" > signers && diarchy plugin new stock --lang go --state sql`, "")
 	r.run("mkdir backups", "")
 	east, west := startSites(r, subnet, prefixes, `
@@ -220,56 +229,65 @@ backup {
 		t.Logf("%s: %v", what, time.Since(began).Round(100*time.Millisecond))
 	}
 	r.run("diarchy standby set west-a,west-b,west-c && diarchy deploy stock --group stock --engine vsr --key key", "")
-	counters := []*tally{{group: "stock"}, {group: "raft"}, {group: "vsr"}}
-	cl, err := client.New(client.Config{Addresses: east.addresses()})
-	r.check(err)
-	defer cl.Close()
-	for i := range 2 + siteGroups {
-		spec := &pb.GroupSpec{Name: fmt.Sprint("idle-", i), Engine: counters[1+i%2].group}
-		if i < 2 {
-			spec.Name = spec.Engine
-		}
-		_, err := cl.CreateGroup(t.Context(), spec)
+	const busy = 20 * time.Millisecond
+	counters := []*tally{{group: "stock", pause: busy}, {group: "raft", pause: busy}, {group: "vsr", pause: busy}}
+	for i := range siteGroups {
+		counters = append(counters, &tally{group: fmt.Sprint("small-", i), pause: time.Second})
+	}
+	cl := east.client(t)
+	for i, c := range counters[1:] {
+		_, err := cl.CreateGroup(t.Context(), &pb.GroupSpec{Name: c.group, Engine: []string{"raft", "vsr"}[i%2]})
 		r.check(err)
+	}
+	expectAll := func(when string, through *dataCentre) {
+		cl := through.client(t)
+		for _, c := range counters {
+			if got := c.read(t, cl); got != c.count() {
+				t.Fatalf("%s, %s has %d of %d", when, c.group, got, c.count())
+			}
+		}
 	}
 	stop := keepWriting(t, east, counters)
 	timed("the standby is complete", func() { r.run("diarchy rebalance --timeout 3m", ""); r.await("diarchy status") })
-	timed("the switch", func() { r.run("diarchy standby switch --timeout 3m", "switched: the standby is east-a,east-b,east-c") })
 	stop()
-	var before []int64
-	for _, c := range counters {
-		if before = append(before, c.read(r)); c.read(r) != c.acked.Load() {
-			t.Fatalf("after the switch, %s has %d of %d", c.group, c.read(r), c.acked.Load())
-		}
-	}
+	stop = keepWriting(t, east, counters)
+	timed("the switch", func() { r.run("diarchy standby switch --timeout 3m", "") })
+	stop()
+	expectAll("after the switch", east)
 	r.await("diarchy status -o json > health")
 	var h service.ClusterHealth
-	if r.check(json.Unmarshal([]byte(readAll(t, r.dir+"/health")), &h)); h.Standby.Moving+h.Standby.Incomplete > 0 {
+	r.check(json.Unmarshal([]byte(readAll(t, r.dir+"/health")), &h))
+	if h.Standby.Moving+h.Standby.Incomplete > 0 || h.Standby.Zones[0] != "east-a" {
 		t.Fatalf("the standby is %+v", h.Standby)
 	}
 
 	// The west is cut off under load, and goes on acknowledging. Two operators let the east take over.
-	stop = keepWriting(t, west, counters)
-	eventually.True(t, "the load runs", func() bool { return counters[0].acked.Load() > before[0]+20 })
-	setCut(true)
-	var atCut []int64
+	var before []int64
 	for _, c := range counters {
-		atCut = append(atCut, c.acked.Load())
+		before = append(before, c.count())
 	}
-	timed("the take-over", func() {
+	stop = keepWriting(t, west, counters)
+	eventually.True(t, "the load runs", func() bool { return counters[0].count() > before[0]+200 })
+	cut.Store(true)
+	cutAt := time.Now()
+	var survived []int64
+	timed("from the command until every group has answered a linearizable read", func() {
 		r.run(fmt.Sprintf("diarchy standby take-over --i-accept-loss --addr %s > other & diarchy standby take-over --i-accept-loss && wait $!",
 			east.addresses()[2]), "taken over: west-a,west-b,west-c is out")
+		cl := east.client(t) // it could reach the west, but does not learn of it
+		for _, c := range counters {
+			survived = append(survived, c.read(t, cl))
+		}
 	})
 	stop()
-	clientsToWest := func(verb string) { r.run(fmt.Sprintf("%s ip route %s blackhole %s254", west.prefix, verb, subnet), "") }
-	clientsToWest("add") // as the page says: they would discover it, and read or write there
+	var lacks time.Duration
 	for i, c := range counters {
-		now := c.read(r)
-		if t.Logf("%s lacks %d of the writes before the cut", c.group, atCut[i]-now); now < before[i] || now >= c.acked.Load() {
-			t.Fatalf("%s has %d; it had %d long before the cut, and the west has %d", c.group, now, before[i], c.acked.Load())
+		if survived[i] < before[i] || survived[i] >= c.count() {
+			t.Fatalf("%s has %d; it had %d long before the cut, and the west has %d", c.group, survived[i], before[i], c.count())
 		}
-		c.acked.Store(now)
+		lacks, c.acked = max(lacks, cutAt.Sub(c.acked[survived[i]])), c.acked[:survived[i]]
 	}
+	t.Logf("the oldest write that is lost was acknowledged %v before the cut", lacks.Round(time.Millisecond))
 
 	// The west restarts before its link is back, and is the last to write to the backup.
 	keepWriting(t, east, counters)()
@@ -278,22 +296,21 @@ backup {
 	there := " --addr " + strings.Join(west.addresses(), ",")
 	r.await(west.prefix + " diarchy kv put n 0 --group raft" + there)
 	r.run(west.prefix+" diarchy group create meanwhile"+there, "")
+	r.run(west.prefix+" diarchy kv put only there --group meanwhile"+there, "")
+	r.await(west.prefix + ` diarchy propose stock '{"add":{"item":"lost","count":7}}'` + there)
 	r.await(fmt.Sprintf("diarchy group destroy copy --confirm copy; diarchy backup restore backups --group raft --until latest --as copy && "+
-		"test $(diarchy kv get n --group copy) = %d", counters[1].acked.Load()))
+		"test $(diarchy kv get n --group copy) = %d", counters[1].count()))
 	stop = keepWriting(t, east, counters)
-	setCut(false)
-	r.run("diarchy standby set west-a,west-b,west-c", "")
-	timed("the return", func() { r.await("diarchy rebalance --timeout 3m && diarchy status") })
+	cut.Store(false)
+	r.await("diarchy standby set west-a,west-b,west-c")
+	timed("the return", func() { r.run("diarchy rebalance --timeout 3m", ""); r.await("diarchy status") })
 	stop()
-	clientsToWest("del")
-	r.env = append(r.env, "DIARCHY_ADDR="+west.addresses()[0])
-	for _, c := range counters {
-		if got := c.read(r); got != c.acked.Load() {
-			t.Errorf("after the return, %s has %d of %d", c.group, got, c.acked.Load())
-		}
-	}
+	expectAll("after the return", west)
 	r.run("! diarchy group status meanwhile", "")
-	if kept, _ := filepath.Glob(r.tmp + "/w1/groups/*.incarnation-0"); len(kept) < len(counters)+1 {
-		t.Errorf("the west has kept only %q", kept)
-	}
+
+	// A majority of the west has each of the writes that only it has acknowledged.
+	const kept = `for n in w1 w2 w3; do diarchy group export %s - --data-dir $n > $n.export || exit; ` +
+		`diarchy plugin replay $n.export %s || exit; done`
+	r.run(fmt.Sprintf(kept, "meanwhile", "builtin:kv"), "…there…")
+	r.run(fmt.Sprintf(kept, "stock", `stock --query '{"stock":{"item":"lost"}}'`), `…"count":7…`)
 }
