@@ -1,7 +1,6 @@
 package cli
 
 import (
-	"context"
 	"fmt"
 	"io"
 	"maps"
@@ -10,7 +9,6 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/storage"
@@ -55,7 +53,7 @@ func termOf(engine string, t engine.Term) string {
 
 // builtins are the state machines that run inside the node's process.
 var builtins = map[string]fsm.Factory{
-	"kv": func(context.Context) (fsm.Machine, error) { return kv.New(), nil },
+	"kv": newBuiltinKV,
 }
 
 // thisProgram returns the engines and machines for an agent.
