@@ -10,6 +10,8 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+
+	"github.com/diarchy/diarchy/sdks/typescript"
 )
 
 func TestGuide_long(t *testing.T)            { followGuide(t, "go") }
@@ -17,7 +19,12 @@ func TestGuide_long_python(t *testing.T)     { followGuide(t, "python") }
 func TestGuide_long_typescript(t *testing.T) { followGuide(t, "typescript") }
 
 func followGuide(t *testing.T, language string) {
-	newReader(t, language).follow(strings.ReplaceAll(manual(t, "guide"), "127.0.0.", ownNetwork()))
+	r, guide := newReader(t, language), manual(t, "guide")
+	if language == "typescript" && typescript.CheckSQL(t.Context()) != nil {
+		t.Log("left out: the step on SQLite, for which the nodes need a newer Node")
+		guide, _, _ = strings.Cut(guide, "\n## 9. Records in SQLite")
+	}
+	r.follow(strings.ReplaceAll(guide, "127.0.0.", ownNetwork()))
 }
 
 // ownNetwork returns the first three parts of addresses on loopback, of which Linux has many.
