@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/internal/testkit/signed"
@@ -17,6 +18,7 @@ import (
 
 const (
 	deployed          = "a program is deployed"
+	createdFromBuild  = "a group is created from another's build"
 	forgeryRefused    = "a forged program is refused"
 	removedKeyRefused = "a removed key is refused"
 
@@ -54,6 +56,28 @@ func (o *Operator) deployPrograms(ctx context.Context, r *rand.Rand) {
 			return
 		}
 	}
+}
+
+// signUp creates a group from a build that it has just deployed to another. The first attempt is often interrupted, and
+// other tasks may upgrade or destroy the source meanwhile. The new group must work like any other.
+func (o *Operator) signUp(ctx context.Context, r *rand.Rand) {
+	s, name := o.anyGroup(ctx, r), plan.OneOf(r, "h1", "h2")
+	if !o.isOwn(s) || nameOf(s) == name {
+		return
+	}
+	bundle, machine := world.Deployer.Bundle(world.ProgramName, plan.OneOf(r, "1", "2"), fmt.Sprint(world.Genuine, r.Uint64()))
+	if o.finish(ctx, r, deploy(nameOf(s), bundle, machine)) != nil {
+		return
+	}
+	create := commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.CreateGroupFrom(ctx, nameOf(s), &pb.GroupSpec{Name: name, Replicas: 3})
+		return err
+	}, "group create %s --from %s --replicas 3", name, nameOf(s))
+	o.w.Ledger.Expect(ledger.Create, name)
+	first, interrupt := context.WithTimeout(ctx, plan.Spread(r, time.Millisecond, 200*time.Millisecond))
+	defer interrupt()
+	_ = o.run(first, r, create)
+	o.count(createdFromBuild, o.finish(ctx, r, create))
 }
 
 // forgeProgram has the administrator's token, but no key for the program's name.

@@ -17,6 +17,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("destroy a group", 6, 2, 5*ms, 10*s, o.destroyGroup),
 		task("upgrade a machine", 5, 3, 10*ms, 10*s, o.upgradeMachine),
 		task("deploy programs", 5, 3, 1*s, 20*s, o.deployPrograms),
+		task("create a group from another", 5, 2, 1*s, 20*s, o.signUp),
 		task("forge a program", 10, 1, 1*s, 10*s, o.forgeProgram),
 		task("remove a key", 10, 1, 1*s, 10*s, o.removeKey),
 		task("switch engines", 1, 3, 1*s, 30*s, o.switchEngine),
@@ -64,7 +65,7 @@ func Counters() []string {
 	return []string{
 		"a group is created", "a group is destroyed", "a machine is upgraded", "the feature level is raised by a command",
 		"a leadership is transferred", "a leader is placed", "a snapshot is ordered", "a replica is rebuilt", quotaSet, quotaTried, deployed, forgeryRefused,
-		removedKeyRefused,
+		removedKeyRefused, createdFromBuild,
 		"group add-learner", "group promote", "group demote", "group remove", "a replica is replaced",
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
