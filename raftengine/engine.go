@@ -51,6 +51,7 @@ type replica struct {
 	wal      oldstore.Counters
 
 	committed *commitNote
+	isFounder bool // this start has written the group's first entry
 
 	shortForLog func() bool   // the node is short of what the log is stored in; may be nil
 	refused     atomic.Uint64 // the index of the snapshot that was last sent here, if the disk had no room for it
@@ -123,6 +124,9 @@ func start(ctx context.Context, c engine.Config, s testHooks) (*replica, error) 
 	go func() { defer e.loops.Done(); e.feed() }()
 	go func() { defer e.loops.Done(); e.serveReads() }()
 	e.loops.Go(e.admit)
+	if e.isFounder {
+		e.loops.Go(func() { e.found(int(c.Group.ID[15])) })
+	}
 	if _, lost := e.healer.LostEnd.Get(); lost {
 		e.loops.Go(func() { e.healer.LostEnd.AskForTrueEnd(e.Context()) })
 	}
@@ -231,6 +235,7 @@ func (e *replica) bootstrap(members []engine.Member) error {
 	if err := e.store.append([]*raft.Log{entry}); err != nil {
 		return fmt.Errorf("bootstrap: %w", err)
 	}
+	e.isFounder = true
 	return nil
 }
 
