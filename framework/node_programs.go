@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"io/fs"
 	"maps"
 	"slices"
 	"time"
@@ -271,17 +270,6 @@ func (d *depot) try(ctx context.Context, q *peerpb.ProgramRequest) error {
 	})
 }
 
-func (d *depot) isRunning(machine string) bool {
-	for _, r := range d.replicas.all().byName {
-		if g := r.live.Load(); g != nil {
-			if m := g.Status().Machine; m.Machine == machine && m.State == "running" {
-				return true
-			}
-		}
-	}
-	return false
-}
-
 // admit says whether this node lets its replica of a group change to a machine. The key of a deployed one must still be
 // allowed, and also for the name of the machine that it replaces. Only trials ask: once the group has decided, its
 // replicas must follow.
@@ -491,24 +479,6 @@ func (d *depot) start(ctx context.Context, ref programs.Ref) (m fsm.Machine, err
 		return err
 	})
 	return m, err
-}
-
-// withOwn is Store.With, but fetches a program that the store lacks, or that turns out to be damaged.
-func (d *depot) withOwn(ctx context.Context, ref programs.Ref, use func(programs.Bundle) error) error {
-	found := false
-	err := d.store.With(ref, func(b programs.Bundle) error {
-		found = true
-		return use(b)
-	})
-	if errors.Is(err, programs.ErrDamaged) {
-		d.log.Error("a program on this node's disk is damaged, and was not run: fetching it again", "group", ref.Group, "err", err)
-	} else if found || !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	if err := d.fetch(ctx, ref, d.sources(ref.Group)...); err != nil {
-		return fmt.Errorf("fetch %s: %w", ref.Machine, err)
-	}
-	return d.store.With(ref, use)
 }
 
 // checkDeployed refuses a deployed program that the catalogue does not list for a group.

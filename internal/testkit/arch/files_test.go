@@ -15,6 +15,7 @@ func TestNodesUseOneFileSystem(t *testing.T) {
 	exceptions := []string{
 		"raftengine/internal/oldstore/",                    // raft-wal and raft-boltdb open real files
 		"framework/internal/datadir/recover_owner_unix.go", // only real files have owners
+		"framework/programs/store_share.go",                // only real files have links; on another FS it copies
 		"framework/enginetest/",                            // damages the files of any engine
 		"vsrengine/vsrsim/soak.go",                         // a tool's own record
 	}
