@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -81,7 +82,10 @@ func (n *Node) awaitNodes(ctx context.Context, spec service.GroupSpec) error {
 	}
 	n.catalogue.await(ctx, func(v *view.View) bool {
 		r := n.gossip.Roster(v)
-		lacking := spec.Replicas - len(r.VoteCandidates())
+		able := slices.DeleteFunc(r.VoteCandidates(), func(id engine.NodeID) bool {
+			return v.State.Lacks(id, n.others.Heard.Node(id), spec) != "" && id != n.cfg.ID
+		})
+		lacking := spec.Replicas - len(able)
 		return v.ByName[spec.Name] != nil || len(spec.Nodes) > 0 || lacking <= 0 || lacking > r.Unregistered()
 	})
 	return nil

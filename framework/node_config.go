@@ -40,6 +40,9 @@ type NodeConfig struct {
 	// Machines returns the factory for a machine, given the group's name and the machine's
 	// name (as in GroupSpec.Machine).
 	Machines func(group, machine string) (fsm.Factory, error)
+	// Builtins has the NAME of every builtin:NAME that Machines knows. The node then gets no replica of a group with
+	// another built-in machine. If it is empty, the node may get one: that stores and votes, and executes nothing.
+	Builtins []string
 	// Deploy adds the machines that are deployed to the cluster (service.Deployer).
 	Deploy DeployConfig
 
@@ -163,8 +166,8 @@ func (c *NodeConfig) driver(group, name string) (engine.Driver, error) {
 	if d, ok := c.Engines[name]; ok {
 		return d, nil
 	}
-	return engine.Driver{}, engine.ErrInvalid.Because("group %q: engine %q is not known here: expected one of %s", group, name,
-		strings.Join(slices.Sorted(maps.Keys(c.Engines)), ", "))
+	return engine.Driver{}, engine.ErrInvalid.Because("group %q: engine %q is not known here: expected one of %s, the engines of node %s",
+		group, name, strings.Join(slices.Sorted(maps.Keys(c.Engines)), ", "), c.Name)
 }
 
 // checkEngine validates a group's settings, and those of its engine.

@@ -86,8 +86,13 @@ func (mv *mover) begin(ctx context.Context, t target, g plan.Group, m catalogue.
 	}
 	j.ID, j.Force, j.members = newUUID(), force, new(g.Status.Membership.ID)
 	adds := m.To != "" && !slices.Contains(g.Placed, m.To)
-	if adds {
-		if err := room.ForReplica(room.WithPlaced(mv.survey.askRoom(ctx)[m.To].Info, g.State), g.GroupSpec); err != nil {
+	if adds || m.InPlace() {
+		info := mv.survey.askRoom(ctx)[m.To].Info
+		if why := room.CannotRun(g.State, m.To, info, g.GroupSpec); why != "" {
+			return nil, engine.ErrConflict.Because("group %q gets no new replica there, and nothing was changed: %s; "+
+				"choose another node, or start this one with a program that has it", g.Name, why)
+		}
+		if err := room.ForReplica(room.WithPlaced(info, g.State), g.GroupSpec); err != nil && adds {
 			return nil, err
 		}
 	}

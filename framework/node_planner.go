@@ -45,7 +45,8 @@ func (pl *planner) examine(ctx context.Context, v *view.View, groups []*catalogu
 		infos[id] = room.WithPlaced(answers[id].Info, v.State)
 	}
 	return out, func(g plan.Group, avoid engine.NodeID) []engine.NodeID {
-		return g.Prefer(all, func(id engine.NodeID) bool {
+		able, _ := room.Able(v.State, all, answers, g.GroupSpec)
+		return g.Prefer(able, func(id engine.NodeID) bool {
 			return id != avoid && answers[id].Reached && infos[id].Disk.Hangs == 0 && room.ForReplica(infos[id], g.GroupSpec) == nil
 		})
 	}

@@ -86,6 +86,9 @@ func newProspect(s *catalogue.State, groups []*catalogue.Group, answers health.S
 // refusal says why one of p.nodes cannot take a replica of a group, or a vote for the one that it has. It is "" if it can.
 func (p *prospect) refusal(id engine.NodeID, g *catalogue.Group) string {
 	info := p.nodes[id]
+	if why := room.CannotRun(p.state, id, info, g.GroupSpec); why != "" {
+		return why
+	}
 	switch err := room.ForReplica(info, g.GroupSpec); {
 	case info.Disk.Hangs > 0:
 		return "the disk of node " + info.Name + " hangs"
@@ -93,8 +96,6 @@ func (p *prospect) refusal(id engine.NodeID, g *catalogue.Group) string {
 		return health.DescribeShortage(info.Name, info.Short[0])
 	case err != nil:
 		return err.Error()
-	case !slices.Contains(info.Engines, g.Engine):
-		return "node " + info.Name + " lacks the engine " + g.Engine
 	case service.IsDeployed(g.Machine) && info.Deploy == nil:
 		return "node " + info.Name + " takes no deployed programs"
 	case slices.Contains(g.Placed, id):

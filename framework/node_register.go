@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -87,9 +88,12 @@ func (rg *registration) register(ctx context.Context) {
 		self.Zone = rg.cfg.Zone
 	}
 	self.SmallSystem = v.State.FeatureLevel() >= level.Rebalancing && rg.cfg.SystemReplicas < catalogue.SystemVoters
+	if v.State.FeatureLevel() >= level.Compiled {
+		self.Compiled = catalogue.NewCompiled(slices.Collect(maps.Keys(rg.cfg.Engines)), rg.cfg.Builtins)
+	}
 	have := v.Nodes[rg.cfg.ID]
 	if have != nil && have.Name == self.Name && have.Version == self.Version &&
-		have.Zone == self.Zone && have.SmallSystem == self.SmallSystem {
+		have.Zone == self.Zone && have.SmallSystem == self.SmallSystem && have.Compiled.Equal(self.Compiled) {
 		if rg.set(nil) {
 			rg.warnOfPredecessors(v)
 		}

@@ -183,9 +183,9 @@ func (r *hosted) tryOpen(ctx context.Context) (*replica.Group, error) {
 
 func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (replica.GroupConfig, error) {
 	info := record.Group
-	driver, err := r.cfg.driver(info.Name, info.Engine)
-	if err != nil {
-		return replica.GroupConfig{}, err
+	driver, ok := r.cfg.Engines[info.Engine]
+	if !ok {
+		return replica.GroupConfig{}, fmt.Errorf("%s %q; the replica's data is kept", health.NoEngine, info.Engine)
 	}
 	machine, err := r.machine(info)
 	if err != nil {

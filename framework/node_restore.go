@@ -8,6 +8,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -46,7 +48,7 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader, o service.Rest
 			missing = append(missing, g)
 		}
 	}
-	specs, err := n.specsHere(old, missing)
+	specs, err := n.specsHere(old, missing, n.survey.askRoom(ctx))
 	if err != nil {
 		return rep, err
 	}
@@ -63,8 +65,9 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader, o service.Rest
 
 // specsHere returns the settings with which groups of a backup can be created in this
 // cluster. It checks them all, so that a restore that cannot succeed changes nothing.
-func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]service.GroupSpec, error) {
-	v, live := n.views.Get(), len(n.gossip.Roster(n.views.Get()).VoteCandidates())
+func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group, reports health.Survey) ([]service.GroupSpec, error) {
+	v := n.views.Get()
+	live := n.gossip.Roster(v).VoteCandidates()
 	specs := make([]service.GroupSpec, 0, len(missing))
 	for _, g := range missing {
 		spec := g.GroupSpec
@@ -75,15 +78,18 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group) ([]se
 			}
 		}
 		refused := errors.Join(v.State.CheckFree(spec.Nodes), v.State.CheckVotes(spec.Nodes...))
-		if len(spec.Nodes) < len(g.Nodes) || refused != nil || !g.IsTied() {
+		if able, _ := room.Able(v.State, spec.Nodes, reports, spec); len(able) < len(g.Nodes) || refused != nil || !g.IsTied() {
 			spec.Nodes = nil // the catalogue chooses among the nodes that exist and stay
 		}
 		err := n.CheckSpec(spec)
 		if err == nil {
 			err = n.checkLevelOf(spec)
 		}
-		if err == nil && len(spec.Nodes) == 0 && live < spec.Replicas {
-			err = catalogue.TooFewNodes(spec, live)
+		if err == nil && len(spec.Nodes) == 0 && len(live) < spec.Replicas {
+			err = catalogue.TooFewNodes(spec, len(live))
+		}
+		if err == nil {
+			_, err = room.AbleForNew(v.State, live, reports, spec)
 		}
 		if err != nil {
 			return nil, engine.ErrInvalid.Because("%s; nothing was changed. To restore the others, first create a group %q with settings that this cluster can run", err, spec.Name)

@@ -95,16 +95,18 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 		add("its members are being changed")
 	}
 	nodes := n.survey.askAbout(ctx, v.State, nil)
+	switched := s.GroupSpec
+	switched.SetEngineSettings(to)
 	for _, r := range s.Replicas {
-		switch engines := nodes[r.Node].Info.Engines; {
+		switch unable := room.CannotRun(v.State, r.Node, nodes[r.Node].Info, switched); {
 		case !r.Reachable || r.Err != "":
 			add("the replica on %s does not run, and every member must take part: start it, or replace it", r.Name)
 		case r.Machine.State != "running" && r.Machine.State != "slow":
 			add("the machine on %s is %s", r.Name, r.Machine.State)
 		case r.Machine.SnapshotFailure != nil:
 			add("the machine on %s cannot write its state, and only a snapshot can replace the old engine's log", r.Name)
-		case len(engines) > 0 && !slices.Contains(engines, to.Engine):
-			add("%s has no engine %q", r.Name, to.Engine)
+		case unable != "":
+			add("%s", unable)
 		}
 		if lacks := room.LacksForSwitch(nodes[r.Node].Info, s.GroupSpec); lacks != "" {
 			add("%s", lacks)

@@ -211,6 +211,9 @@ func (s *State) register(c Command) error {
 	n := *c.Node
 	n.Former, n.Draining, n.Site = "", false, s.siteOfZone(n.Zone)
 	n.SmallSystem = n.SmallSystem && s.FeatureLevel() >= level.Rebalancing
+	if s.FeatureLevel() < level.Compiled || n.Compiled != nil && !n.Compiled.fits() {
+		n.Compiled = nil
+	}
 	if err := checkNode(n); err != nil {
 		return err
 	}

@@ -73,6 +73,8 @@ type Node struct {
 	Zone string `json:"zone,omitempty"`
 	// SmallSystem: the node is configured for a system group of fewer than SystemVoters voters.
 	SmallSystem bool `json:"small_system,omitempty"`
+	// Compiled is nil if the node has named nothing, as below level.Compiled. It is never modified.
+	Compiled *Compiled `json:"compiled,omitempty"`
 	// Site follows from Zone, State.Standby and State.Out.
 	Site Site `json:"site,omitempty"`
 }

@@ -207,12 +207,22 @@ func describe(r *service.ReplicaStatus) string {
 // Describe says in a sentence what a judged replica's condition is.
 func Describe(r *service.ReplicaStatus) string { return "replica " + r.Name + " " + describe(r) }
 
+// NoEngine is part of the error of a replica whose node was started with a program that lacks the group's engine.
+const NoEngine = "its node's program has no engine"
+
 // retriesWarnMin is how many failed tries suggest that the operator has to act.
 const retriesWarnMin = 5
 
 // addRemedy says what the node does by itself about a stopped replica, and what the
 // operator can do if that does not help.
 func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
+	if strings.Contains(r.Err, NoEngine) { // neither another try nor a new copy would help
+		p.Text += "; start the node with a program that has the engine"
+		if spare := e.spare(r.Node); spare != "" && len(e.Placed) > 1 {
+			advise(p, ", or run '%s'", e.command("replace", r.Name, e.state.NameOf(spare)))
+		}
+		return
+	}
 	if r.Retry != nil {
 		p.Text += "; its node opens it again by itself"
 		if r.Retry.In > 0 {

@@ -167,7 +167,8 @@ func (g Group) Evacuate(from engine.NodeID, candidates []engine.NodeID, shrink b
 	}
 	to, dispensable := g.successor(from, candidates)
 	if to == "" && len(g.Placed) == 1 {
-		return nil, engine.ErrConflict.Because("node %s has the only replica of group %q, and no other node can take it: start another node first, or destroy the group", g.State.NameOf(from), g.Name)
+		return nil, engine.ErrConflict.Because("node %s has the only replica of group %q, and no other node can take it%s: "+
+			"start another node first, or destroy the group", g.State.NameOf(from), g.Name, g.State.DescribeLacks(g.Group))
 	}
 	if err := g.checkFree(); err != nil {
 		return nil, err
@@ -182,7 +183,8 @@ func (g Group) Evacuate(from engine.NodeID, candidates []engine.NodeID, shrink b
 	case !g.isMember(from) && !g.owesVote(from):
 		to = ""
 	case to == "" && !shrink && !dispensable && (!g.System || left < catalogue.SystemVoters):
-		return nil, engine.ErrConflict.Because("no other node can take the replica of group %q: start another node first, or use --shrink to leave the group with %d replicas", g.Name, len(g.Placed)-1)
+		return nil, engine.ErrConflict.Because("no other node can take the replica of group %q%s: start another node first, "+
+			"or use --shrink to leave the group with %d replicas", g.Name, g.State.DescribeLacks(g.Group), len(g.Placed)-1)
 	}
 	return &catalogue.Move{From: from, To: to, Vote: to != "" && g.owesVote(from)}, nil
 }

@@ -118,6 +118,8 @@ const (
 	Untouched = 6
 	// StateChecks: the log has checks of the replicas' whole states, and snapshots have their verdict.
 	StateChecks = 6
+	// Compiled: the catalogue has the engines and built-in machines of each node's program.
+	Compiled = 6
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -75,8 +75,9 @@ func WithPlaced(info service.NodeInfo, s *catalogue.State) service.NodeInfo {
 // Candidates returns the candidates that can take a replica of a new group, or an error if
 // the group cannot do without one of the others.
 func Candidates(s *catalogue.State, candidates []engine.NodeID, reports health.Survey, g service.GroupSpec) ([]engine.NodeID, error) {
-	if len(g.Nodes) > 0 {
-		candidates = g.Nodes
+	candidates, err := AbleForNew(s, candidates, reports, g)
+	if err != nil {
+		return nil, err
 	}
 	var roomy []engine.NodeID
 	var refusal error

@@ -3,6 +3,7 @@ package agent
 import (
 	"cmp"
 	"context"
+	"maps"
 	"slices"
 	"time"
 
@@ -81,6 +82,7 @@ func (a *Agent) openNode(ctx context.Context) error {
 
 func (a *Agent) adjustMember(conf *member.Config) {
 	conf.Node.Deploy, conf.ForceNew = a.deployConfig(), a.forceNew
+	conf.Node.Builtins = slices.Collect(maps.Keys(a.program.Builtins))
 	if a.tracer != nil {
 		conf.Node.Trace = a.tracer.Command
 	}
