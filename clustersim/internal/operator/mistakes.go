@@ -50,6 +50,15 @@ func (o *Operator) mistakes(r *rand.Rand, s *pb.GroupStatusResponse) []command {
 		stale, stale, stale,
 		o.switchCommand(name, plan.OneOf(r, client.SwitchOptions{Engine: "none"}, client.SwitchOptions{Durability: "paper"}, client.SwitchOptions{Engine: "raft", Cancel: true})),
 		o.create(plan.Group{Name: "large", Engine: "raft", Replicas: len(o.w.Computers) + 1}),
+		commandf(func(ctx context.Context, _ *client.Client) error {
+			rich := o.clientOf(o.w.Computers[0]) // any other node does not know the engine
+			defer rich.Close()
+			_, err := rich.CreateGroup(ctx, &pb.GroupSpec{Name: "rare", Engine: world.RareEngine, Machine: ledger.OldMachine, Replicas: 2})
+			if err == nil {
+				o.w.Fail("a refused command changes nothing", "a group has got a replica on a node without its engine")
+			}
+			return err
+		}, "group create rare --engine %s --replicas 2", world.RareEngine),
 		commandf(func(ctx context.Context, cl *client.Client) error { return cl.DestroyGroup(ctx, name, "other") }, "group destroy %s --confirm other", name),
 		commandf(func(ctx context.Context, cl *client.Client) error {
 			return cl.Group(name).Replace(ctx, "n9", node, false)

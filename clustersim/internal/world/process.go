@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"errors"
+	"maps"
 	"sync"
 	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/internal/app/member"
@@ -76,7 +78,7 @@ func (p *Process) run(ctx context.Context) {
 	p.label()
 	c.countStartInSwitch()
 	a, err := agent.Start(ctx, agent.Options{
-		Config: c.config(), Program: agent.Program{Engines: c.w.Drivers}, Log: (*processLog)(p),
+		Config: c.config(), Program: agent.Program{Engines: c.engines()}, Log: (*processLog)(p),
 		Simulated: p.withArchive(&agent.Simulated{Listen: p.net.Listen, Adjust: p.adjust, BudgetBytes: c.w.Plan.Setup.BudgetBytes(), AdminToken: c.w.AdminToken()}),
 	})
 	if err != nil {
@@ -102,6 +104,18 @@ func (p *Process) run(ctx context.Context) {
 	err = errors.Join(a.Err(), a.Close())
 	p.noteStop(err)
 	p.end(err, exited)
+}
+
+// RareEngine is in the program of the first computer alone, so no group with several replicas can run on it.
+const RareEngine = "rare"
+
+// engines returns the engines of a computer's program.
+func (c *Computer) engines() map[string]engine.Driver {
+	drivers := maps.Clone(c.w.Drivers)
+	if c == c.w.Computers[0] {
+		drivers[RareEngine] = drivers["raft"]
+	}
+	return drivers
 }
 
 func (p *Process) adjust(m *member.Config) {
