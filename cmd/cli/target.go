@@ -17,8 +17,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/app/config"
-	"github.com/diarchy/diarchy/internal/base/certs"
-	"github.com/diarchy/diarchy/internal/base/files/textfile"
+	"github.com/diarchy/diarchy/internal/protocol/credentials"
 	"github.com/spf13/cobra"
 )
 
@@ -89,16 +88,20 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 	if t.timeout <= 0 {
 		return nil, usagef("--timeout %s: expected more than 0", t.timeout)
 	}
-	token, err := tokenOf(cmd)
+	sources := credentialsOf(cmd)
+	token, err := sources.ReadToken()
 	if err != nil {
 		return nil, err
 	}
-	security, err := tlsOf(cmd)
+	if token == "" && sources.TokenFile != "" {
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no token: it is empty, or has only comments\n", sources.TokenFile)
+	}
+	security, err := sources.TLS(scheme == "https")
 	switch {
+	case errors.Is(err, credentials.ErrNoAuthority):
+		return nil, usagef("TLS needs --ca-file (or DIARCHY_CA_FILE), the certificate authority that signed the node's certificate")
 	case err != nil:
 		return nil, err
-	case scheme == "https" && security == nil:
-		security = &tls.Config{MinVersion: tls.VersionTLS13} // with the system's root certificates
 	case scheme == "http" && security != nil:
 		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", addrs[0])
 	}
@@ -110,41 +113,19 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 	return t.at(addrs...)
 }
 
-func tokenOf(cmd *cobra.Command) (string, error) {
-	file, _ := cmd.Flags().GetString("token-file")
-	if token := strings.TrimSpace(os.Getenv("DIARCHY_TOKEN")); file == "" && token != "" {
-		return token, nil
+// credentialsOf returns where the credentials are. A flag comes before its variable.
+func credentialsOf(cmd *cobra.Command) credentials.Sources {
+	s := credentials.FromEnv()
+	flag := func(name string) string {
+		v, _ := cmd.Flags().GetString(name)
+		return v
 	}
-	if file = cmp.Or(file, os.Getenv("DIARCHY_TOKEN_FILE")); file == "" {
-		return "", nil
+	if file := flag("token-file"); file != "" {
+		s.Token, s.TokenFile = "", file
 	}
-	token, err := textfile.ReadSecret(file)
-	if err != nil {
-		return "", fmt.Errorf("read the token: %w", err)
-	}
-	if token == "" { // no error, because the node may need none
-		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no token: it is empty, or has only comments\n", file)
-	}
-	return token, nil
-}
-
-func tlsOf(cmd *cobra.Command) (*tls.Config, error) {
-	files := certs.Files{
-		CA:   setting(cmd, "ca-file", "DIARCHY_CA_FILE"),
-		Cert: setting(cmd, "cert-file", "DIARCHY_CERT_FILE"),
-		Key:  setting(cmd, "key-file", "DIARCHY_KEY_FILE"),
-	}
-	if files == (certs.Files{}) {
-		return nil, nil
-	}
-	if files.CA == "" {
-		return nil, usagef("TLS needs --ca-file (or DIARCHY_CA_FILE), the certificate authority that signed the node's certificate")
-	}
-	source, err := certs.Load(files, nil)
-	if err != nil {
-		return nil, err
-	}
-	return source.Client(), nil
+	c := &s.Certs
+	c.CA, c.Cert, c.Key = cmp.Or(flag("ca-file"), c.CA), cmp.Or(flag("cert-file"), c.Cert), cmp.Or(flag("key-file"), c.Key)
+	return s
 }
 
 // reach connects to a node, and fails at once if none can be reached. Without this
