@@ -47,10 +47,12 @@ func settingsOf(c *engine.Config) (s settings, err error) {
 		entryBytes:   cmp.Or(c.EntryBytesMax, 4<<20),
 		segmentBytes: 64 << 20, trailing: 10_000,
 	}
-	s.electionTick = int(cmp.Or(c.Election, 10*s.heartbeat) / s.heartbeat)
-	if s.electionTick < 2 {
-		return s, fmt.Errorf("election timeout of %s: expected at least two heartbeats of %s", c.Election, s.heartbeat)
+	// A node gives the same two values to all its engines. For hashicorp/raft both are timeouts, so they are often equal.
+	election := cmp.Or(c.Election, 10*s.heartbeat)
+	if election < 2*s.heartbeat {
+		s.heartbeat = max(election/5, time.Millisecond)
 	}
+	s.electionTick = max(2, int(election/s.heartbeat))
 	for key, value := range c.Options {
 		n, err := strconv.ParseInt(value, 10, 64)
 		if err != nil || n < 0 {

@@ -30,14 +30,20 @@ func TestBadInput(t *testing.T) {
 	}
 	three := []engine.Member{{ID: "a"}, {ID: "b"}, {ID: "c"}}
 	for want, c := range map[string]engine.Config{
-		"needs a directory":       {Self: "a", Bootstrap: three},
-		"with this node":          {Self: "d", Bootstrap: three, Dir: t.TempDir()},
-		"with a voter":            {Self: "a", Bootstrap: []engine.Member{{ID: "a", Suffrage: engine.Learner}}, Dir: t.TempDir()},
-		"have the same raft ID":   {Self: "a", Bootstrap: append(three, three[0]), Dir: t.TempDir()},
-		"at least two heartbeats": {Self: "a", Bootstrap: three, Dir: t.TempDir(), Heartbeat: time.Second, Election: time.Second},
+		"needs a directory":     {Self: "a", Bootstrap: three},
+		"with this node":        {Self: "d", Bootstrap: three, Dir: t.TempDir()},
+		"with a voter":          {Self: "a", Bootstrap: []engine.Member{{ID: "a", Suffrage: engine.Learner}}, Dir: t.TempDir()},
+		"have the same raft ID": {Self: "a", Bootstrap: append(three, three[0]), Dir: t.TempDir()},
 	} {
 		if _, err := Driver().New(context.Background(), c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: %v, want %q", c, err, want)
 		}
+	}
+}
+
+func TestEqualTimeoutsOfANodeWork(t *testing.T) {
+	s, err := settingsOf(&engine.Config{Heartbeat: time.Second, Election: time.Second})
+	if err != nil || s.heartbeat != 200*time.Millisecond || s.electionTick != 5 {
+		t.Errorf("%+v, %v", s, err)
 	}
 }
