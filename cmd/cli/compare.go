@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"strings"
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/compare/command"
@@ -69,10 +70,12 @@ func compareCommand(io stdio) *cobra.Command {
 	f.AddLayout(fs)
 	fs.Lookup("engines").Usage = "engines to compare, with variants such as raft:boltdb and vsr:memory"
 	fs.StringSliceVar(&f.etcd, "etcd", nil, "also compare a running etcd: host:port of all its members, without TLS")
-	fs.StringVar(&f.machine, "machine", "builtin:kv", "state machine: builtin:kv, plugin:kv (the same in its own process), or plugin:PATH for your own")
+	fs.StringVar(&f.machine, "machine", "builtin:kv", "state machine: "+strings.Join(builtinNames(), ", ")+
+		", plugin:kv (builtin:kv in its own process), or plugin:PATH for your own")
 	fs.BoolVar(&f.Recovery, "recovery", false, "also measure how fast a restarted replica and a new replica catch up")
 	fs.BoolVar(&f.inProcess, "in-process", false, "run all nodes in this process: a quick look, without the cost of each engine")
 	complete(cmd, "engines", engineNames()...)
+	complete(cmd, "machine", append(builtinNames(), "plugin:kv")...)
 	complete(cmd, "fault", compare.FaultNames()...)
 	complete(cmd, "distribution", compare.Distributions()...)
 	complete(cmd, "arrivals", compare.Steady, compare.Random)

@@ -6,6 +6,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/compare"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // variants maps an engine's name to a function that applies a variant of this engine. The
@@ -38,6 +39,9 @@ func contestantNamed(name string) (compare.Agents, error) {
 			return a, usagef("--engines %s: engine %s has no variants", name, driver)
 		}
 	}
+	if d.Check == nil {
+		return a, nil
+	}
 	if err := d.Check(a.Durability, a.Options); err != nil {
 		return a, usagef("--engines %s: %v", name, err)
 	}
@@ -61,6 +65,7 @@ func (f *compareFlags) contestants(ctx context.Context, exe string, m machineUnd
 			return nil, usagef("--in-process runs the bundled machine in this process: leave --machine out")
 		}
 		p := compare.InProcess{Name: a.Name, Driver: engines[a.Driver], Durability: a.Durability, Options: a.Options, Timeouts: a.Timeouts}
+		p.Machine = m.builtin
 		out = append(out, p.Contestant())
 	}
 	if len(f.etcd) > 0 {
@@ -84,4 +89,6 @@ type machineUnderTest struct {
 	// commands are the workload. For the bundled machine the list is empty, and the
 	// comparison uses a built-in workload.
 	commands [][]byte
+	// builtin is nil unless the machine is one of Options.Machines.
+	builtin fsm.Factory
 }

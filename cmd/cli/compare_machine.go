@@ -30,11 +30,17 @@ func comparedMachine(ctx context.Context, text, exe, home string) (m machineUnde
 	switch {
 	case text == "builtin:kv":
 		return machineUnderTest{name: text}, nil
+	case kind == "builtin" && builtins[path] != nil:
+		m = machineUnderTest{name: text, builtin: builtins[path]}
+		if m.commands, _, err = examplesFrom(ctx, m.builtin, "fsm.Opened.Commands", comparedCommands); err != nil {
+			return m, fmt.Errorf("--machine %s: %w", text, err)
+		}
+		return m, nil
 	case text == "plugin:kv":
 		sum, err := filehash.SHA256(exe)
 		return machineUnderTest{name: text, plugins: dev.PluginBlock("kv", exe, sum, nil, "plugin-serve", "kv")}, err
 	case kind != "plugin" || path == "":
-		return m, usagef("--machine %q: expected builtin:kv, plugin:kv or plugin:PATH", text)
+		return m, usagef("--machine %q: expected %s, plugin:kv or plugin:PATH", text, strings.Join(builtinNames(), ", "))
 	}
 	program, err := programAt(ctx, path, filepath.Join(home, "built"))
 	if err != nil {
@@ -88,6 +94,11 @@ func examplesOf(ctx context.Context, spec plugins.Spec, dir string, n int) (comm
 	if err != nil {
 		return nil, nil, err
 	}
+	return examplesFrom(ctx, start, verify.PlaceOfExamples(spec.Path), n)
+}
+
+// examplesFrom is examplesOf for any machine. If that has no examples, the error names the given place for them.
+func examplesFrom(ctx context.Context, start fsm.Factory, place string, n int) (commands, queries [][]byte, err error) {
 	machine, err := start(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -98,7 +109,7 @@ func examplesOf(ctx context.Context, spec plugins.Spec, dir string, n int) (comm
 		return nil, nil, err
 	}
 	if opened.Commands == nil {
-		return nil, nil, fmt.Errorf("machine %s has no example commands, so there is nothing to send: write some (%s)", opened.Name, verify.PlaceOfExamples(spec.Path))
+		return nil, nil, fmt.Errorf("machine %s has no example commands, so there is nothing to send: write some (%s)", opened.Name, place)
 	}
 	commands, err = opened.Commands(ctx, 1, n)
 	if err != nil {

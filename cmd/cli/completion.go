@@ -51,7 +51,7 @@ func offerPlugins(ctx context.Context, t *target) ([]string, error) {
 }
 
 func offerMachines(ctx context.Context, t *target) ([]string, error) {
-	out := []string{"builtin:" + kvMachine}
+	out := builtinNames()
 	plugins, err := t.Plugins(ctx)
 	for _, p := range plugins {
 		if name := "plugin:" + p.GetName(); !slices.Contains(out, name) {

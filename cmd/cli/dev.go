@@ -22,9 +22,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const devLong = `Run a small cluster on this machine, with one group on each consensus engine (kv-raft and
-kv-vsr). Each node is a process of its own; the nodes find each other by gossip on
-loopback. Both groups run the same state machine, as a plugin process beside each node:
+const devLong = `Run a small cluster on this machine, with one group on each consensus engine, such as kv-raft
+and kv-vsr. Each node is a process of its own; the nodes find each other by gossip on
+loopback. All groups run the same state machine, as a plugin process beside each node:
 the bundled key-value store or, with --plugin, your own. With --engine there is only the
 group on that engine.
 
@@ -43,7 +43,7 @@ you start in any debugger. There is then one node with one group, so each comman
 breakpoint once, and the plugin may stay there as long as you like.
 
 --check tests every group instead: it writes, reads, kills the leader and a plugin,
-restarts the nodes, switches to the other engine and back, and compares all replicas.
+restarts the nodes, switches to another engine and back, and compares all replicas.
 Events, a timer and a lock must survive the leader's death. It prints the measurements of
 the engines side by side. The exit code is 0 if everything passed, otherwise 1.`
 
@@ -83,7 +83,7 @@ func devCommand(io stdio) *cobra.Command {
 				case cmd.Flags().Changed("nodes") && r.Nodes != 1:
 					return usagef("--nodes %d: a plugin is debugged on one node; leave --nodes out", r.Nodes)
 				}
-				r.Nodes, engine = 1, cmp.Or(engine, engineNames()[0])
+				r.Nodes, engine = 1, cmp.Or(engine, "raft")
 			}
 			if err := debug.check(); err != nil {
 				return err

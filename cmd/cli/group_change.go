@@ -15,7 +15,9 @@ import (
 func groupCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create GROUP", Short: "Create a group",
-		Long: "Create a group. Every node that gets a replica must have the state machine. Every node\nhas builtin:kv; plugin:NAME needs a plugin block of that name in the node's configuration.\n\n" +
+		Long: "Create a group. Every node that gets a replica must have the state machine. The cluster\n" +
+			"chooses nodes whose program has the engine, and the machine if it is built in.\n" +
+			"plugin:NAME needs a plugin block of that name in the node's configuration.\n\n" +
 			"With --from, the new group is empty and runs the build that another group runs. That needs\n" +
 			"the right to administer both, and no signing key. It also has that group's settings, except\n" +
 			"its nodes and those that you give.",
@@ -23,7 +25,7 @@ func groupCreateCommand() *cobra.Command {
 			"  diarchy group create cache --engine vsr --durability memory\n  diarchy group create orders --machine plugin:orders --replicas 5 --option log_store=boltdb", Args: exactly("GROUP"),
 	}
 	specOf := groupSpecFlags(cmd)
-	machine := cmd.Flags().String("machine", "builtin:kv", "the state machine: builtin:NAME or plugin:NAME")
+	machine := cmd.Flags().String("machine", "builtin:kv", "the state machine: "+strings.Join(builtinNames(), ", ")+" or plugin:NAME")
 	source := cmd.Flags().String("from", "", "the `GROUP` whose build and settings the new one gets")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		spec, err := specOf(args[0])

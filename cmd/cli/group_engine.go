@@ -19,7 +19,7 @@ import (
 
 const groupEngineLong = `Move a group to another engine, another durability or other options of its engine, while
 clients write. What you leave out stays as it is, but another engine begins without options.
-Every member must be running. docs/switching.md has the steps and the limits.
+Every member must be running, and have the engine. docs/switching.md has the steps and limits.
 
 The command shows the progress until the switch is finished. That takes as long as a
 snapshot, so it waits without a limit unless you give --timeout. The cluster goes on by
@@ -30,7 +30,8 @@ itself if the command ends earlier; run it again to wait again.
 func groupEngineCommand() *cobra.Command {
 	var o client.SwitchOptions
 	cmd := &cobra.Command{
-		Use: "engine GROUP [ENGINE]", Short: "Switch a running group to another engine, durability or options", Long: groupEngineLong,
+		Use: "engine GROUP [ENGINE]", Short: "Switch a running group to another engine, durability or options",
+		Long: groupEngineLong + "\n\nThis program has the engines " + strings.Join(engineNames(), ", ") + ".",
 		Example: "  diarchy group engine orders vsr --dry-run\n  diarchy group engine orders vsr\n  diarchy group engine orders --durability memory --option pipeline=4\n" +
 			"  diarchy group engine orders raft --wait=false\n  diarchy group engine orders --cancel",
 		Args: between([]string{"GROUP"}, []string{"ENGINE"}),

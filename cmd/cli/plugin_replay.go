@@ -23,7 +23,7 @@ import (
 
 const pluginReplayLong = `Run the file of 'diarchy group export' on this computer. It needs no cluster.
 
-PROGRAM is a plugin, the directory of its project, or builtin:kv. It gets the commands, ticks
+PROGRAM is a plugin, the directory of its project, or builtin:NAME. It gets the commands, ticks
 and notices that the group's machines got, with the same numbers, times and callers. With
 deployed:GROUP and --signers, it is each program that the group ran, fetched from its cluster.
 
