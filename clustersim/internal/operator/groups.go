@@ -162,6 +162,13 @@ func (o *Operator) takeSnapshot(ctx context.Context, r *rand.Rand, group, node s
 	}, "group snapshot take %s --addr %s", group, node)))
 }
 
+func (o *Operator) shrinkReplica(ctx context.Context, r *rand.Rand, group, node string) {
+	o.count("a replica is shrunk", o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Group(group).Shrink(ctx, node)
+		return err
+	}, "group shrink %s %s", group, node)))
+}
+
 func (o *Operator) rebuildReplica(ctx context.Context, r *rand.Rand, group, node string) {
 	o.count("a replica is rebuilt", o.finish(ctx, r, o.rebuild(group, node)))
 }

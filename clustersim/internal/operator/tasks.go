@@ -27,6 +27,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("set a quota", 4, 4, 10*ms, 10*s, o.changeQuota),
 		task("take a snapshot", 6, 4, 10*ms, 10*s, o.onReplica(o.takeSnapshot)),
 		task("rebuild a replica", 6, 3, 10*ms, 10*s, o.onReplica(o.rebuildReplica)),
+		task("shrink a replica", 6, 3, 10*ms, 10*s, o.onReplica(o.shrinkReplica)),
 		task("add a node", 3, 2, 5*s, 20*s, o.addNode),
 		task("change members", 4, 4, 50*ms, 30*s, o.changeMembers),
 		task("replace a replica", 6, 2, 50*ms, 30*s, o.replaceReplica),
@@ -65,7 +66,7 @@ func Counters() []string {
 	return []string{
 		"a group is created", "a group is destroyed", "a machine is upgraded", "the feature level is raised by a command",
 		"a leadership is transferred", "a leader is placed", "a snapshot is ordered", "a replica is rebuilt", quotaSet, quotaTried, deployed, forgeryRefused,
-		removedKeyRefused, createdFromBuild,
+		removedKeyRefused, createdFromBuild, "a replica is shrunk",
 		"group add-learner", "group promote", "group demote", "group remove", "a replica is replaced",
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",
