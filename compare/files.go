@@ -80,6 +80,13 @@ func Read(path string) (*Result, error) {
 	if r.Format != Format {
 		return nil, fmt.Errorf("%s has format %d and this program reads format %d: repeat the comparison with this version", path, r.Format, Format)
 	}
+	if l := r.Work.Layout; l != nil {
+		if err := l.check(); err != nil {
+			return nil, fmt.Errorf("%s has a layout that no comparison can have run on: %w", path, err)
+		}
+	} else if len(r.Placements) > 0 {
+		return nil, fmt.Errorf("%s has places of a leader, and no layout", path)
+	}
 	return r, nil
 }
 

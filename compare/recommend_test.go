@@ -181,3 +181,35 @@ func TestAWrongAnswerFromASiteCounts(t *testing.T) {
 		t.Error("an engine whose clients saw no linearizable history is recommended")
 	}
 }
+
+// TestLayoutAsABaseline: a layout survives its file, and only the same one can be compared with it.
+func TestLayoutAsABaseline(t *testing.T) {
+	was, now, dir := &figures{Result{Format: Format}}, &figures{}, t.TempDir()
+	was.place("a", "east", 20, 20.1)
+	now.place("a", "east", 40, 40.1)
+	again := func() (*Result, error) {
+		if err := Write(dir, &was.Result); err != nil {
+			t.Fatal(err)
+		}
+		return Read(dir)
+	}
+	old, err := again()
+	if err == nil {
+		_, err = Baseline(old, &now.Result)
+	}
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := Changed(Changes(old, &now.Result)); !strings.Contains(got, "leader in east: p50 2.0 times worse") {
+		t.Error(got)
+	}
+	now.Work.Layout.RoundTrips[0].US = 13_000
+	if _, err := Baseline(old, &now.Result); err == nil || !strings.Contains(err.Error(), "east-west 13 ms") {
+		t.Errorf("another layout: %v", err)
+	}
+	for _, was.Work.Layout = range []*Layout{layoutOf("a=-1", ""), nil} {
+		if _, err := again(); err == nil {
+			t.Errorf("a file with the layout %v was read", was.Work.Layout)
+		}
+	}
+}
