@@ -187,7 +187,16 @@ func TestAPlannedSwitchOfSitesLosesNothing(t *testing.T) {
 		if got := s.read(first, "notes"); got != strings.Join(want, " ") || s.placeOf(first, "tied")[0] != 'B' {
 			t.Fatalf("notes has %q, want %q; tied is in %s", got, want, s.placeOf(first, "tied"))
 		}
-		s.must(first.SetStandby(ctx, westZones, false))
+		heal := s.cut()
+		s.eventually("the tied group is missed", func() bool {
+			problems := s.healthOf(s.west[0]).Problems
+			return len(problems) > 0 && problems[0].Severity == service.Critical
+		})
+		if problems := s.problemNames(s.west[0]); slices.Contains(problems, "site-lost") {
+			t.Fatalf("a take-over would be refused, and the problems are %q", problems)
+		}
+		heal()
+		s.must(s.west[0].SetStandby(ctx, westZones, false))
 		s.awaitPlace(first, "notes", "ABCxyz")
 	})
 }

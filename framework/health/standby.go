@@ -108,7 +108,11 @@ func lostProblems(s *catalogue.State, sv Survey, groups []service.GroupSummary) 
 			continue
 		}
 		for i, g := range s.AllGroups() {
-			if !groups[i].Health.Serves && len(s.On(site, g.Voters())) > 0 {
+			voters := g.Voters()
+			if site == catalogue.Standby { // the votes of tied groups are no switch
+				voters = s.StrayVoters(g)
+			}
+			if !groups[i].Health.Serves && len(s.On(site, voters)) > 0 {
 				return []service.Problem{{
 					Name: siteLost, Severity: service.Critical, Command: "diarchy standby take-over --help",
 					Text: "no node in " + zonesText(s.ZonesOf(site)) + " answers: start them, or repair the link. " +
