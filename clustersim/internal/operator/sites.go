@@ -9,11 +9,13 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/faults"
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
 const (
@@ -23,6 +25,7 @@ const (
 
 	sitesSwitched = "the sites are switched"
 	takenOver     = "a standby takes over"
+	oldSiteServes = "the old site acknowledges a write before its link is back"
 )
 
 // SiteKinds returns the loss of a site.
@@ -31,7 +34,7 @@ func SiteKinds(o *Operator) []world.Kind {
 }
 
 // SiteCounters returns the names of what this file counts.
-func SiteCounters() []string { return []string{sitesSwitched, takenOver} }
+func SiteCounters() []string { return []string{sitesSwitched, takenOver, oldSiteServes} }
 
 // A cohort is one side of the cluster: some zones, with their computers.
 type cohort struct {
@@ -43,11 +46,63 @@ func (o *Operator) sideOf(zones []string) cohort {
 	return cohort{zones, slices.DeleteFunc(o.nodes(), func(c *world.Computer) bool { return !slices.Contains(zones, c.Zone()) })}
 }
 
+func (s cohort) hosts() (hosts []string) {
+	for _, c := range s.computers {
+		hosts = append(hosts, c.Host)
+	}
+	return hosts
+}
+
+// stormLasts limits when a fault of a storm begins, and also how long it lasts.
+const stormLasts = 8 * time.Second
+
+// storm lets up to three faults strike, while the operator goes on. The result waits until they have ended.
+func (o *Operator) storm(r *rand.Rand) (wait func()) {
+	var striking sync.WaitGroup
+	for range r.IntN(4) {
+		k := plan.OneOf(r, faults.Passing()...)
+		step := plan.Step{At: plan.Between(r, 0, stormLasts), For: min(plan.Spread(r, k.Shortest, k.Longest), stormLasts), Seed: r.Uint64()}
+		striking.Go(func() {
+			time.Sleep(step.At)
+			defer o.w.Steps.Begin()()
+			ctx, cancel := context.WithTimeout(context.Background(), step.For)
+			defer cancel()
+			k.Do(ctx, o.w, step.Rand())
+		})
+	}
+	return striking.Wait
+}
+
+// setStandbyAmongFaults has two operators give the command at once. It reports whether it has succeeded.
+func (o *Operator) setStandbyAmongFaults(ctx context.Context, r *rand.Rand, zones []string) bool {
+	calm := o.storm(r)
+	var operators sync.WaitGroup
+	for range 2 {
+		own := plan.Rand(r.Uint64(), "operator")
+		operators.Go(func() {
+			attempt, cancel := context.WithTimeout(ctx, plan.Spread(own, 10*time.Millisecond, stormLasts))
+			defer cancel()
+			_ = o.run(attempt, own, setStandby(zones))
+		})
+	}
+	operators.Wait()
+	calm()
+	for range 10 { // gossip may still miss a node, and then the command is refused
+		attempt, cancel := context.WithTimeout(ctx, commandTime)
+		err := o.run(attempt, r, setStandby(zones))
+		if cancel(); err == nil || !world.Sleep(ctx, 2*time.Second) {
+			return err == nil
+		}
+	}
+	return false
+}
+
 func setStandby(zones []string) command {
 	return commandf(func(ctx context.Context, cl *client.Client) error { return cl.SetStandby(ctx, zones, false) }, "standby set %v", zones)
 }
 
-// loseSite makes one zone the standby, perhaps switches, and loses the active side. Afterwards all zones are ordinary again.
+// loseSite makes one zone the standby, perhaps switches, loses the active side, and lets it return. Each of these has faults
+// of its own. Afterwards all zones are ordinary again.
 func (o *Operator) loseSite(ctx context.Context, r *rand.Rand) {
 	cl := o.client(r)
 	all, err := statuses(ctx, cl)
@@ -69,8 +124,8 @@ func (o *Operator) loseSite(ctx context.Context, r *rand.Rand) {
 		untie := func(ctx context.Context, cl *client.Client) error { return cl.Group(nameOf(s)).SetTied(ctx, false) }
 		_ = o.finish(ctx, r, commandf(untie, "group untie %s", nameOf(s)))
 	}
-	if o.finish(ctx, r, setStandby(standby.zones)) == nil && o.awaitStandby(ctx, r, standby) {
-		if r.IntN(2) == 0 && o.finish(ctx, r, setStandby(active.zones)) == nil {
+	if o.setStandbyAmongFaults(ctx, r, standby.zones) && o.awaitStandby(ctx, r, standby) {
+		if r.IntN(2) == 0 && o.setStandbyAmongFaults(ctx, r, active.zones) {
 			if standby, active = active, standby; o.awaitStandby(ctx, r, standby) {
 				o.w.Count(sitesSwitched)
 			}
@@ -98,7 +153,8 @@ func (o *Operator) awaitStandby(ctx context.Context, r *rand.Rand, standby cohor
 	return false
 }
 
-// takeOver has two operators give the command at once, while a node of the standby may lose its power.
+// takeOver has two operators give the command at once, among faults. The active side has lost its link,
+// and mostly its power too.
 func (o *Operator) takeOver(r *rand.Rand, all []*pb.GroupStatusResponse, standby, active cohort) {
 	ctx, cancel := context.WithTimeout(context.Background(), comeBackWithin)
 	defer cancel()
@@ -113,10 +169,15 @@ func (o *Operator) takeOver(r *rand.Rand, all []*pb.GroupStatusResponse, standby
 	}
 	_ = cl.Close()
 	time.Sleep(2 * time.Second) // a sound standby lags by less
-	o.w.Say("fault", "%v is lost", active.zones)
-	for _, c := range active.computers {
-		c.Disable()
-		c.PowerCut()
+	calm := o.storm(r)
+	o.w.Say("fault", "%v is cut off", active.zones)
+	heal := o.w.Net.Inject(memnet.Fault{From: active.hosts(), To: standby.hosts(), Cut: true})
+	if r.IntN(3) != 0 {
+		o.w.Say("fault", "%v is lost", active.zones)
+		for _, c := range active.computers {
+			c.Disable()
+			c.PowerCut()
+		}
 	}
 	var operators sync.WaitGroup
 	for range 2 {
@@ -130,20 +191,53 @@ func (o *Operator) takeOver(r *rand.Rand, all []*pb.GroupStatusResponse, standby
 		victim.PowerCut()
 	}
 	operators.Wait()
-	recoveries := o.checkTakeOver(ctx, standby, written)
+	calm()
+	o.returnSite(ctx, r, active, o.checkTakeOver(ctx, standby, written), heal)
+}
 
-	var writing sync.WaitGroup
-	returned, stop := context.WithTimeout(ctx, 5*time.Second)
-	defer stop()
-	o.w.Say("fault", "%v returns", active.zones)
-	for _, c := range active.computers {
-		c.Enable()
-		for _, name := range recoveries {
-			writing.Go(func() { o.writeThrough(returned, c, name) })
+// returnSite brings the old side back, with its link or before it, and makes it the standby.
+func (o *Operator) returnSite(ctx context.Context, r *rand.Rand, old cohort, recovered []string, heal func()) {
+	writeThere := func(write func(context.Context, *world.Computer, string)) {
+		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+		defer cancel()
+		var writing sync.WaitGroup
+		for _, c := range old.computers {
+			for _, name := range recovered {
+				writing.Go(func() { write(ctx, c, name) })
+			}
 		}
+		writing.Wait()
 	}
-	writing.Wait()
-	for o.run(ctx, r, setStandby(active.zones)) != nil && world.Sleep(ctx, time.Second) {
+	early := old.computers[0].Enabled() || r.IntN(2) == 0
+	if !early {
+		heal()
+	}
+	o.w.Say("fault", "%v runs; it has its link: %t", old.zones, !early)
+	for _, c := range old.computers {
+		c.Enable()
+	}
+	if early {
+		world.Sleep(ctx, plan.Between(r, 0, 15*time.Second))
+		writeThere(o.writeInVain)
+		o.w.Say("fault", "%v has its link again", old.zones)
+		heal()
+	} else {
+		writeThere(o.writeThrough) // nodes that have just started first ask the others
+	}
+	if !o.setStandbyAmongFaults(ctx, r, old.zones) {
+		o.w.Fail("it comes back", "%v does not become the standby", old.zones)
+	} else if o.awaitStandby(ctx, r, old) {
+		writeThere(o.writeThrough)
+	}
+}
+
+// writeInVain writes to the old side, which cannot know of the take-over.
+func (o *Operator) writeInVain(ctx context.Context, c *world.Computer, group string) {
+	cl := o.clientOf(c)
+	defer cl.Close()
+	receipt, err := cl.Group(group).ProposeWithoutSession(ctx, kv.Delete("operator/in vain/"+c.Name))
+	if err == nil && o.w.Ledger.Identity(receipt.Token.History).Incarnation == 0 {
+		o.w.Count(oldSiteServes)
 	}
 }
 
