@@ -259,12 +259,24 @@ func (a *applier) migrateInPlace(h *heir, since engine.Position, check bool) err
 	files := a.machineDir
 	go func() {
 		defer close(h.done)
-		var migrated bool
-		if migrated, h.err = h.opened.TakeOver(h.ctx, fsm.TakeOverRequest{Step: fsm.PrepareTakeOver, Dir: files}); h.err == nil && migrated && check {
-			h.err = script.Player{Machine: h.machine, Opened: h.opened}.Check(h.ctx, fsm.Step{})
-		}
+		h.err = h.migrate(a.shared, files, check)
 	}()
 	return nil
+}
+
+// migrate runs the new steps in a transaction that stays open. The log says for what commands have waited.
+func (h *heir) migrate(s *shared, files string, check bool) error {
+	began := time.Now()
+	migrated, err := h.opened.TakeOver(h.ctx, fsm.TakeOverRequest{Step: fsm.PrepareTakeOver, Dir: files})
+	if err != nil || !migrated {
+		return err
+	}
+	steps := time.Since(began)
+	if check {
+		err = script.Player{Machine: h.machine, Opened: h.opened}.Check(h.ctx, fsm.Step{})
+	}
+	s.log.Info("the new machine has run its steps", "machine", h.active.Name, "steps", steps, "invariant", time.Since(began)-steps)
+	return err
 }
 
 // inherit commits the heir's transaction, and makes it the machine. After an error the old machine is lost.

@@ -28,7 +28,9 @@ func main() {
 	items := flag.String("items", "100000,1000000,3000000", "the sizes of a state in memory")
 	megabytes := flag.String("megabytes", "2000", "the sizes of a state in SQLite")
 	replicas := flag.String("replicas", "3,1", "the groups to measure: that of 3 replicas, that of 1, or both")
+	parts := flag.String("parts", "backup,check,deploy,column,index,restart", "what to measure of a state in SQLite")
 	flag.Parse()
+	b.parts = strings.Split(*parts, ",")
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	b.three, b.one = strings.Contains(*replicas, "3"), strings.Contains(*replicas, "1")
@@ -44,6 +46,7 @@ func main() {
 type bench struct {
 	diarchy, engine, state, dir string
 	three, one                  bool
+	parts                       []string
 }
 
 func (b *bench) run(ctx context.Context, languages, sizes []string) (err error) {

@@ -29,20 +29,18 @@ const (
 // A row is one line of the table.
 type row struct {
 	waitOfThree, waitOfOne, restart, upgrade time.Duration
-	waitInCheck, check                       time.Duration
-	memory, peak, upgradeDisk                int64
-	deploys                                  [3]time.Duration // on SQLite
+	memory, peak                             int64
 }
 
-// A group is filled, and its first snapshot is nearly due.
+// A group is filled.
 type group struct {
 	*client.Group
 	cluster *dev.Cluster
 	dir     string
-	isSQL   bool
 }
 
 func (b *bench) measure(ctx context.Context, blocks string, items int) (r row, err error) {
+	blocks += fmt.Sprintf("snapshot { entries = %d }\n", snapshotEntries)
 	if b.three {
 		err = b.withGroup(ctx, blocks, 3, items, r.measureThree)
 	}
@@ -58,7 +56,7 @@ func (b *bench) withGroup(ctx context.Context, blocks string, replicas, items in
 		return err
 	}
 	defer os.RemoveAll(dir)
-	blocks += fmt.Sprintf("snapshot { entries = %d }\ngroup \"stock\" {\n  engine = %q\n  machine = \"plugin:stock\"\n  replicas = %d\n}\n", snapshotEntries, b.engine, replicas)
+	blocks += fmt.Sprintf("group \"stock\" {\n  engine = %q\n  machine = \"plugin:stock\"\n  replicas = %d\n}\n", b.engine, replicas)
 	cl, err := dev.NewCluster(dev.ClusterConfig{Binary: b.diarchy, Dir: dir, Nodes: replicas, Blocks: blocks, AnyPorts: true, OwnTimeouts: true})
 	if err != nil {
 		return err
@@ -74,7 +72,7 @@ func (b *bench) withGroup(ctx context.Context, blocks string, replicas, items in
 		return err
 	}
 	defer c.Close()
-	g := &group{c.Group("stock"), cl, dir, b.state == "sql"}
+	g := &group{c.Group("stock"), cl, dir}
 	for start := 0; start < items; start += itemsOfFill {
 		if _, err := g.Propose(ctx, fmt.Appendf(nil, `{"fill":{"start":%d}}`, start)); err != nil {
 			return err
@@ -136,32 +134,7 @@ func (g *group) awaitSnapshotsAndBackUp(ctx context.Context) error {
 
 func (r *row) measureThree(ctx context.Context, g *group) (err error) {
 	r.waitOfThree, err = g.longestWrite(ctx, snapshotEntries, g.awaitSnapshotsAndBackUp)
-	if err == nil && g.isSQL {
-		r.waitInCheck, err = g.longestWrite(ctx, 0, func(ctx context.Context) (err error) {
-			r.check, err = g.checkStates(ctx)
-			return err
-		})
-	}
-	if err == nil && g.isSQL {
-		err = r.measureDeploys(ctx, g)
-	}
 	return err
-}
-
-// checkStates returns how long a check of all replicas takes. The first call may also wait for a check that is open.
-func (g *group) checkStates(ctx context.Context) (took time.Duration, _ error) {
-	for range 2 {
-		began := time.Now()
-		found, err := g.CheckStates(ctx)
-		if err != nil {
-			return 0, err
-		}
-		if slices.ContainsFunc(found.GetReplicas(), func(r *pb.CheckedReplica) bool { return r.GetOutcome() != "agrees" }) {
-			return 0, fmt.Errorf("not all replicas agree: %v", found.GetReplicas())
-		}
-		took = time.Since(began)
-	}
-	return took, nil
 }
 
 // measureOne has the figures that several replicas would falsify, because they share this computer's processors.
@@ -174,34 +147,33 @@ func (r *row) measureOne(ctx context.Context, g *group) (err error) {
 	if r.memory, err = memoryOf(pid, "VmRSS"); err != nil {
 		return err
 	}
-	task := g.awaitSnapshots
-	if g.isSQL { // in memory, a backup would only be the same capture again
-		task = g.awaitSnapshotsAndBackUp
-	}
-	if r.waitOfOne, err = g.longestWrite(ctx, snapshotEntries, task); err != nil {
+	if r.waitOfOne, err = g.longestWrite(ctx, snapshotEntries, g.awaitSnapshots); err != nil {
 		return err
 	}
 	if r.peak, err = memoryOf(pid, "VmHWM"); err != nil {
 		return err
 	}
 
-	node.Process().Kill()
-	began := time.Now()
-	if err := node.Start(); err != nil {
+	if r.restart, err = g.restart(ctx); err != nil {
 		return err
 	}
-	if err := errors.Join(node.WaitReady(ctx), g.write(ctx)); err != nil {
-		return err
-	}
-	if r.restart = time.Since(began); g.isSQL {
-		return nil
-	}
-
 	r.upgrade, err = g.longestWrite(ctx, 0, func(ctx context.Context) error {
 		_, err := g.Upgrade(ctx, "plugin:stock@2")
 		return err
 	})
 	return err
+}
+
+// restart kills the first node, and returns the time until it is ready and a write has succeeded.
+func (g *group) restart(ctx context.Context) (time.Duration, error) {
+	node := g.cluster.Nodes[0]
+	node.Process().Kill()
+	began := time.Now()
+	if err := node.Start(); err != nil {
+		return 0, err
+	}
+	err := errors.Join(node.WaitReady(ctx), g.write(ctx))
+	return time.Since(began), err
 }
 
 // memoryOf returns a line of a process's status, in bytes.

@@ -6,6 +6,11 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
 	"strconv"
 	"strings"
 	"time"
@@ -56,11 +61,30 @@ func sqlEdits(language string) []fill {
 	return []fill{first, {file: first.file}, migration(sqlColumn), migration(sqlIndex)}
 }
 
-// runSQL prints the table for machines on SQLite. Its sizes are megabytes of rows.
+// sqlParts are the events during which runSQL writes, in their order. The deploys build on each other.
+var sqlParts = []sqlPart{
+	{"backup", (*group).backUp},
+	{"check", (*group).checkStates},
+	{"deploy", deployOf("plugin:stock@2")},
+	{"column", deployOf("plugin:stock@3")},
+	{"index", deployOf("plugin:stock@4")},
+	{"restart", nil},
+}
+
+type sqlPart struct {
+	name string
+	task func(*group, context.Context) error // nil for the restart, whose only write is the first one after it
+}
+
+// runSQL prints the table for machines on SQLite, a line for each part. Its sizes are megabytes of rows.
 func (b *bench) runSQL(ctx context.Context, languages, sizes []string) error {
-	fmt.Println("| Language | Rows, MB | Longest write, 3 replicas | Longest write, 1 replica | Memory at its peak, MiB | Restart |" +
-		" Deploy: no step | a column | an index | More disk in a deploy, MB | Check of 3 replicas | Longest write in it |")
-	fmt.Println("|---|---|---|---|---|---|---|---|---|---|---|---|")
+	for _, name := range b.parts {
+		if !slices.ContainsFunc(sqlParts, func(p sqlPart) bool { return p.name == name }) {
+			return fmt.Errorf("-parts: there is no part %q", name)
+		}
+	}
+	fmt.Println("| Language | Rows, MB | Replicas | Part | Longest write | Steps and invariant | Takes | More disk, MB | Peak memory, MiB |")
+	fmt.Println("|---|---|---|---|---|---|---|---|---|")
 	for _, language := range languages {
 		edits := sqlEdits(language)
 		if edits == nil {
@@ -72,43 +96,115 @@ func (b *bench) runSQL(ctx context.Context, languages, sizes []string) error {
 		}
 		blocks = strings.ReplaceAll(blocks, "\n}\n", fmt.Sprintf("\n  limits { memory = %q }\n}\n", sqlMemory))
 		for _, size := range sizes {
-			megabytes, err := strconv.Atoi(size)
-			if err != nil || megabytes < 2 {
-				return fmt.Errorf("-megabytes: %q is not a number from 2 on", size)
+			if err := b.measureSQL(ctx, language, blocks, size); err != nil {
+				return fmt.Errorf("%s with %s MB: %w", language, size, err)
 			}
-			r, err := b.measure(ctx, blocks, megabytes*1e6/sqlRowBytes)
-			if err != nil {
-				return fmt.Errorf("%s with %d MB: %w", language, megabytes, err)
-			}
-			fmt.Printf("| %s | %d | %.2f s | %.2f s | %d | %.1f s | %.2f s | %.2f s | %.2f s | %d | %.1f s | %.2f s |\n", language, megabytes,
-				r.waitOfThree.Seconds(), r.waitOfOne.Seconds(), r.peak>>20, r.restart.Seconds(),
-				r.deploys[0].Seconds(), r.deploys[1].Seconds(), r.deploys[2].Seconds(), r.upgradeDisk/1e6,
-				r.check.Seconds(), r.waitInCheck.Seconds())
 		}
 	}
 	return nil
 }
 
-// measureDeploys finds the longest write during each deploy of sqlEdits. It lasts until all replicas have written the
-// state from before, and capture nothing more.
-func (r *row) measureDeploys(ctx context.Context, g *group) (err error) {
-	for i := 0; i < len(r.deploys) && err == nil; i++ {
-		machine := fmt.Sprint("plugin:stock@", i+2)
-		r.deploys[i], err = g.longestWrite(ctx, 0, func(ctx context.Context) error {
-			disk, err := diskTaken(ctx, g.dir, func() error {
-				_, err := g.Upgrade(ctx, machine)
-				return err
-			})
-			if r.upgradeDisk = max(r.upgradeDisk, disk/int64(len(g.cluster.Nodes))); err != nil {
-				return err
+func (b *bench) measureSQL(ctx context.Context, language, blocks, size string) error {
+	megabytes, err := strconv.Atoi(size)
+	if err != nil || megabytes < 2 {
+		return errors.New("-megabytes takes numbers from 2 on")
+	}
+	measure := func(ctx context.Context, g *group) error {
+		for _, part := range sqlParts {
+			if !slices.Contains(b.parts, part.name) {
+				continue
 			}
-			return g.awaitAll(ctx, func(r *pb.ReplicaStatus) bool { // the snapshot follows the backup at once
-				m := r.GetMachine()
-				return m.GetRuns() == machine && m.GetKept().GetFile() != "" && r.GetCaptureFor() == ""
-			})
-		})
+			figures, err := part.measure(ctx, g)
+			if err != nil {
+				return fmt.Errorf("%s: %w", part.name, err)
+			}
+			fmt.Printf("| %s | %d | %d | %s | %s |\n", language, megabytes, len(g.cluster.Nodes), part.name, figures)
+		}
+		return nil
+	}
+	if b.three {
+		err = b.withGroup(ctx, blocks, 3, megabytes*1e6/sqlRowBytes, measure)
+	}
+	if b.one && err == nil {
+		err = b.withGroup(ctx, blocks, 1, megabytes*1e6/sqlRowBytes, measure)
 	}
 	return err
+}
+
+// measure returns the part's columns of the table.
+func (p sqlPart) measure(ctx context.Context, g *group) (string, error) {
+	if p.task == nil {
+		took, err := g.restart(ctx)
+		return fmt.Sprintf("| | %.1f s | |", took.Seconds()), err
+	}
+	var disk int64
+	began := time.Now()
+	longest, err := g.longestWrite(ctx, 0, func(ctx context.Context) (err error) {
+		disk, err = diskTaken(ctx, g.dir, func() error { return p.task(g, ctx) })
+		return err
+	})
+	if err != nil {
+		return "", err
+	}
+	took := time.Since(began)
+	status, err := g.Status(ctx)
+	if err != nil {
+		return "", err
+	}
+	machine := status.GetReplicas()[0].GetMachine()
+	peak, err := memoryOf(int(machine.GetPid()), "VmHWM")
+	if err != nil {
+		return "", err
+	}
+	steps, err := g.timeOfSteps(machine.GetRuns())
+	return fmt.Sprintf("%.2f s | %.2f s | %.0f s | %d | %d",
+		longest.Seconds(), steps.Seconds(), took.Seconds(), disk/int64(len(g.cluster.Nodes))/1e6, peak>>20), err
+}
+
+// timeOfSteps returns the longest time that a replica has logged for a machine's new steps and its invariant.
+func (g *group) timeOfSteps(machine string) (longest time.Duration, _ error) {
+	line := regexp.MustCompile(`machine=` + regexp.QuoteMeta(machine) + ` steps=(\S+) invariant=(\S+)`)
+	for _, node := range g.cluster.Nodes {
+		log, err := os.ReadFile(filepath.Join(g.dir, node.Name, "node.log"))
+		if err != nil {
+			return 0, err
+		}
+		if found := line.FindSubmatch(log); found != nil {
+			sum, err := time.ParseDuration(string(found[1]) + string(found[2])) // such as 1.5s20ms
+			if err != nil {
+				return 0, err
+			}
+			longest = max(longest, sum)
+		}
+	}
+	return longest, nil
+}
+
+func (g *group) backUp(ctx context.Context) error {
+	_, err := g.SaveSnapshot(ctx, io.Discard)
+	return err
+}
+
+func (g *group) checkStates(ctx context.Context) error {
+	found, err := g.CheckStates(ctx)
+	hasFailed := func(r *pb.CheckedReplica) bool { return r.GetOutcome() != "agrees" && r.GetOutcome() != "sound" }
+	if err == nil && slices.ContainsFunc(found.GetReplicas(), hasFailed) {
+		return fmt.Errorf("not all replicas have passed: %v", found.GetReplicas())
+	}
+	return err
+}
+
+// deployOf returns an upgrade that lasts until all replicas have written the state from before it, and a snapshot.
+func deployOf(machine string) func(*group, context.Context) error {
+	return func(g *group, ctx context.Context) error {
+		if _, err := g.Upgrade(ctx, machine); err != nil {
+			return err
+		}
+		return g.awaitAll(ctx, func(r *pb.ReplicaStatus) bool { // the snapshot follows the backup at once
+			m := r.GetMachine()
+			return m.GetRuns() == machine && m.GetKept().GetFile() != "" && r.GetCaptureFor() == ""
+		})
+	}
 }
 
 // diskTaken returns by how much the free room of a directory's file system fell at most while a task ran. The sizes of
