@@ -136,6 +136,13 @@ func importsWhatCameOut(t *testing.T, path probeProgram) {
 	failsWith(t, err, "another version of the machine, which differs in migration 3")
 	_, err = newer.importFile(file, "diarchy_migrations")
 	check(t, err)
+
+	inShell(t, file, "update diarchy_timers set at = 1800000000 where key = 'b';")
+	report, err := path.start(t, all{shopTables}).importFile(file)
+	check(t, err)
+	if warnings := strings.Join(report.Warnings, "\n"); !strings.Contains(warnings, "diarchy_timers.at: times in 1970, 1 in all") {
+		t.Errorf("a time in seconds gives the warnings %q", warnings)
+	}
 }
 
 func refusesFiles(t *testing.T, path probeProgram) {
@@ -162,6 +169,7 @@ func refusesFiles(t *testing.T, path probeProgram) {
 		{"create table t (id, v); insert into t values (9223372036854775807, 1);", "the largest rowid"},
 		{items + "(zeroblob(17 << 20), 1);", "too big"},
 		{"create table diarchy_timers (key, at, value); insert into diarchy_timers values ('k', '2030-01-01', '1');", `the timer "k" needs`},
+		{"create table diarchy_timers (key, at, value); insert into diarchy_timers values ('k', 1, '{id: 7');", `the timer "k" needs`},
 		{"pragma encoding = 'UTF-16le';" + items + "('a', 1);", "UTF-16"},
 	} {
 		_, err := p.importFile(madeInShell(t, c[0]))

@@ -82,11 +82,19 @@ func (j *job) checkForeignKeys() error {
 // settleTimers also makes the index that a library would have made with the first late timer.
 func (j *job) settleTimers() error {
 	const odd = "select key from main.diarchy_timers where typeof(key) <> 'text' or typeof(at) <> 'integer' or at <= 0" +
-		" or typeof(value) <> 'text' or typeof(failures) not in ('integer', 'null')"
+		" or typeof(value) <> 'text' or not json_valid(value) or typeof(failures) not in ('integer', 'null')"
 	if err := j.refuseAny(odd, "the timer %s needs a text as its key, Unix nanoseconds in 'at', and JSON in 'value'"); err != nil {
 		return err
 	}
-	var late int
+	// Today in seconds, milliseconds or microseconds is early in 1970 in nanoseconds. Smaller numbers are a way to say "at once".
+	var early, late int
+	if err := j.one("select count(*) from main.diarchy_timers where at between 1e9 and 1e16", &early); err != nil {
+		return err
+	}
+	if early > 0 {
+		const warning = "%s.at: times in 1970, %d in all, so those timers fire at once. The unit is nanoseconds"
+		j.report.Warnings = append(j.report.Warnings, fmt.Sprintf(warning, timersTable, early))
+	}
 	if err := j.one("select count(*) from main.diarchy_timers where substr(value, 1, 1) = ' '", &late); err != nil {
 		return err
 	}
