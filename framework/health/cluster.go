@@ -160,7 +160,7 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 }
 
 // ofOneMachine are the problems that quote a group's machine. Their text is not true of another group.
-var ofOneMachine = []string{"skipped", "snapshots-fail", backupUnloadable, keyRemoved}
+var ofOneMachine = []string{"skipped", "snapshots-fail", "timers-fail", backupUnloadable, keyRemoved}
 
 // merge makes one problem of all with the same cause, and puts the worst first.
 func merge(all []service.Problem) []service.Problem {

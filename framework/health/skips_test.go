@@ -24,6 +24,9 @@ func TestClusterQuotesEachGroupsOwnMachine(t *testing.T) {
 		"snapshots-fail": func(r *service.ReplicaStatus, why string) {
 			r.Machine.SnapshotFailure = &service.SnapshotFailure{Cause: why}
 		},
+		"timers-fail": func(r *service.ReplicaStatus, why string) {
+			r.Machine.Timers = service.TimerStatus{Failing: 1, Failure: why}
+		},
 	} {
 		s := twoGroups(3)
 		sv := survey(s, "Lff", "Lff")
@@ -38,7 +41,11 @@ func TestClusterQuotesEachGroupsOwnMachine(t *testing.T) {
 		}
 		for _, p := range found {
 			g := strings.Join(p.Groups, ", ")
-			if p.Name != name || !strings.Contains(p.Text, "the fault of "+g) || !strings.Contains(p.Text, "upgrade "+g+" --plugin NAME@VERSION") {
+			advice := "upgrade " + g + " --plugin NAME@VERSION"
+			if name == "timers-fail" {
+				advice = "group select " + g
+			}
+			if p.Name != name || !strings.Contains(p.Text, "the fault of "+g) || !strings.Contains(p.Text, advice) {
 				t.Errorf("%s: %+v", name, p)
 			}
 		}
