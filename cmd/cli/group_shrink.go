@@ -6,7 +6,6 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
@@ -16,7 +15,8 @@ One replica at a time takes a snapshot, and loads it into a new file while its m
 Then the machine restarts on the new file, and the old one is deleted. So a node needs room for both.
 The leader comes last, and hands over before its restart. With NODE, only that replica shrinks.
 
-The command stops at the first replica that fails. It is safe to interrupt it, and to run it again.`
+The command stops at the first replica that fails. It is safe to interrupt it, and to run it again.
+Without --timeout, it waits for each replica as long as that answers.`
 
 func groupShrinkCommand() *cobra.Command {
 	return &cobra.Command{
@@ -24,7 +24,7 @@ func groupShrinkCommand() *cobra.Command {
 		Example: "  diarchy group shrink orders\n  diarchy group shrink orders n2", Args: between([]string{"GROUP"}, []string{"NODE"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				shrunk, err := shrinkGroup(ctx, cmd, t.Group(args[0]), args[1:])
+				shrunk, err := t.shrinkGroup(ctx, cmd, args[0], args[1:])
 				if len(shrunk) > 0 && jsonOutput(cmd) {
 					printJSON(cmd.OutOrStdout(), shrunk)
 				}
@@ -41,18 +41,25 @@ type shrunkReplica struct {
 }
 
 // shrinkGroup takes all replicas if no nodes are given.
-func shrinkGroup(ctx context.Context, cmd *cobra.Command, g *client.Group, nodes []string) (shrunk []shrunkReplica, _ error) {
+func (t *target) shrinkGroup(ctx context.Context, cmd *cobra.Command, group string, nodes []string) (shrunk []shrunkReplica, _ error) {
+	g := t.Group(group)
 	if len(nodes) == 0 {
-		s, err := g.Status(ctx)
+		limited, cancel := context.WithTimeout(ctx, t.timeout)
+		defer cancel()
+		s, err := g.Status(limited)
 		if err != nil {
 			return nil, err
 		}
 		if nodes = leaderLast(s); len(nodes) == 0 {
-			return nil, fmt.Errorf("no replica answers: see 'diarchy group status %s'", s.GetInfo().GetSpec().GetName())
+			return nil, fmt.Errorf("no replica answers: see 'diarchy group status %s'", group)
 		}
 	}
 	for _, node := range nodes {
-		sizes, err := g.Shrink(ctx, node)
+		var sizes *pb.ShrinkResponse
+		err := t.whileAnswering(ctx, group, node, cmd.Flags().Changed("timeout"), func(ctx context.Context) (err error) {
+			sizes, err = g.Shrink(ctx, node)
+			return err
+		})
 		if err != nil {
 			return shrunk, fmt.Errorf("the replica on %s: %w", node, err)
 		}
