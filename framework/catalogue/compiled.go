@@ -64,7 +64,7 @@ func (c *Compiled) Lacks(g service.GroupSpec) string {
 // from level.Compiled on. The other is the node's last report, if there is any: it has only the engines, but at any
 // level, and before a restarted node has registered again.
 func (s *State) Lacks(id engine.NodeID, reported service.NodeInfo, g service.GroupSpec) string {
-	if what := s.knownToLack(id, g); what != "" {
+	if what := s.KnownToLack(id, g); what != "" {
 		return what
 	}
 	if n := s.Node(id); n != nil && n.Compiled != nil && len(reported.Engines) == 0 {
@@ -73,12 +73,28 @@ func (s *State) Lacks(id engine.NodeID, reported service.NodeInfo, g service.Gro
 	return (&Compiled{Engines: reported.Engines}).Lacks(g)
 }
 
-// knownToLack is Lacks by the catalogue alone, which does not know of every node.
-func (s *State) knownToLack(id engine.NodeID, g service.GroupSpec) string {
+// KnownToLack is Lacks by the catalogue alone, which does not know of every node.
+func (s *State) KnownToLack(id engine.NodeID, g service.GroupSpec) string {
 	if n := s.Node(id); n != nil && n.Compiled != nil {
 		return n.Compiled.Lacks(g)
 	}
 	return ""
+}
+
+// checkAbleToVote returns an error if too few of some nodes can run a group for all its votes to go there.
+func (s *State) checkAbleToVote(g *Group, places []engine.NodeID) error {
+	var lacks []string
+	for _, id := range places {
+		if what := s.KnownToLack(id, g.GroupSpec); what != "" {
+			lacks = append(lacks, fmt.Sprintf("node %s has no %s", s.NameOf(id), what))
+		}
+	}
+	voters, able := len(g.Voters()), len(places)-len(lacks)
+	if len(lacks) == 0 || voters <= able {
+		return nil
+	}
+	return engine.ErrConflict.Because("nothing was changed, because group %q has %d voters, and only %d of the nodes that would vote "+
+		"can run it: %s; start more of them with a program that has it", g.Name, voters, able, slices.Min(lacks))
 }
 
 // DescribeLacks says which free nodes are known to lack what a group needs, in parentheses after a space, or returns "".
@@ -87,7 +103,7 @@ func (s *State) DescribeLacks(g *Group) string {
 	what := ""
 	for i := range s.Nodes {
 		n := &s.Nodes[i]
-		if lacks := s.knownToLack(n.ID, g.GroupSpec); lacks != "" && n.IsFree() && !slices.Contains(g.Placed, n.ID) {
+		if lacks := s.KnownToLack(n.ID, g.GroupSpec); lacks != "" && n.IsFree() && !slices.Contains(g.Placed, n.ID) {
 			if what == "" {
 				what = lacks
 			}

@@ -47,3 +47,24 @@ func TestTheCatalogueStoresProgramsOnlyAtTheirLevel(t *testing.T) {
 		}
 	}
 }
+
+// A switch of sites that began all the same would leave the group's votes on the standby for ever.
+func TestVotesLeaveASiteOnlyForNodesThatCanRunTheGroup(t *testing.T) {
+	rich, poor := NewCompiled([]string{"raft", "paxos"}, nil), NewCompiled([]string{"raft"}, nil)
+	for _, c := range []struct {
+		b, c    *Compiled
+		refused bool
+	}{{rich, rich, false}, {poor, rich, false}, {nil, nil, false}, {poor, poor, true}} {
+		s := &State{Level: level.Max, Groups: make([]Group, 1), Nodes: []Node{
+			{ID: "a", Name: "n1", Zone: "east", Compiled: rich},
+			{ID: "b", Name: "n2", Zone: "west", Compiled: c.b},
+			{ID: "c", Name: "n3", Zone: "west", Compiled: c.c},
+		}}
+		g := &s.Groups[0]
+		g.Name, g.Engine, g.Placed = "g", "paxos", []engine.NodeID{"a"}
+		err := s.setStandby([]string{"east"}, []engine.NodeID{"a", "b", "c"}, false)
+		if (err != nil) != c.refused || c.refused && (len(s.Standby) > 0 || !strings.Contains(err.Error(), `node n2 has no engine "paxos"`)) {
+			t.Errorf("with %v and %v: %v; the standby is %v", c.b, c.c, err, s.Standby)
+		}
+	}
+}

@@ -91,7 +91,7 @@ func (s *State) Spare(g *Group, from engine.NodeID, candidates []engine.NodeID) 
 	}
 	var free []engine.NodeID
 	for _, id := range s.On(site, candidates) {
-		if n := s.Node(id); n != nil && n.IsFree() && !slices.Contains(g.Placed, id) && s.knownToLack(id, g.GroupSpec) == "" {
+		if n := s.Node(id); n != nil && n.IsFree() && !slices.Contains(g.Placed, id) && s.KnownToLack(id, g.GroupSpec) == "" {
 			free = append(free, id)
 		}
 	}

@@ -165,16 +165,16 @@ func (s *State) checkStandby(zones []string, up []engine.NodeID, keepTied bool) 
 	if err := s.CheckZones(zones); err != nil {
 		return err
 	}
-	places := 0
+	var places []engine.NodeID
 	for _, n := range s.Nodes {
 		switch {
 		case n.Zone == "" && n.Former == "":
 			return engine.ErrInvalid.Because("node %q has no zone, so nobody knows on which side it is: set 'zone', and restart it", n.Name)
 		case n.IsFree() && slices.Contains(up, n.ID) && !slices.Contains(zones, n.Zone):
-			places++
+			places = append(places, n.ID)
 		}
 	}
-	if places == 0 {
+	if len(places) == 0 {
 		return engine.ErrInvalid.Because("no node that is up would be left for the votes")
 	}
 	losesVote := func(id engine.NodeID) bool {
@@ -189,9 +189,13 @@ func (s *State) checkStandby(zones []string, up []engine.NodeID, keepTied bool) 
 		case !slices.ContainsFunc(voters, losesVote):
 		case g.IsTied():
 			tied = append(tied, g.Name)
-		case len(voters) > places:
+		case len(voters) > len(places):
 			return engine.ErrConflict.Because("group %q has %d voters, and only %d nodes that are up could vote: "+
-				"start more in the other zones, or give it fewer voters with 'diarchy group demote', and untie it", g.Name, len(voters), places)
+				"start more in the other zones, or give it fewer voters with 'diarchy group demote', and untie it", g.Name, len(voters), len(places))
+		default:
+			if err := s.checkAbleToVote(g, places); err != nil {
+				return err
+			}
 		}
 	}
 	if len(tied) > 0 && !keepTied {

@@ -169,6 +169,8 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined" && m.State != service.MachineRewritten:
 		p := e.add(service.Warning, nameOf(service.MachineDown), r.Name, "the machine of replica %s is %s", r.Name, strings.TrimSuffix(m.State+": "+m.Err, ": "))
 		switch {
+		case e.lacks(r.Node) != "":
+			e.adviseProgram(p, r, "machine")
 		case len(e.Placed) > 1 && (strings.Contains(m.Err, NotCovered) || donor.DiesOfDamage(m)):
 			advise(p, "; '%s' gives it the leader's state", e.command("rebuild", r.Name))
 		case donor.DiesOfDamage(m):
@@ -210,6 +212,19 @@ func Describe(r *service.ReplicaStatus) string { return "replica " + r.Name + " 
 // NoEngine is part of the error of a replica whose node was started with a program that lacks the group's engine.
 const NoEngine = "its node's program has no engine"
 
+// lacks returns what the group needs and a node's program is known not to have, or "".
+func (e *examination) lacks(id engine.NodeID) string {
+	return e.state.KnownToLack(id, e.group.GroupSpec)
+}
+
+// adviseProgram is for a replica whose node's program lacks a part of the group: its "engine" or its "machine".
+func (e *examination) adviseProgram(p *service.Problem, r *service.ReplicaStatus, part string) {
+	p.Text += "; start the node with a program that has the " + part
+	if spare := e.spare(r.Node); spare != "" && len(e.Placed) > 1 {
+		advise(p, ", or run '%s'", e.command("replace", r.Name, e.state.NameOf(spare)))
+	}
+}
+
 // retriesWarnMin is how many failed tries suggest that the operator has to act.
 const retriesWarnMin = 5
 
@@ -217,10 +232,7 @@ const retriesWarnMin = 5
 // operator can do if that does not help.
 func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 	if strings.Contains(r.Err, NoEngine) { // neither another try nor a new copy would help
-		p.Text += "; start the node with a program that has the engine"
-		if spare := e.spare(r.Node); spare != "" && len(e.Placed) > 1 {
-			advise(p, ", or run '%s'", e.command("replace", r.Name, e.state.NameOf(spare)))
-		}
+		e.adviseProgram(p, r, "engine")
 		return
 	}
 	if r.Retry != nil {

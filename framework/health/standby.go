@@ -66,7 +66,10 @@ func (e *examination) checkSites() {
 		p := e.add(service.Warning, votesOnStandby, "", "the group still has votes on the standby, which the cluster moves by itself")
 		mention(p, "; if that lasts, '%s' says why", rebalance)
 	}
-	if h.Replicas < h.Wanted {
+	if lacks := e.standbyLacks(); lacks != "" {
+		e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, because %s: "+
+			"start the standby's nodes with a program that has it", lacks)
+	} else if h.Replicas < h.Wanted {
 		p := e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, which the cluster adds by itself")
 		mention(p, "; if that lasts, '%s' says why", rebalance)
 	}
@@ -74,6 +77,28 @@ func (e *examination) checkSites() {
 		e.add(service.Warning, standbyBehind, "", "the standby is behind: a take-over would lose the commands of the last %s or more",
 			h.Lag.Round(time.Second))
 	}
+}
+
+// standbyLacks names a node and what its program lacks, if the standby cannot be completed without such nodes. Otherwise it is "".
+func (e *examination) standbyLacks() string {
+	have, wanted := e.state.StandbyReplicas(e.group)
+	if len(have) >= wanted {
+		return ""
+	}
+	able, lacks := len(have), ""
+	for _, id := range e.state.NodesOn(catalogue.Standby) {
+		switch what := e.lacks(id); {
+		case slices.Contains(have, id) || !e.state.Node(id).IsFree():
+		case what == "":
+			able++
+		case lacks == "":
+			lacks = "node " + e.state.NameOf(id) + " has no " + what
+		}
+	}
+	if able >= wanted {
+		return ""
+	}
+	return lacks
 }
 
 // standbySummary returns nil in a cluster without a standby.

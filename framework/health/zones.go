@@ -43,7 +43,8 @@ func (e *examination) checkPlacement() {
 		return // the usual case, which need not look at all nodes
 	}
 	for i := range e.state.Nodes {
-		if n := &e.state.Nodes[i]; n.MayVote() && !slices.Contains(voters, n.ID) && !slices.Contains(e.away, n.ID) {
+		n := &e.state.Nodes[i]
+		if n.MayVote() && !slices.Contains(voters, n.ID) && !slices.Contains(e.away, n.ID) && e.lacks(n.ID) == "" {
 			others = append(others, n.ID)
 		}
 	}
@@ -76,7 +77,8 @@ func (e *examination) checkZones(voters, spare Spread) {
 	case voters[service.NoZone] > 0:
 		e.add(service.Note, needsZone, "", text+": its voters are spread only when all of their nodes have a zone", zones)
 	default:
-		e.add(service.Note, needsZone, "", text+": to survive the loss of any, it needs nodes in more zones, or more nodes in the others", zones)
+		e.add(service.Note, needsZone, "", text+": to survive the loss of any, it needs nodes in more zones, or more nodes in the others%s",
+			zones, e.state.DescribeLacks(e.group))
 	}
 }
 
