@@ -50,10 +50,19 @@ func bankVersions(count int) []all {
 	return versions
 }
 
-// deployAmongKills upgrades a bank on each engine, version after version. In most upgrades it kills a plugin, a node or all nodes.
+// deploysOfCluster keeps a node's configuration below its limit: each version has a block there, with all its migrations.
+const deploysOfCluster = 50
+
 func (l sqlLanguage) deployAmongKills(t *testing.T) {
+	for done := 0; done < *deployCount && !t.Failed(); done += deploysOfCluster {
+		t.Run(fmt.Sprint("from ", done), func(t *testing.T) { l.deployInOneCluster(t, min(deploysOfCluster, *deployCount-done)) })
+	}
+}
+
+// deployInOneCluster upgrades a bank on each engine, version after version. In most upgrades it kills a plugin, a node or all nodes.
+func (l sqlLanguage) deployInOneCluster(t *testing.T, count int) {
 	engines := []string{"raft", "vsr"}
-	each := (*deployCount + 1) / len(engines)
+	each := (count + 1) / len(engines)
 	nodes := startBanks(t, l.probe(t), engines, bankVersions(each)...)
 	whileBanksWork(t, nodes, engines, func(banks []*bank) {
 		kills, took := map[string]int{}, time.Second
