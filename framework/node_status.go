@@ -70,6 +70,8 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 			m.Self, m.Groups, m.Unseen = false, v.GroupNamesOn(id), n.others.Heard.Unseen(id)
 		} else {
 			m.Unseen = n.gossip.Roster(v).Unseen()
+			// As for the others, a group counts before its replica has started.
+			m.Groups = slices.Compact(slices.Sorted(slices.Values(slices.Concat(m.Groups, v.GroupNamesOn(id)))))
 		}
 		if c := v.Nodes[id]; c != nil {
 			m.Zone = c.Zone
