@@ -81,7 +81,7 @@ func (im *improver) choose(ctx context.Context) []plan.Proposal {
 	v, now := im.views.Get(), time.Now()
 	roster := im.gossip.Roster(v)
 	im.arrivals.Observe(slices.Collect(maps.Keys(v.Nodes)), roster.Unseen(), now)
-	if !im.replicas.leadsSystem() || roster.IsUpgrading() || now.Before(im.rest) {
+	if !im.replicas.leadsSystem() || now.Before(im.rest) {
 		return nil
 	}
 	candidates := roster.Candidates()
@@ -94,7 +94,7 @@ func (im *improver) choose(ctx context.Context) []plan.Proposal {
 		return p.mayBegin(moves(v.State, p.groups, im.among(p.takers, now)))
 	}
 	proposals := propose(plan.Unsettled(v.State, anyNode), plan.Settle)
-	if len(proposals) == 0 && v.State.AutoMoves {
+	if len(proposals) == 0 && v.State.AutoMoves && !roster.IsUpgrading() { // an operator has asked for those above
 		proposals = propose(plan.Improvable(v.State, anyNode), plan.Improve)
 	}
 	if len(proposals) == 0 {

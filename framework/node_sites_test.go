@@ -201,6 +201,14 @@ func TestAPlannedSwitchOfSitesLosesNothing(t *testing.T) {
 	})
 }
 
+func TestSitesSwitchWhileNodesRunDifferentReleases(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTwoSites(t, vsrengine.Driver(), func(c *NodeConfig) { c.Version = "build-of-" + c.Name })
+		s.must(s.east[0].SetStandby(s.ctx(time.Minute), eastZones, false))
+		s.awaitPlace(s.west[0], "notes", "XYZabc")
+	})
+}
+
 func TestAStandbyTakesOverAndTheOldSiteReturns(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
@@ -216,6 +224,7 @@ func TestAStandbyTakesOverAndTheOldSiteReturns(t *testing.T) {
 		s.propose(old, "notes", "lost")
 		s.create(old, "meanwhile", 3)
 		s.propose(old, "meanwhile", "lost")
+		time.Sleep(time.Second)
 		rep, err := s.west[1].TakeOver(ctx, false)
 		s.must(err)
 		if g := byName(rep)["notes"]; g.Outcome != service.ToRecover || g.Number != before.Token.Number || g.Silence < time.Second ||
