@@ -104,7 +104,7 @@ func pausedWaiter(t *testing.T, c *cluster) {
 		holders[i] = c.take(t, key(i))
 		granted[i] = c.queue(t, d, request{Op: "lock", Key: key(i), TTL: 3})
 	}
-	check(t, d.cmd.Process.Signal(syscall.SIGSTOP))
+	d.pause(t)
 	for _, l := range holders {
 		check(t, l.Unlock(eventually.Context(t)))
 	}
@@ -116,6 +116,17 @@ func pausedWaiter(t *testing.T, c *cluster) {
 		check(t, l.Unlock(eventually.Context(t)))
 		equal(t, mark.Unsafe+"the token is newer than that of the holder in between", succeeded(t, granted[i]()).Number > int64(l.Token()), true)
 	}
+}
+
+// pause returns when all threads of the driver stand still. Some run on after the signal, and could still take a grant.
+func (d *driver) pause(t *testing.T) {
+	check(t, d.cmd.Process.Signal(syscall.SIGSTOP))
+	var status syscall.WaitStatus
+	eventually.NoError(t, "the driver has stopped", func() error {
+		_, err := syscall.Wait4(d.cmd.Process.Pid, &status, syscall.WUNTRACED, nil) // a signal may interrupt it
+		return err
+	})
+	equal(t, "the driver has stopped, and not ended", status.Stopped(), true)
 }
 
 // The delay follows the time that a grant takes, so the interruptions come at about that moment.
