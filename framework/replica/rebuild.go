@@ -132,10 +132,14 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 		return fmt.Errorf("open the state fetched: %w", err)
 	}
 	defer f.Close()
+	fetched, err := readDigests(f)
+	if err != nil {
+		return fmt.Errorf("read the state fetched: %w", err)
+	}
 	if err := t.consensus.storeSnapshot(ctx, at, bufio.NewReaderSize(f, 32<<10)); err != nil {
 		return fmt.Errorf("keep the state fetched: %w", err)
 	}
-	return t.startAnew(ctx, func(a *applier) error { return a.closeForRebuild(a.isFoundFaulty()) })
+	return t.startAnew(ctx, func(a *applier) error { return a.closeForRebuild(a.isFoundFaulty(fetched)) })
 }
 
 // startAnew returns when the applier has called a function that closes its machine.

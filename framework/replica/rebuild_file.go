@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/donor"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -24,11 +25,31 @@ const (
 	replacedDirTime   = "20060102T150405Z"
 )
 
-// isFoundFaulty reports whether a check has found fault with this replica, or would if its machine ran. That includes a state
-// that only differs: the operator who has chosen another had no majority to go by.
-func (a *applier) isFoundFaulty() bool {
-	s, found := a.st.digests.Standing(a.cfg.Self), a.st.digests.States.Standing(a.cfg.Self)
-	return s != nil && s.Cause != "" || found.Differs || found.Damaged || a.diesOfDamage()
+// isFoundFaulty reports whether a check has found fault with this replica, or would if its machine ran. The replica may not
+// have applied the verdict yet, so the digests of the state that it has fetched count as well as its own.
+func (a *applier) isFoundFaulty(fetched *digests.State) bool {
+	return findsFault(fetched, a.cfg.Self) || findsFault(&a.st.digests, a.cfg.Self) || a.diesOfDamage()
+}
+
+// findsFault includes a state that only differs: the operator who has chosen another had no majority to go by.
+func findsFault(d *digests.State, id engine.NodeID) bool {
+	s, found := d.Standing(id), d.States.Standing(id)
+	return s != nil && s.Cause != "" || found.Differs || found.Damaged
+}
+
+// readDigests returns the digests in a payload, and goes back to its start.
+func readDigests(payload io.ReadSeeker) (*digests.State, error) {
+	p, err := statefile.OpenPayload(payload)
+	if err != nil {
+		return nil, err
+	}
+	p.Close()
+	d := new(digests.State)
+	if err := d.Decode(p.Info.Digest); err != nil {
+		return nil, err
+	}
+	_, err = payload.Seek(0, io.SeekStart)
+	return d, err
 }
 
 func (s *shared) diesOfDamage() bool {

@@ -337,6 +337,30 @@ func TestOperatorsChoiceAmongStatesKeepsTheOtherFile(t *testing.T) {
 	})
 }
 
+func TestReplicaThatHasNotAppliedTheVerdictKeepsItsFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckedTrio(t, nil)
+		leader, slow := c.trio[0], c.trio[2]
+		c.disks[2].spoil(t, flippedRow)
+		_, finishHash := leader.shared.block("write", false)
+		c.execute(t, 1)
+		elapse(time.Minute) // the others have their results
+		_, finishCommand := slow.shared.block("apply", false)
+		leader.mustAdd(1, service.Session{})
+		elapse(time.Second)
+		finishHash()
+		elapse(5 * time.Second)
+		if !leader.g.a.stateVerdict().Standing("c").Differs || slow.g.a.stateVerdict().Standing("c").Differs {
+			t.Error("the verdict is not the leader's alone")
+		}
+		time.AfterFunc(time.Second, finishCommand)
+		err := leader.g.Rebuild(t.Context(), "c", func(ctx context.Context) error { return leader.cfg.SendState(ctx, "c") })
+		if err != nil || slow.keptFiles(flippedRow) != 1 {
+			t.Errorf("%v, and %d files are kept", err, slow.keptFiles(flippedRow))
+		}
+	})
+}
+
 // openSlowCheck begins a check whose hashes last until the result is called.
 func (c *checkedTrio) openSlowCheck(t *testing.T) (finish func()) {
 	var unblocks []func()
