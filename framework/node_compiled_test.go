@@ -274,6 +274,7 @@ func TestASwitchNeedsItsEngineOnEveryMember(t *testing.T) {
 		nodes := m.formAll(3, "n2")
 		m.create(nodes[0], "notes", 3)
 		m.propose(nodes[0], "notes", "one")
+		m.awaitNoObstacle(nodes[0], "notes", service.SwitchRequest{Options: otherOptions(m.driver)})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		for _, through := range nodes {

@@ -3,6 +3,7 @@ package framework_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"io"
 	"io/fs"
 	"os"
@@ -16,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // exportLocal returns the notes at the end of a replica's export.
@@ -72,6 +74,7 @@ func TestWhatOnlyTheOldSiteHadCanBeExported(t *testing.T) {
 		s.propose(old, "notes", "lost")
 		s.create(old, "meanwhile", 3)
 		s.propose(old, "meanwhile", "before")
+		s.awaitNoObstacle(old, "meanwhile", service.SwitchRequest{Options: otherOptions(driver)})
 		_, err := old.SwitchEngine(ctx, "meanwhile", service.SwitchRequest{Options: otherOptions(driver), Wait: true})
 		s.must(err)
 		s.propose(old, "meanwhile", "after") // its export begins with a snapshot, in a later era
@@ -104,6 +107,19 @@ func TestWhatOnlyTheOldSiteHadCanBeExported(t *testing.T) {
 		if kept != nil || !reflect.DeepEqual(before, s.groupFiles(old)) {
 			t.Fatalf("the export has changed files, or notes is none of %q", kept)
 		}
+	})
+}
+
+// awaitNoObstacle waits until a switch can begin. A new group takes commands before its last replica has started.
+func (r *rig) awaitNoObstacle(through *rigNode, group string, q service.SwitchRequest) {
+	r.t.Helper()
+	q.DryRun = true
+	eventually.NoError(r.t, "nothing stands in the way of a switch", func() error {
+		rep, err := through.SwitchEngine(r.ctx(time.Minute), group, q)
+		if err == nil && len(rep.Obstacles) > 0 {
+			err = errors.New(strings.Join(rep.Obstacles, "; "))
+		}
+		return err
 	})
 }
 

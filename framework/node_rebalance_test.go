@@ -1,6 +1,7 @@
 package framework_test
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -54,13 +55,22 @@ func (r *rig) healthOf(through *rigNode) service.ClusterHealth {
 	return h
 }
 
-// placeOf returns the zones of a group's members, sorted, and in capitals for voters.
+// placeOf returns the zones of a group's members, sorted, and in capitals for voters. It returns ""
+// while the node's copy of the catalogue lacks the group, as it may after a creation through another node.
 func (r *rig) placeOf(through *rigNode, group string) string {
 	r.t.Helper()
 	h := r.healthOf(through)
+	at := slices.IndexFunc(h.Groups, func(g service.GroupSummary) bool { return g.Name == group })
+	if at < 0 {
+		return ""
+	}
+	zoneOf := map[string]string{}
+	for _, n := range h.Nodes {
+		zoneOf[n.Name] = n.Zone
+	}
 	var zones []string
-	for _, m := range h.Groups[slices.IndexFunc(h.Groups, func(g service.GroupSummary) bool { return g.Name == group })].Replicas {
-		zone := h.Nodes[slices.IndexFunc(h.Nodes, func(n service.NodeHealth) bool { return n.Name == m.Name })].Zone
+	for _, m := range h.Groups[at].Replicas {
+		zone := cmp.Or(zoneOf[m.Name], "?")
 		if m.Suffrage == Voter.String() {
 			zone = strings.ToUpper(zone)
 		}

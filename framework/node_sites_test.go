@@ -409,7 +409,10 @@ func TestATakeOverLeavesGroupsThatItCannotRecover(t *testing.T) {
 		// The old site has the only state of those. It acknowledges nothing more, and their votes move over with it.
 		heal()
 		s.eventually("the old site has heard of it", func() bool { return s.healthOf(old).Standby == nil })
-		s.eventually("a group with one voter has moved", func() bool { return len(s.placeOf(through, "alone")) <= 2 && s.placeOf(through, "alone")[0] >= 'X' })
+		s.eventually("a group with one voter has moved", func() bool {
+			place := s.placeOf(through, "alone")
+			return len(place) <= 2 && place >= "X"
+		})
 		s.start(westNames[away])
 		s.eventually("the group in memory has moved", func() bool { return s.placeOf(through, "cache") == "XYZ" })
 		if cache, alone := s.read(through, "cache"), s.read(through, "alone"); cache != "kept" || alone != "kept" {
