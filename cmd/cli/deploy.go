@@ -97,18 +97,10 @@ func (f *deployFlags) choose(cmd *cobra.Command, arg string) (func(*deployment, 
 	if _, err := f.spec(f.group); err != nil {
 		return nil, err
 	}
-	if isPattern(f.group) {
-		if err := f.checkMany(cmd, arg); err != nil {
-			return nil, err
-		}
+	if err := f.checkGroup(cmd, arg); err != nil {
+		return nil, err
 	}
-	switch badName := service.ValidName(f.group); {
-	case f.group == "":
-		return nil, usagef("'diarchy deploy' needs --group GROUP")
-	case badName != nil && strings.ContainsAny(f.group, "*?[") && !isPattern(f.group):
-		return nil, usagef("--group %.80q: a pattern is the beginning of a name and then one star, such as 'shop-*'", f.group)
-	case badName != nil && !isPattern(f.group):
-		return nil, usagef("--group: %v", badName)
+	switch {
 	case f.signAgain && f.upgrade.DryRun:
 		return nil, usagef("--sign-again has no --dry-run")
 	case f.upgrade.AcceptFrom != 0 && !f.upgrade.Replay:
@@ -123,6 +115,20 @@ func (f *deployFlags) choose(cmd *cobra.Command, arg string) (func(*deployment, 
 		return (*deployment).ship, nil
 	}
 	return nil, usagef("expected one of PATH, --history, --back [BUILD] and --sign-again BUILD")
+}
+
+func (f *deployFlags) checkGroup(cmd *cobra.Command, arg string) error {
+	switch badName := service.ValidName(f.group); {
+	case f.group == "":
+		return usagef("'diarchy deploy' needs --group GROUP")
+	case isPattern(f.group):
+		return f.checkMany(cmd, arg)
+	case badName != nil && strings.ContainsAny(f.group, "*?["):
+		return usagef("--group %.80q: a pattern is the beginning of a name and then one star, such as 'shop-*'", f.group)
+	case badName != nil:
+		return usagef("--group: %v", badName)
+	}
+	return nil
 }
 
 // A deployment is one run of the command.

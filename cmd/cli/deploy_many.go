@@ -190,9 +190,15 @@ func (r *rollout) checkProgram(groups []*rolloutGroup) error {
 // finding all that would fail.
 func (r *rollout) run(ctx context.Context, groups []*rolloutGroup) {
 	r.groups = append(r.groups, groups...)
-	isDone := func(g *rolloutGroup) bool { return g.From == r.machine }
-	groups = slices.Concat(slices.DeleteFunc(slices.Clone(groups), isDone), // so that the first is a real test
-		slices.DeleteFunc(slices.Clone(groups), func(g *rolloutGroup) bool { return !isDone(g) }))
+	var due, have []*rolloutGroup
+	for _, g := range groups {
+		if g.From == r.machine {
+			have = append(have, g)
+		} else {
+			due = append(due, g)
+		}
+	}
+	groups = append(due, have...) // so that the first is a real test
 	var running sync.WaitGroup
 	defer running.Wait()
 	places := make(chan struct{}, rolloutWidth)
