@@ -2,7 +2,6 @@ package cli
 
 import (
 	"context"
-	"net"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -10,8 +9,6 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
-	"github.com/diarchy/diarchy/internal/testkit/memnet"
-	"github.com/diarchy/diarchy/server"
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
@@ -31,30 +28,13 @@ func TestCheckWaitsWithoutLimitOnlyForAMachineThatRuns(t *testing.T) {
 		hasTimeout, waits bool
 	}{{"running", false, true}, {"running", true, false}, {"down", false, false}} {
 		synctest.Test(t, func(t *testing.T) {
-			network, node := memnet.New(1), servertest.New(1).Node(0)
+			node := servertest.New(1).Node(0)
 			node.SetMachineState(c.machine)
-			l, err := network.Listen("127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			s, err := server.New(server.Config{Service: slowChecker{node}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			go func() { _ = s.Serve(l) }()
-			defer time.Sleep(time.Minute) // in the bubble: the last attempt ends
-			defer s.Close(t.Context())
-			dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return network.Dialer("127.0.0.2")(ctx, addr)
-			}
-			target, err := (&target{dial: dial, timeout: 30 * time.Second}).at(l.Addr().String())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer target.Close()
-			if _, err := target.checkStates(t.Context(), servertest.GroupName, c.hasTimeout); (err == nil) != c.waits {
-				t.Errorf("%+v: %v", c, err)
-			}
+			withServedTarget(t, slowChecker{node}, func(target *target) {
+				if _, err := target.checkStates(t.Context(), servertest.GroupName, c.hasTimeout); (err == nil) != c.waits {
+					t.Errorf("%+v: %v", c, err)
+				}
+			})
 		})
 	}
 }

@@ -51,32 +51,40 @@ func TestCommandWaitsForAReplicaOnlyWhileItAnswers(t *testing.T) {
 		{time.Hour, 0, true, "deadline|time"},
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			network, leaves := memnet.New(1), time.Now().Add(c.leaves)
-			l, err := network.Listen("127.0.0.1:0")
-			if err != nil {
-				t.Fatal(err)
-			}
-			s, err := server.New(server.Config{Service: slowRebuilder{servertest.New(1).Node(0), leaves, leaves.Add(c.away)}})
-			if err != nil {
-				t.Fatal(err)
-			}
-			go func() { _ = s.Serve(l) }()
-			defer time.Sleep(time.Minute) // in the bubble: the last attempt ends
-			defer s.Close(t.Context())
-			dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
-				return network.Dialer("127.0.0.2")(ctx, addr)
-			}
-			target, err := (&target{dial: dial, timeout: 30 * time.Second}).at(l.Addr().String())
-			if err != nil {
-				t.Fatal(err)
-			}
-			defer target.Close()
-			err = target.whileAnswering(t.Context(), servertest.GroupName, "n1", c.hasTimeout, func(ctx context.Context) error {
-				return target.Group(servertest.GroupName).Rebuild(ctx, "n1")
+			leaves := time.Now().Add(c.leaves)
+			withServedTarget(t, slowRebuilder{servertest.New(1).Node(0), leaves, leaves.Add(c.away)}, func(target *target) {
+				err := target.whileAnswering(t.Context(), servertest.GroupName, "n1", c.hasTimeout, func(ctx context.Context) error {
+					return target.Group(servertest.GroupName).Rebuild(ctx, "n1")
+				})
+				if !regexp.MustCompile(c.want).MatchString(fmt.Sprint(err)) {
+					t.Errorf("%+v: %v", c, err)
+				}
 			})
-			if !regexp.MustCompile(c.want).MatchString(fmt.Sprint(err)) {
-				t.Errorf("%+v: %v", c, err)
-			}
 		})
 	}
+}
+
+// withServedTarget serves a service on a network in memory, for a target with a timeout of 30 s. It is for a bubble.
+func withServedTarget(t *testing.T, served service.Service, use func(*target)) {
+	network := memnet.New(1)
+	l, err := network.Listen("127.0.0.1:0")
+	if err != nil {
+		t.Fatal(err)
+	}
+	s, err := server.New(server.Config{Service: served})
+	if err != nil {
+		t.Fatal(err)
+	}
+	go func() { _ = s.Serve(l) }()
+	defer time.Sleep(time.Minute) // the last attempt ends
+	defer s.Close(t.Context())
+	dial := func(ctx context.Context, _, addr string) (net.Conn, error) {
+		return network.Dialer("127.0.0.2")(ctx, addr)
+	}
+	target, err := (&target{dial: dial, timeout: 30 * time.Second}).at(l.Addr().String())
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer target.Close()
+	use(target)
 }
