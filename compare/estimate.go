@@ -23,11 +23,13 @@ const (
 	recoveryTakes = 3 * time.Second
 )
 
-func (w Work) warmUp() time.Duration { return min(micros(w.RoundS*1e6)/5, time.Second/2) }
+func (w Work) roundLength() time.Duration { return time.Duration(w.RoundS * float64(time.Second)) }
+
+func (w Work) warmUp() time.Duration { return min(w.roundLength()/5, time.Second/2) }
 
 // writesTake is how long so many writes take in stage.write, because of network and disk.
 func (w Work) writesTake(count int) time.Duration {
-	return time.Duration(count/fillers) * w.leeway() / 3
+	return time.Duration(count/fillers) * w.slowestWrite()
 }
 
 func (w Work) startTakes() time.Duration {
@@ -42,7 +44,7 @@ func (w Work) startTakes() time.Duration {
 }
 
 func (w Work) loadTakes() time.Duration {
-	return w.warmUp() + micros(w.RoundS*1e6) + checkTakes + w.leeway()
+	return w.warmUp() + w.roundLength() + checkTakes + w.leeway()
 }
 
 func (w Work) placementTakes() time.Duration { return w.loadTakes() + 3*w.leeway() }

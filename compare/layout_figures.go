@@ -199,7 +199,7 @@ func (j judge) losses() (Finding, bool) {
 	}
 	if len(unmeasured) > 0 {
 		sentences = append(sentences,
-			fmt.Sprintf("Without %s, the group goes on by itself; the fault %s measures how soon.", either(unmeasured), loseSite))
+			fmt.Sprintf("Without %s, the group goes on by itself; the fault %s measures how soon.", figure.Either(unmeasured), loseSite))
 	}
 	return Finding{Topic: Losses, Text: strings.Join(sentences, " ")}, true
 }
@@ -222,13 +222,4 @@ func (j judge) lossText(site string) string {
 		}
 	}
 	return figure.List(parts)
-}
-
-// either joins words as in a sentence: a, b or c.
-func either(words []string) string {
-	last := len(words) - 1
-	if last == 0 {
-		return words[0]
-	}
-	return strings.Join(words[:last], ", ") + " or " + words[last]
 }

@@ -51,7 +51,7 @@ func (r *run) placement(ctx context.Context, s *stage, leader string, clients []
 	id := fmt.Sprintf("%d.%s", s.turn, at)
 	trafficFrom(ctx, clients, keys, "w"+id, r.Work.placementWarmUp())
 	round := PlacementRound{BeganS: time.Since(r.result.Started).Seconds(), Errors: map[string]int64{}}
-	all, seen := trafficFrom(ctx, clients, keys, id, micros(r.Work.RoundS*1e6))
+	all, seen := trafficFrom(ctx, clients, keys, id, r.Work.roundLength())
 	if ctx.Err() != nil {
 		return nil
 	}

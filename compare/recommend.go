@@ -6,6 +6,8 @@ import (
 	"math"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // Recommendation is the answer of a comparison.
@@ -42,10 +44,10 @@ func Recommend(r *Result) Recommendation {
 	out := Recommendation{Engine: level[0], Group: r.Engines[position(r, level[0])].Group}
 	var doubts []string
 	if len(unfinished) > 0 {
-		doubts = append(doubts, fmt.Sprintf("whether %s would be better: figures are missing", either(unfinished)))
+		doubts = append(doubts, fmt.Sprintf("whether %s would be better: figures are missing", figure.Either(unfinished)))
 	}
 	if len(level) > 1 {
-		doubts = append(doubts, fmt.Sprintf("whether %s is better: %s", either(level), whyLevel(level, criteria)))
+		doubts = append(doubts, fmt.Sprintf("whether %s is better: %s", figure.Either(level), whyLevel(level, criteria)))
 	}
 	engineIsSure := len(doubts) == 0
 	places := j.placesOf(out.Engine)
@@ -153,7 +155,7 @@ func doubtAboutPlace(s Standing) string {
 	case Different: // that is about the next place behind the level ones
 		why = Even
 	}
-	return fmt.Sprintf("whether the leader is better in %s: %s", either(sites), whyNoDifference[why])
+	return fmt.Sprintf("whether the leader is better in %s: %s", figure.Either(sites), whyNoDifference[why])
 }
 
 // answer words the recommendation. The doubts come first.

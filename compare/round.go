@@ -59,7 +59,7 @@ func (r *run) load(ctx context.Context, s *stage, o Offered) error {
 	if err := s.goHome(ctx); err != nil {
 		return err
 	}
-	length := time.Duration(r.Work.RoundS * float64(time.Second))
+	length := r.Work.roundLength()
 	startTraffic(s.client, s.keys, o, fmt.Sprintf("w%d.%s", s.turn, o)).stopAfter(ctx, r.Work.warmUp())
 	if ctx.Err() != nil {
 		return nil

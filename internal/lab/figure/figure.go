@@ -106,10 +106,15 @@ func Deviation(values []float64, mean float64) string {
 }
 
 // List joins words as in a sentence: a, b and c.
-func List(words []string) string {
+func List(words []string) string { return series(words, " and ") }
+
+// Either joins words as in a sentence: a, b or c.
+func Either(words []string) string { return series(words, " or ") }
+
+func series(words []string, beforeLast string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
 	}
 	last := len(words) - 1
-	return strings.Join(words[:last], ", ") + " and " + words[last]
+	return strings.Join(words[:last], ", ") + beforeLast + words[last]
 }
