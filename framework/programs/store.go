@@ -86,11 +86,11 @@ func (s *Store) put(ctx context.Context, group string, b Bundle, mayLink bool) e
 	if err := s.checkCount(prefix, name); err != nil {
 		return err
 	}
-	if err := s.removeUnfinished(temp); err != nil {
+	if err := s.remove(temp); err != nil {
 		return err
 	}
 	// A rename leaves both names if they are links to one file. If this fails too, Sweep removes it.
-	defer func() { _ = s.removeUnfinished(temp) }()
+	defer func() { _ = s.remove(temp) }()
 	if !mayLink || !s.linkTwin(temp, b.Head) {
 		if err := s.write(ctx, temp, b); err != nil {
 			return err
@@ -106,7 +106,8 @@ func (s *Store) put(ctx context.Context, group string, b Bundle, mayLink bool) e
 	return s.fs.SyncDir(s.dir)
 }
 
-func (s *Store) removeUnfinished(path string) error {
+// remove succeeds if there is no such file.
+func (s *Store) remove(path string) error {
 	if err := s.fs.Remove(path); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -268,8 +269,5 @@ func (s *Store) removeIf(name string, still func() bool) error {
 		return nil
 	}
 	delete(s.unused, name)
-	if err := s.fs.Remove(filepath.Join(s.dir, name)); !errors.Is(err, fs.ErrNotExist) {
-		return err
-	}
-	return nil
+	return s.remove(filepath.Join(s.dir, name))
 }

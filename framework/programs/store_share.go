@@ -35,7 +35,7 @@ func (s *Store) linkTwin(path string, h Head) bool {
 		if s.read(path, h.Machine(), func(twin Bundle) error { return twin.checkWhole(h) }) == nil {
 			return true
 		}
-		if s.removeUnfinished(path) != nil {
+		if s.remove(path) != nil {
 			break
 		}
 	}
