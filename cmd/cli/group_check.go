@@ -17,7 +17,7 @@ A group does this by itself, as often as the size of its state allows. Commands 
 
 The verdict has its usual effects: a replica that the majority outvotes is quarantined and rebuilt.
 The exit code is 1 unless every replica was checked and has passed. Without --timeout, the command
-waits as long as the check takes, if the group has a leader whose machine runs.`
+waits as long as the check takes, while the group has a leader whose machine runs.`
 
 func groupCheckCommand() *cobra.Command {
 	return &cobra.Command{
@@ -35,21 +35,16 @@ func groupCheckCommand() *cobra.Command {
 	}
 }
 
-// checkStates keeps to the timeout only if it was given, or if no check can begin: the client would then retry for ever.
-func (t *target) checkStates(ctx context.Context, group string, hasTimeout bool) (*pb.CheckStatesResponse, error) {
-	if hasTimeout || !t.canBeginCheck(ctx, group) {
-		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, t.timeout)
-		defer cancel()
-	}
-	return t.Group(group).CheckStates(ctx)
+func (t *target) checkStates(ctx context.Context, group string, hasTimeout bool) (found *pb.CheckStatesResponse, err error) {
+	leader := need{leadersMachineRuns, "the group has had no leader whose machine runs"}
+	err = t.whileMet(ctx, group, leader, hasTimeout, func(ctx context.Context) (err error) {
+		found, err = t.Group(group).CheckStates(ctx)
+		return err
+	})
+	return found, err
 }
 
-// canBeginCheck reports whether a group has a leader whose machine runs.
-func (t *target) canBeginCheck(ctx context.Context, group string) bool {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout/3)
-	defer cancel()
-	s, _ := t.Group(group).Status(ctx) // the check itself reports the error
+func leadersMachineRuns(s *pb.GroupStatusResponse) bool {
 	return slices.ContainsFunc(s.GetReplicas(), func(r *pb.ReplicaStatus) bool {
 		state := r.GetMachine().GetState()
 		return r.GetNode() == s.GetLeader() && (state == "running" || state == "slow")

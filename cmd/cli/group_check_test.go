@@ -24,12 +24,18 @@ func (slowChecker) CheckStates(ctx context.Context, _ string) (service.StateRepo
 
 func TestCheckWaitsWithoutLimitOnlyForAMachineThatRuns(t *testing.T) {
 	for _, c := range []struct {
-		machine           string
+		machine, later    string
 		hasTimeout, waits bool
-	}{{"running", false, true}, {"running", true, false}, {"down", false, false}} {
+	}{
+		{"running", "slow", false, true},
+		{"running", "running", true, false},
+		{"down", "down", false, false},
+		{"running", "down", false, false},
+	} {
 		synctest.Test(t, func(t *testing.T) {
 			node := servertest.New(1).Node(0)
 			node.SetMachineState(c.machine)
+			time.AfterFunc(time.Minute, func() { node.SetMachineState(c.later) })
 			withServedTarget(t, slowChecker{node}, func(target *target) {
 				if _, err := target.checkStates(t.Context(), servertest.GroupName, c.hasTimeout); (err == nil) != c.waits {
 					t.Errorf("%+v: %v", c, err)
