@@ -1,6 +1,7 @@
 package datadir
 
 import (
+	"bytes"
 	"context"
 	"errors"
 	"fmt"
@@ -153,7 +154,30 @@ func (c *copier) copyFile(ctx context.Context, from, to string, size int64) erro
 	if err != nil {
 		return err
 	}
-	return errors.Join(c.copyBytes(ctx, dst, src, size), dst.Close())
+	return errors.Join(c.copyBytes(ctx, writerFor(dst, size), src, size), dst.Close())
+}
+
+// writerFor returns a writer that fills a new file. More than half of a log is room for later entries, and a group has no
+// quorum while it is copied. So where the file system can reserve disk space, zeros are not written.
+func writerFor(file *storage.Stream, size int64) io.Writer {
+	if r, ok := file.File.(interface{ Reserve(n int64) error }); ok && r.Reserve(size) == nil {
+		return &zeroSkipper{file: file}
+	}
+	return file // if the disk is full, its writes say so
+}
+
+// A zeroSkipper writes from the start of a file that has only zeros.
+type zeroSkipper struct {
+	file io.WriterAt
+	at   int64
+}
+
+func (w *zeroSkipper) Write(b []byte) (n int, err error) {
+	if n = bytes.Count(b, []byte{0}); n < len(b) {
+		n, err = w.file.WriteAt(b, w.at)
+	}
+	w.at += int64(n)
+	return n, err
 }
 
 // diskBlockBytes is the unit in which a disk fails to read.
