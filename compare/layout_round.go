@@ -48,10 +48,10 @@ func (r *run) placement(ctx context.Context, s *stage, leader string, clients []
 	if err := s.sites.leadFrom(ctx, leader); err != nil {
 		return err
 	}
-	id := fmt.Sprintf("%d.%s", s.turn, at)
-	trafficFrom(ctx, clients, keys, "w"+id, r.Work.placementWarmUp())
+	seed := fmt.Sprintf("%d.%s", s.turn, at)
+	trafficFrom(ctx, clients, keys, "w"+seed, r.Work.placementWarmUp())
 	round := PlacementRound{BeganS: time.Since(r.result.Started).Seconds(), Errors: map[string]int64{}}
-	all, seen := trafficFrom(ctx, clients, keys, id, r.Work.roundLength())
+	all, seen := trafficFrom(ctx, clients, keys, seed, r.Work.roundLength())
 	if ctx.Err() != nil {
 		return nil
 	}
@@ -92,14 +92,14 @@ func (r *run) placement(ctx context.Context, s *stage, leader string, clients []
 func (w Work) placementWarmUp() time.Duration { return w.warmUp() + 2*w.leeway() }
 
 // trafficFrom sends the load of a placement for a while. It returns the totals of each client, and their common witness.
-func trafficFrom(ctx context.Context, clients []Client, keys *keyspace, id string, length time.Duration) ([]totals, *witness) {
+func trafficFrom(ctx context.Context, clients []Client, keys *keyspace, seed string, length time.Duration) ([]totals, *witness) {
 	offered := Offered{Rate: placementRate / float64(len(clients))}
-	seen := newWitness(id, 0, keys)
+	seen := newWitness(0, keys)
 	out := make([]totals, len(clients))
 	var all sync.WaitGroup
 	for i, c := range clients {
 		all.Go(func() {
-			t := newTraffic(c, keys, offered, fmt.Sprint(id, i))
+			t := newTraffic(c, keys, offered, fmt.Sprint(seed, i))
 			t.start(seen)
 			notify.Sleep(ctx, length)
 			out[i] = t.stop()

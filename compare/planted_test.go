@@ -161,6 +161,22 @@ func TestSlowerEngineIsFound(t *testing.T) {
 	})
 }
 
+// TestALoadMayComeTwice, as with --rate 1000,auto. The second check must not find the keys of the first.
+func TestALoadMayComeTwice(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, err := compare.Run(t.Context(), compare.Config{
+			Contestants: []compare.Contestant{fakeEngine{takes: 2 * time.Millisecond}.contestant("honest")}, Dir: t.TempDir(),
+			Loads: []compare.Offered{{Clients: 4}, {Clients: 4}}, Work: compare.Work{RoundS: 1, Repeats: 1},
+		})
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text, bad := compare.Checked(compare.Verdicts(r)); bad || len(r.Loads[0].Rounds) != 2 {
+			t.Errorf("%d rounds of a correct engine: %s", len(r.Loads[0].Rounds), text)
+		}
+	})
+}
+
 // TestRefusalsAreCounted: a command that the machine refuses counts as answered,
 // because it costs the engine as much as any other command. The result also has the
 // number of refusals.

@@ -47,11 +47,10 @@ type traffic struct {
 	witness *witness
 }
 
-// startTraffic starts the clients. The last argument becomes a part of the names of the
-// witness's keys, so that each round uses new keys.
-func startTraffic(to Client, keys *keyspace, o Offered, id string) *traffic {
-	t := newTraffic(to, keys, o, id)
-	t.start(newWitness(id, t.workers(), keys))
+// startTraffic starts new clients, with a witness of their own.
+func startTraffic(to Client, keys *keyspace, o Offered, seed string) *traffic {
+	t := newTraffic(to, keys, o, seed)
+	t.start(newWitness(t.workers(), keys))
 	return t
 }
 

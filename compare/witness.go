@@ -57,7 +57,7 @@ func (p *pacer) due(now time.Time, clients int) bool {
 // The witness also records the log positions of all acknowledged writes, including the
 // workload's writes. If two acknowledged writes have the same position, one of them was lost.
 type witness struct {
-	id      string
+	id      uint64
 	keys    int64 // number of registers in use at a time; there are as many counters
 	noModel bool  // the machine has no commands for probes
 	count   atomic.Int64
@@ -73,10 +73,13 @@ type witness struct {
 // other increments may have happened, and the counter's final value.
 type counted struct{ acked, maybe, last int64 }
 
-func newWitness(id string, clients int, k *keyspace) *witness {
+// witnesses counts all witnesses. Each needs keys of its own, because its check takes them to be empty at first.
+var witnesses atomic.Uint64
+
+func newWitness(clients int, k *keyspace) *witness {
 	keys := int64(min(max(clients/probeKeys, probeKeys), probeKeysMax))
 	return &witness{
-		id: id, keys: keys, noModel: len(k.commands) > 0, orders: orders{seen: map[uint64]*ordersChunk{}},
+		id: witnesses.Add(1), keys: keys, noModel: len(k.commands) > 0, orders: orders{seen: map[uint64]*ordersChunk{}},
 		used: map[string]history.Kind{}, counters: map[string]*counted{},
 	}
 }
@@ -90,7 +93,7 @@ var probeKinds = [...]history.Kind{history.Put, history.Add, history.Get, histor
 // opKinds has the Op.Kind of each kind of probe.
 var opKinds = [...]string{history.Put: Put, history.Add: Add, history.Get: Get, history.Count: Count}
 
-func (w *witness) keyName(key int64) string { return fmt.Sprintf("witness/%s/%d", w.id, key) }
+func (w *witness) keyName(key int64) string { return fmt.Sprintf("witness/%d/%d", w.id, key) }
 
 // probe executes the next probe. value is a buffer of the workload's value size.
 func (w *witness) probe(ctx context.Context, c Client, clientID int, value []byte) (Answer, error) {
