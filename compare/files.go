@@ -97,3 +97,11 @@ func HistogramOf(l Latency) (*hdrhistogram.Histogram, error) {
 	}
 	return hdrhistogram.Decode([]byte(l.Histogram))
 }
+
+// plain replaces a character that is not fit for a file's name.
+func plain(c rune) rune {
+	if strings.ContainsRune(`/\:+=. `, c) {
+		return '-'
+	}
+	return c
+}

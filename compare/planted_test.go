@@ -177,6 +177,43 @@ func TestALoadMayComeTwice(t *testing.T) {
 	})
 }
 
+// TestALongNameLeavesRoomForSockets: the sockets of plugins are below a cluster's directory, and their paths have a limit.
+func TestALongNameLeavesRoomForSockets(t *testing.T) {
+	var below string
+	c := compare.Config{Dir: t.TempDir()}
+	c.Contestants = []compare.Contestant{{
+		Engine: compare.Engine{Name: "raft:wal+heartbeat=300ms+election=300ms"},
+		Start: func(_ context.Context, dir string, _ compare.Work) (compare.Cluster, error) {
+			below = strings.TrimPrefix(dir, c.Dir)
+			return nil, errors.New("that is all")
+		},
+	}}
+	if _, err := compare.Run(t.Context(), c); below == "" || len(below) > 32 {
+		t.Errorf("the cluster is in %q; %v", below, err)
+	}
+}
+
+// TestInterruptionBeforeAnyFigure gives no Result, which would replace an earlier one in its directory.
+func TestInterruptionBeforeAnyFigure(t *testing.T) {
+	for _, step := range []string{"looking at this machine", "a: starting"} {
+		synctest.Test(t, func(t *testing.T) {
+			ctx, cancel := context.WithCancel(t.Context())
+			defer cancel()
+			_, err := compare.Run(ctx, compare.Config{
+				Contestants: []compare.Contestant{fakeEngine{takes: time.Millisecond}.contestant("a")}, Dir: t.TempDir(),
+				Progress: func(p compare.Progress) {
+					if p.Text == step {
+						cancel()
+					}
+				},
+			})
+			if !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "before anything was measured") {
+				t.Errorf("%s: %v", step, err)
+			}
+		})
+	}
+}
+
 // TestRefusalsAreCounted: a command that the machine refuses counts as answered,
 // because it costs the engine as much as any other command. The result also has the
 // number of refusals.

@@ -1,13 +1,13 @@
 package compare
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"os"
 	"path/filepath"
 	"slices"
-	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/files/diskspace"
@@ -123,7 +123,7 @@ const (
 )
 
 // Run runs the comparison. An error means that there is no Result: the configuration is
-// invalid, or an engine failed before anything was measured. If ctx ends or an engine fails
+// invalid, or ctx ended or an engine failed before anything was measured. If either happens
 // later, the Result has everything that was measured, and Problems names the engine.
 func Run(ctx context.Context, c Config) (*Result, error) {
 	if err := c.fill(); err != nil {
@@ -147,7 +147,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	r.found("%s", c.announcement())
 	r.doing("looking at this machine")
 	if r.result.Host, err = describeHost(ctx, dir); err != nil {
-		return nil, err
+		return nil, cmp.Or(r.endedEarly(ctx), err)
 	}
 	if free, _, known := diskspace.Of(dir); known && float64(free) < roomBytes {
 		return nil, fmt.Errorf("%s has %s free, and nodes under load need at least %s: keep their data on another disk", filepath.Dir(dir), figure.Bytes(float64(free)), figure.Bytes(roomBytes))
@@ -163,6 +163,9 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 		r.found("Before you wait: %s.", text)
 	}
 	if err := r.turns(ctx); err != nil {
+		return nil, err
+	}
+	if err := r.endedEarly(ctx); err != nil {
 		return nil, err
 	}
 	if ctx.Err() != nil {
@@ -232,6 +235,14 @@ func (r *run) hasResults() bool {
 	return len(r.result.Loads)+len(r.result.Faults)+len(r.result.Recoveries)+len(r.result.Placements) > 0
 }
 
+// endedEarly returns an error if ctx has ended before there was anything to report.
+func (r *run) endedEarly(ctx context.Context) error {
+	if ctx.Err() == nil || r.hasResults() {
+		return nil
+	}
+	return fmt.Errorf("interrupted before anything was measured: %w", ctx.Err())
+}
+
 // turn runs all batches of an engine, each on a new cluster.
 func (r *run) turn(ctx context.Context, x Contestant, turn int) error {
 	for _, b := range r.batches(x) {
@@ -273,7 +284,7 @@ type stage struct {
 
 func (r *run) withCluster(ctx context.Context, x Contestant, turn int, w Work, f func(*stage) error) (err error) {
 	r.doing("%s: starting", x.Name)
-	dir := filepath.Join(r.dir, fmt.Sprintf("%s-%d", strings.Map(plain, x.Name), turn))
+	dir := filepath.Join(r.dir, fmt.Sprintf("%d-%d", position(r.result, x.Name), turn)) // short, because a socket's path has a length limit
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return err
 	}
@@ -311,11 +322,3 @@ func (r *run) withCluster(ctx context.Context, x Contestant, turn int, w Work, f
 
 // closeWithin is how long the nodes of a cluster may take to close.
 const closeWithin = 10 * time.Second
-
-// plain replaces a character that is not fit for a directory's name.
-func plain(c rune) rune {
-	if strings.ContainsRune(`/\:+=. `, c) {
-		return '-'
-	}
-	return c
-}
