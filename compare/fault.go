@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
 // faultKind is one fault that --fault offers.
@@ -215,9 +216,13 @@ func (s *stage) fault(ctx context.Context, kind trial, from Client) (FaultRound,
 }
 
 // harm begins a clause that the fault's times end.
-func (k *faultKind) harm() string {
+func (w Work) harm(k *faultKind) string {
 	if k.slows {
 		return k.clause + ", writes were slow for"
+	}
+	if needed := w.neededFor(k); len(needed) > 0 {
+		others := slices.DeleteFunc(w.Layout.places(), func(site string) bool { return slices.Contains(needed, site) })
+		return "when the leader was in " + figure.Either(others) + " and that site was lost, writes stopped for"
 	}
 	return k.clause + ", writes stopped for"
 }

@@ -66,9 +66,12 @@ func (j judge) outageClause() string {
 		if longest < j.Work.OutageMinS() {
 			continue
 		}
-		text := k.harm() + " " + own
+		text := j.Work.harm(&k) + " " + own
 		if equal, _ := j.outageTimes(k.name + EqualTimeouts); equal != "" {
 			text += " (with equal timeouts: " + equal + ")"
+		}
+		if needed := j.Work.neededFor(&k); len(needed) > 0 {
+			text += "; without " + figure.Either(needed) + ", they stop until a person acts"
 		}
 		return text
 	}
@@ -116,12 +119,18 @@ func (j judge) outageEntries(fault string) (out []entry) {
 }
 
 // faultsLike returns an engine's results for a fault in all places where it hit the leader. The name has no site.
-func (j judge) faultsLike(engine, fault string) (out []Fault) {
+// It returns none if another engine has more places, because means over different places cannot be compared.
+func (j judge) faultsLike(engine, fault string) []Fault {
+	of, most := map[string][]Fault{}, 0
 	for _, f := range j.Faults {
 		t := trialNamed(f.Name)
-		if f.Engine == engine && strings.Replace(f.Name, t.name(), t.faultKind.name, 1) == fault && j.Work.hitsLeader(t) {
-			out = append(out, f)
+		if strings.Replace(f.Name, t.name(), t.faultKind.name, 1) == fault && j.Work.hitsLeader(t) {
+			of[f.Engine] = append(of[f.Engine], f)
+			most = max(most, len(of[f.Engine]))
 		}
 	}
-	return out
+	if len(of[engine]) < most {
+		return nil
+	}
+	return of[engine]
 }

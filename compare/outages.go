@@ -85,6 +85,8 @@ func (j judge) outage(name string) Finding {
 	case len(entries) == 0:
 	case longest < j.Work.OutageMinS():
 		out.Text = fmt.Sprintf("No engine stops: the next write is acknowledged within %s. Lowest throughput, compared with before the fault: %s.", figure.Seconds(longest), figure.List(kept))
+	case trialNamed(name).slows:
+		out.Text = inOrder("has only slow writes ", "for ", entries, out.Standings)
 	case trialNamed(name).summed:
 		out.Text = inOrder("is without writes ", "for ", entries, out.Standings)
 	default:

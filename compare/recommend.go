@@ -51,12 +51,10 @@ func Recommend(r *Result) Recommendation {
 	}
 	engineIsSure := len(doubts) == 0
 	places := j.placesOf(out.Engine)
-	if s, ok := rank("", places, true); ok && s.Ahead() == "" {
-		doubts = append(doubts, doubtAboutPlace(s))
-	}
 	for _, p := range places {
 		out.Leader = append(out.Leader, p.engine)
 	}
+	doubts = append(doubts, j.doubtsAboutPlace(places)...)
 	out.Sure = len(doubts) == 0
 	out.Text = out.answer(doubts, engineIsSure)
 	if len(names)+len(unfinished) == 1 {
@@ -147,15 +145,25 @@ var whyNoDifference = map[Outcome]string{
 	Even:     "the difference is within the noise, or too small to matter",
 }
 
-func doubtAboutPlace(s Standing) string {
-	sites, why := s.Level, s.Outcome
-	switch s.Outcome {
-	case TooFew:
-		sites = append(sites, s.Next)
-	case Different: // that is about the next place behind the level ones
-		why = Even
+// doubtsAboutPlace says why the first of the measured places may not be the best.
+func (j judge) doubtsAboutPlace(places []entry) (doubts []string) {
+	if len(places) == 0 {
+		return nil
 	}
-	return fmt.Sprintf("whether the leader is better in %s: %s", figure.Either(sites), whyNoDifference[why])
+	measured := criterion{entries: places}
+	missing := slices.DeleteFunc(j.Work.Layout.places(), func(site string) bool { return measured.roundsOf(site) != nil })
+	if len(missing) > 0 {
+		doubts = append(doubts, fmt.Sprintf("whether the leader would be better in %s: figures are missing", figure.Either(missing)))
+	}
+	if s, ok := rank("", places, true); ok && s.Ahead() == "" {
+		level := s.Level
+		if s.Outcome == TooFew {
+			level = append(level, s.Next)
+		}
+		why := whyLevel(level, []criterion{measured})
+		doubts = append(doubts, fmt.Sprintf("whether the leader is better in %s: %s", figure.Either(level), why))
+	}
+	return doubts
 }
 
 // answer words the recommendation. The doubts come first.
@@ -211,11 +219,15 @@ func (j judge) layoutReasons(places []entry) (out []string) {
 
 // commands returns the command lines that put a cluster into the measured state.
 func (j judge) commands(places []string) (out []string) {
-	if l := j.Work.Layout; l != nil && len(l.standby()) > 0 {
+	l := j.Work.Layout
+	if l == nil {
+		return nil
+	}
+	if len(l.standby()) > 0 {
 		out = append(out, "diarchy standby set "+strings.Join(l.standby(), ","))
 	}
-	if len(places) > 1 { // the worst place is where the leader goes if no other is left
-		out = append(out, "diarchy group place-leader "+groupName+" --zone "+strings.Join(places[:len(places)-1], ","))
+	if named := min(len(places), len(l.places())-1); named > 0 { // the last place is where the leader goes if no other is left
+		out = append(out, "diarchy group place-leader "+groupName+" --zone "+strings.Join(places[:named], ","))
 	}
 	return out
 }

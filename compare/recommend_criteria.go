@@ -144,7 +144,7 @@ func (j judge) loadCriteria() (out []criterion) {
 // faultCriterion has the times without writes under the engines' own timeouts, which their group blocks would have.
 // An engine fails it if, in most rounds, it needed the fault to end.
 func (j judge) faultCriterion(k *faultKind) criterion {
-	c := criterion{what: k.harm(), show: figure.Seconds, floor: j.Work.OutageMinS(), failed: map[string]string{}}
+	c := criterion{what: j.Work.harm(k), show: figure.Seconds, floor: j.Work.OutageMinS(), failed: map[string]string{}}
 	c.entries = j.outageEntries(k.name)
 	for _, e := range j.Engines {
 		rounds, outlasted := 0, 0

@@ -142,8 +142,18 @@ func TestRecommend(t *testing.T) {
 			f.place("a", "west", 30.1, 30.2)
 			f.place("a", "small", 62, 62.1)
 		}, "a", cannot + " whether the leader is better in east or west", nil},
+		{"noise hides the better of two places", func(f *figures) {
+			f.place("a", "east", 18, 18.1)
+			f.place("a", "west", 22, 39)
+			f.place("a", "small", 62, 62.1)
+		}, "a", cannot + " whether the leader is better in east or west: the noise between rounds hides", nil},
+		{"a place without figures", func(f *figures) {
+			f.place("a", "east", 50, 50.1)
+			f.place("a", "west", 90, 90.1)
+			f.place("a", "small", 1).Rounds[0].Problem = "the leader did not stay"
+		}, "a", cannot + " whether the leader would be better in small: figures are missing", []string{"--zone east,west"}},
 		{"reads count by their share", func(f *figures) {
-			f.Work.ReadPercent = 50
+			f.Work.Layout, f.Work.ReadPercent = layoutOf("east=3", ""), 50
 			f.place("a", "east", 20, 20)
 		}, "a", "Use a", []string{"takes 11 ms with a"}},
 		{"the losses of sites count together", func(f *figures) {
@@ -153,6 +163,12 @@ func TestRecommend(t *testing.T) {
 			f.outage("b", "lose-site east", 1, 1)
 			f.outage("b", "lose-site west", 1, 1)
 		}, "b", "Use b.", []string{"site was lost, writes stopped for 1.0 s with b and 2.0 s with a"}},
+		{"an engine that broke down before the loss of a site", func(f *figures) {
+			f.Work.Layout = twoAndASmallThird()
+			f.outage("a", "lose-site east", 1, 1)
+			f.outage("b", "lose-site east", 1, 1)
+			f.outage("b", "lose-site west", 3, 3)
+		}, "b", cannot + " whether a would be better", nil},
 		{"a standby", func(f *figures) {
 			f.Work.Layout = layoutOf("east=3 west=3*", "east-west=30")
 			f.place("a", "east", 2, 2)
@@ -171,6 +187,29 @@ func TestRecommend(t *testing.T) {
 		if err := Table(&text, &f.Result, nil); err != nil || !strings.HasSuffix(strings.TrimSpace(text.String()), got.Setup()) {
 			t.Errorf("%s: the table does not end with the recommendation: %v\n%s", c.what, err, &text)
 		}
+	}
+}
+
+// TestLossOfTheMajorityIsNotHidden: the seconds for a small site must not pass for those of the site that has the leader.
+func TestLossOfTheMajorityIsNotHidden(t *testing.T) {
+	f := &figures{}
+	f.Work.Layout = layoutOf("east=2 west=1", "east-west=12")
+	f.place("a", "east", 2, 2)
+	f.outage("a", "lose-site west", 1, 1)
+	const west = "when the leader was in west and that site was lost, writes stopped for 1.0 s with a"
+	if got := Headline(&f.Result); !strings.HasSuffix(got, west+"; without east, they stop until a person acts.") {
+		t.Error(got)
+	}
+	if got := strings.Join(Recommend(&f.Result).Reasons, "\n"); !strings.Contains(got, capital(west)) {
+		t.Error(got)
+	}
+}
+
+func TestSlowWritesAreNotCalledMissing(t *testing.T) {
+	f := &figures{}
+	f.outage("a", "narrow-leader", 8, 8)
+	if got := (judge{Result: &f.Result}).outage("narrow-leader").Text; got != "a has only slow writes for 8.0 s." {
+		t.Error(got)
 	}
 }
 

@@ -49,6 +49,19 @@ func (w Work) trials(faults []string) (out []trial) {
 	return out
 }
 
+// neededFor returns the sites in which a fault is not injected, because the group needs them.
+func (w Work) neededFor(k *faultKind) (sites []string) {
+	if k.name != loseSite || w.Layout == nil {
+		return nil
+	}
+	for _, loss := range w.Layout.Losses() {
+		if loss.Remedy != "" {
+			sites = append(sites, loss.Site)
+		}
+	}
+	return sites
+}
+
 // hitsLeader is false for the loss of a standby.
 func (w Work) hitsLeader(t trial) bool {
 	return t.site == "" || w.Layout == nil || w.Layout.site(t.site).votes()
