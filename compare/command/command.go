@@ -156,19 +156,16 @@ func (f *Flags) Run(ctx context.Context, out, status io.Writer, live bool) error
 	} else {
 		err = compare.Table(out, r, f.Baseline)
 	}
-	if err != nil {
-		return err
-	}
-	if f.out != "" {
+	if f.out != "" { // also if the terminal or the pipe is gone
 		if err := errors.Join(compare.Write(f.out, r), report.Write(f.out, r, f.Baseline)); err != nil {
 			return fmt.Errorf("--out: %w", err)
 		}
 		fmt.Fprintf(status, "\nReport with charts: %s\n", filepath.Join(f.out, report.File))
 	}
-	if len(compare.Wrong(r)) > 0 {
+	if err == nil && len(compare.Wrong(r)) > 0 {
 		return ErrBroken
 	}
-	return nil
+	return err
 }
 
 // printer prints progress. On a terminal, the current step is a line that is overwritten.

@@ -81,6 +81,9 @@ func (f *Flags) fillLayout() error {
 	if err != nil {
 		return err
 	}
+	if all := micros(f.Work.RTTus); len(sites) == 1 && all != 0 {
+		return usagef("--rtt %[1]s is between sites, and there is only one: for its nodes, give %[2]s-%[2]s=%[1]s", &all, sites[0].Name)
+	}
 	trips, err := given.parseRoundTrips(sites, f.Work.RTTus)
 	if err != nil {
 		return err

@@ -17,6 +17,7 @@ func TestLayoutFlags(t *testing.T) {
 		"--sites a=3,b=3,x=0 --rtt 9ms --standby b --client-sites x": "b-x 9 ms; clients in x)",
 		"--sites a=3,b=3 --rtt 9ms --standby b":                      "3 nodes in the standby b",
 		"--sites a=3 --fault lose-site":                              "3 nodes in a (round trips: none",
+		"--sites a=3 --rtt 20ms":                                     "give a-a=20ms",
 		"--rtt a-b=5ms":                                              "need --sites",
 		"--standby a":                                                "need --sites",
 		"--sites a":                                                  "such as east=2",

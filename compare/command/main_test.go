@@ -2,10 +2,13 @@ package command
 
 import (
 	"errors"
+	"io"
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/vsrengine"
 )
 
 // TestWrongCommandLines: a wrong command line is refused before anything starts, and the
@@ -52,5 +55,19 @@ func TestWrongCommandLines(t *testing.T) {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, expected %q", line, err, want)
 		}
+	}
+}
+
+// TestFilesSurviveAClosedOutput: the terminal or the pipe may be gone when a long comparison ends.
+func TestFilesSurviveAClosedOutput(t *testing.T) {
+	reader, out := io.Pipe()
+	_ = reader.Close()
+	dir := t.TempDir()
+	args := []string{"compare", "--rate", "50", "--duration", "100ms", "--repeat", "1", "--data-dir", t.TempDir(), "--out", dir}
+	if err := run(t.Context(), map[string]engine.Driver{"vsr": vsrengine.Driver()}, args, out, out); !errors.Is(err, io.ErrClosedPipe) {
+		t.Errorf("%v, expected the error of the output", err)
+	}
+	if _, err := compare.Read(dir); err != nil {
+		t.Error(err)
 	}
 }

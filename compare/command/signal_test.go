@@ -2,6 +2,7 @@ package command
 
 import (
 	"os"
+	"os/signal"
 	"runtime"
 	"syscall"
 	"testing"
@@ -29,4 +30,21 @@ func TestDuplicateSignalCountsOnce(t *testing.T) {
 		}
 		<-ctx.Done()
 	}
+}
+
+// A terminal that closes must not leave the nodes' data behind.
+func TestHangUpInterrupts(t *testing.T) {
+	if runtime.GOOS == "windows" || signal.Ignored(syscall.SIGHUP) {
+		t.Skip("this process does not get the signal")
+	}
+	self, err := os.FindProcess(os.Getpid())
+	if err != nil {
+		t.Fatal(err)
+	}
+	ctx, stop := Interruptible(t.Context())
+	defer stop()
+	if err := self.Signal(syscall.SIGHUP); err != nil {
+		t.Fatal(err)
+	}
+	<-ctx.Done()
 }
