@@ -62,6 +62,9 @@ type cardRow struct {
 	cells []string
 }
 
+// goesOn reports whether the group survives the site's loss, and no figure says how soon.
+func (c card) goesOn() bool { return c.Nodes > 0 && !c.needsPerson && c.head[2] == "" }
+
 func (c card) role() string {
 	var words []string
 	switch {

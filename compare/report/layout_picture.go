@@ -118,7 +118,7 @@ func (c card) height() float64 {
 	if lines > 0 {
 		lines++
 	}
-	if c.needsPerson {
+	if c.needsPerson || c.goesOn() {
 		lines++
 	}
 	return cardTitle + float64(lines)*cardLine + cardPadding
@@ -160,6 +160,8 @@ func (d *drawing) card(c card, corner xy, width, height, insideUS float64) {
 	}
 	if c.needsPerson {
 		d.text(xy{left, y + cardLine}, inkText, `class="stops"`, "If lost, a person must act")
+	} else if c.goesOn() {
+		d.text(xy{left, y + cardLine}, inkQuiet, "", "If lost, writes go on")
 	}
 }
 

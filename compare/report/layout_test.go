@@ -45,7 +45,7 @@ func TestPageShowsTheLayout(t *testing.T) {
 	_, picture, _ := strings.Cut(string(page), `<section id="layout">`)
 	picture, _, _ = strings.Cut(picture, "</svg>")
 	for want, times := range map[string]int{
-		`class="node"`: 5, `<path class="trip"`: 3, "site leads": 1, ">if lost<": 1, "a person must act": 1,
+		`class="node"`: 5, `<path class="trip"`: 3, "site leads": 1, ">if lost<": 1, "a person must act": 1, "writes go on": 1,
 		">11 ms<": 2, ">21 ms<": 4, // the faster engine, with the leader in the middle
 	} {
 		if got := strings.Count(picture, want); got != times {
@@ -56,7 +56,19 @@ func TestPageShowsTheLayout(t *testing.T) {
 	if !strings.Contains(end, "with the leader in site-1") || !strings.Contains(end, "the block of vsr") {
 		t.Errorf("the page does not end with the recommendation:\n%s", end)
 	}
+	if !strings.Contains(string(page), "3 nodes in site-0, site-1 and site-2;") {
+		t.Error("the page does not begin with the sites")
+	}
 	if !strings.Contains(string(page), "This fault is a model.") {
 		t.Error("the page does not say what the model of the fault leaves out")
+	}
+}
+
+func TestOnlyWholeNamesAreColored(t *testing.T) {
+	p := &page{Result: spreadOver(3)}
+	for text, names := range map[string]int{"raft, vsr: raft's (vsr) raft.": 5, "kraft, raft-1, eu.vsr, vsr.eu and vsr2": 0} {
+		if got := p.Colored(text); strings.Count(string(got), "<b ") != names {
+			t.Errorf("expected %d engines: %s", names, got)
+		}
 	}
 }

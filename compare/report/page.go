@@ -104,14 +104,20 @@ func (p *page) build() {
 	}
 	p.Headline = compare.Headline(p.Result)
 	p.Title = strings.TrimSpace(figure.List(names) + " compared")
-	nodes := figure.Whole(int64(p.Work.Nodes)) + " nodes"
+	nodes := nodesText(p.Work.Nodes, 0)
 	if !p.Work.Processes {
 		nodes += " in one process"
 	}
 	conditions := p.Work
 	if p.Work.Layout != nil { // the picture has the details
 		conditions.Layout = nil
-		nodes += " in sites"
+		var sites []string
+		for _, s := range p.Work.Layout.Sites {
+			if s.Nodes > 0 {
+				sites = append(sites, s.Name)
+			}
+		}
+		nodes += " in " + figure.List(sites)
 	}
 	p.About = fmt.Sprintf("%s, %s; %s", p.Started.Format("2 January 2006"), nodes, p.work())
 	if all := conditions.Conditions(); len(all) > 0 {
@@ -440,6 +446,9 @@ func (p *page) rounds() string {
 // unit matches a number with its unit, to keep them on one line.
 var unit = regexp.MustCompile(`(\d) (%|(?:µs|ms|s|times|clients?)\b)`)
 
+// nameBegan and nameGoesOn match the text before and after a part of a longer name, such as a site's.
+var nameBegan, nameGoesOn = regexp.MustCompile(`[\w.-]$`), regexp.MustCompile(`^\.?[\w-]`)
+
 // Colored returns a sentence as HTML with the engines' names in their colours.
 func (p *page) Colored(text string) template.HTML {
 	text = unit.ReplaceAllString(text, "$1\u00a0$2")
@@ -456,6 +465,9 @@ func (p *page) Colored(text string) template.HTML {
 	var b strings.Builder
 	from := 0
 	for _, at := range regexp.MustCompile(strings.Join(names, "|")).FindAllStringIndex(text, -1) {
+		if nameBegan.MatchString(text[:at[0]]) || nameGoesOn.MatchString(text[at[1]:]) {
+			continue
+		}
 		name := text[at[0]:at[1]]
 		b.WriteString(html.EscapeString(text[from:at[0]]))
 		fmt.Fprintf(&b, `<b style="color:var(--ink%d)">%s</b>`, engineInk(p.engine(name)), html.EscapeString(name))
