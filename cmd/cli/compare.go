@@ -46,6 +46,7 @@ type compareFlags struct {
 	etcd      []string
 	inProcess bool
 	machine   string
+	files     []string
 }
 
 func compareCommand(io stdio) *cobra.Command {
@@ -72,6 +73,7 @@ func compareCommand(io stdio) *cobra.Command {
 	fs.StringSliceVar(&f.etcd, "etcd", nil, "also compare a running etcd: host:port of all its members, without TLS")
 	fs.StringVar(&f.machine, "machine", "builtin:kv", "state machine: "+strings.Join(builtinNames(), ", ")+
 		", plugin:kv (builtin:kv in its own process), or plugin:PATH for your own")
+	fs.StringSliceVar(&f.files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
 	fs.BoolVar(&f.Recovery, "recovery", false, "also measure how fast a restarted replica and a new replica catch up")
 	fs.BoolVar(&f.inProcess, "in-process", false, "run all nodes in this process: a quick look, without the cost of each engine")
 	complete(cmd, "engines", engineNames()...)
@@ -109,7 +111,7 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 		return err
 	}
 	defer os.RemoveAll(home)
-	m, err := comparedMachine(ctx, f.machine, exe, home)
+	m, err := comparedMachine(ctx, f.machine, f.files, exe, home)
 	if err != nil {
 		return err
 	}

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"path/filepath"
+	"slices"
 	"strings"
 	"time"
 
@@ -25,9 +26,11 @@ const (
 // comparedMachine parses --machine. It verifies a plugin first, because a machine whose
 // replicas differ would look like a fault of the engine. If the plugin's program must be
 // built, the program goes into the given directory.
-func comparedMachine(ctx context.Context, text, exe, home string) (m machineUnderTest, err error) {
+func comparedMachine(ctx context.Context, text string, files []string, exe, home string) (m machineUnderTest, err error) {
 	kind, path, _ := strings.Cut(text, ":")
 	switch {
+	case len(files) > 0 && (kind != "plugin" || path == "kv"):
+		return m, usagef("--plugin-files needs --machine plugin:PATH")
 	case text == "builtin:kv":
 		return machineUnderTest{name: text}, nil
 	case kind == "builtin" && builtins[path] != nil:
@@ -43,23 +46,40 @@ func comparedMachine(ctx context.Context, text, exe, home string) (m machineUnde
 		return m, usagef("--machine %q: expected %s, plugin:kv or plugin:PATH", text, strings.Join(builtinNames(), ", "))
 	}
 	program, err := programAt(ctx, path, filepath.Join(home, "built"))
+	if err == nil {
+		err = placeFiles(path, program, files)
+	}
 	if err != nil {
 		return m, fmt.Errorf("--machine: %w", err)
 	}
-	sum, err := filehash.SHA256(program)
+	spec, block, err := pinned(program, files)
 	if err != nil {
 		return m, fmt.Errorf("--machine: %w", err)
 	}
-	name := pluginName(program)
-	spec := plugins.Spec{Name: name, Path: program, SHA256: sum}
 	if err := quickVerify(ctx, spec, filepath.Join(home, "v")); err != nil {
 		return m, fmt.Errorf("--machine %s: %w", text, err)
 	}
-	m = machineUnderTest{name: "plugin:" + name, plugins: dev.PluginBlock(name, program, sum, nil)}
+	m = machineUnderTest{name: "plugin:" + spec.Name, plugins: block}
 	if m.commands, _, err = examplesOf(ctx, spec, filepath.Join(home, "r"), comparedCommands); err != nil {
 		return m, fmt.Errorf("--machine %s: %w", text, err)
 	}
 	return m, nil
+}
+
+// pinned describes a program and its other files with their checksums, for this process and as a block for nodes.
+func pinned(program string, files []string) (spec plugins.Spec, block string, err error) {
+	spec = plugins.Spec{Name: pluginName(program), Path: program, Files: map[string]string{}}
+	if spec.SHA256, err = filehash.SHA256(program); err != nil {
+		return spec, "", err
+	}
+	var sums []string
+	for _, name := range slices.Compact(slices.Sorted(slices.Values(files))) {
+		if spec.Files[name], err = filehash.SHA256(filepath.Join(filepath.Dir(program), name)); err != nil {
+			return spec, "", fmt.Errorf("--plugin-files: %w", err)
+		}
+		sums = append(sums, dev.Quote(name)+" = "+dev.Quote(spec.Files[name]))
+	}
+	return spec, dev.PluginBlock(spec.Name, program, spec.SHA256, sums), nil
 }
 
 // quickVerify returns an error for a machine that is unfit to be replicated.

@@ -1,0 +1,25 @@
+//go:build unix
+
+package cli
+
+import (
+	"os"
+	"path/filepath"
+	"testing"
+)
+
+// A plugin of several files must find them while it is verified, and on the nodes.
+func TestComparedPluginHasItsFiles(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	write(t, filepath.Join(dir, "serve.sh"), "exec "+shellQuoted(binary)+" plugin-serve kv\n")
+	program := write(t, filepath.Join(dir, "orders"), "#!/bin/sh\n. \"${0%/*}/serve.sh\"\n")
+	if err := os.Chmod(program, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	c := start(t, []string{"TMPDIR=" + tempHere(t)}, "compare", "--machine", "plugin:"+program, "--plugin-files", "serve.sh",
+		"--engines", "vsr", "--nodes", "1", "--rate", "50", "--repeat", "1", "--duration", "200ms")
+	if code := c.wait(t); code != 0 {
+		t.Errorf("exit code %d:\n%s", code, c.output())
+	}
+}
