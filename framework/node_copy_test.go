@@ -171,6 +171,10 @@ func TestAllNodesReturnToTheirImages(t *testing.T) {
 				}
 			})
 			r.propose(r.nodes[i], "notes", "accepted")
+			r.eventually("system has a leader", func() bool { // or the two older images could elect one without the third
+				s, _ := r.nodes[i].GroupStatus(r.ctx(5*time.Second), "system")
+				return s.Health.Serves
+			})
 		}
 		r.expectWell()
 		if got := r.read(r.nodes[0], "notes"); got != "first after-image after-image accepted accepted" {
