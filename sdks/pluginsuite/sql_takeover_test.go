@@ -16,7 +16,10 @@ import (
 
 const heirloom = `create table child (id integer primary key, parent references t on delete cascade, note text, twice as (id * 2));
 	create table "Odd name" (k text primary key, v) without rowid; create table empty (v); create table log (what);
-	create trigger logs after update on "Odd name" begin insert into log values (new.v); end`
+	create trigger logs after update on "Odd name" begin insert into log values (new.v); end;
+	create table touched (n, at); create table gone (n, at);
+	create trigger "touch after all" before update of n on touched begin update touched set at = 'just now!' where rowid = old.rowid; end;
+	create trigger after_all delete on GONE begin update gone set at = 'just now!' where rowid = old.rowid; end`
 
 func (p *probe) takeOver(step fsm.TakeOverStep, dir string) (migrated bool, err error) {
 	return p.opened.TakeOver(p.t.Context(), fsm.TakeOverRequest{Step: step, Dir: dir, Host: []byte("taken over")})
@@ -37,6 +40,7 @@ func (p *probe) changeHeirloom() {
 		numbers(5)+fmt.Sprintf("insert into child (parent, note) select %d + i %% 2, printf('%%.*c', i, 'é') from n", id),
 		fmt.Sprintf("delete from t where id = %d + 1", id), "update child set note = note || 'x' where id % 3 = 0",
 		fmt.Sprintf(`replace into "Odd name" (k, v) values ('a', zeroblob(%d)), ('%[1]d', 1.5)`, p.index), `update "Odd name" set v = 'w' where v = 1.5`,
+		"insert into touched (n) values (0)", "update touched set n = 1", "insert into gone (n) values (0)", "delete from gone",
 		do{"timer": fmt.Sprint(id), "after": 1000, "then": all{do{"emit": "fired"}}})
 	p.run("error: undone", "delete from child", do{"refuse": "undone"})
 }

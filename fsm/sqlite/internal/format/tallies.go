@@ -3,6 +3,7 @@ package format
 import (
 	"fmt"
 	"maps"
+	"regexp"
 	"slices"
 	"strings"
 
@@ -60,7 +61,19 @@ func EndTallies(c *conn.Conn) error {
 	return c.Script(strings.Join(append(script, dropTallies), ";"))
 }
 
-// Survey counts the tables that a transaction sees, less what is tallied so far.
+// SQLite reads OLD before the BEFORE triggers run. If one of those changes the row, the tally of its table is wrong, by an amount
+// that depends on the moment of the survey. These patterns take a trigger for such a one in doubt.
+var (
+	seesNoEarlyOld = regexp.MustCompile(`(?i)^CREATE TRIGGER (\w+|"[^"]*")\s+(after|(before\s+)?insert)\s`)
+	mayWrite       = regexp.MustCompile(`(?is)\bbegin\b.*\b(insert|update|delete|replace)\b`)
+)
+
+func (t table) isTalliedRight(c *conn.Conn) (bool, error) {
+	triggers, err := texts(c, "select sql from sqlite_master where type = 'trigger' and tbl_name = ? collate nocase", t.name)
+	return !slices.ContainsFunc(triggers, func(sql string) bool { return mayWrite.MatchString(sql) && !seesNoEarlyOld.MatchString(sql) }), err
+}
+
+// Survey counts the tables that a transaction sees, less what is tallied so far. It leaves out those whose tallies may be wrong.
 func Survey(c *conn.Conn) (Tallies, error) {
 	all, err := authorsTables(c)
 	if err != nil {
@@ -68,6 +81,11 @@ func Survey(c *conn.Conn) (Tallies, error) {
 	}
 	found := Tallies{}
 	for n, t := range all {
+		if isRight, err := t.isTalliedRight(c); err != nil {
+			return nil, err
+		} else if !isRight {
+			continue
+		}
 		parents, err := parentsOf(c, t)
 		if err != nil {
 			return nil, err
@@ -95,10 +113,10 @@ func (k Tallies) Finish(c *conn.Conn) error {
 func (k Tallies) add(c *conn.Conn, sign int64) error {
 	marks := map[int]int64{}
 	err := c.Each("select id, mark from diarchy_host where id <> 0", func(s *sqlite3.Stmt) { marks[s.ColumnInt(0)] = s.ColumnInt64(1) })
-	if err == nil && len(marks) < 2*len(k) {
-		err = fmt.Errorf("the old version tallies %d tables, but has %d", len(marks)/2, len(k))
-	}
 	for name, t := range k {
+		if _, isTallied := marks[2*t.number+2]; !isTallied && err == nil {
+			err = fmt.Errorf("the old version does not tally the table %s", name)
+		}
 		t.rows += sign * marks[2*t.number+1]
 		t.bytes += sign * marks[2*t.number+2]
 		k[name] = t

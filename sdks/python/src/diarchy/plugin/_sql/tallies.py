@@ -5,12 +5,17 @@ the n-th of the author's tables by name, from 0, the row 2n+1 has a number of ro
 """
 
 import dataclasses
+import re
 
 from .schema import ROW_BYTES, Run, Table, quoted, tables
 
 _DROP = "delete from diarchy_host where id <> 0"
 _PARENTS = """select (select name from sqlite_master where type = 'table' and name = key."table" collate nocase)
     from pragma_foreign_key_list(?) key"""
+# SQLite reads OLD before the BEFORE triggers run. If one of those changes the row, the tally of its table is wrong, by an amount
+# that depends on the moment of the survey. These patterns take a trigger for such a one in doubt.
+_SEES_NO_EARLY_OLD = re.compile(r'(?ai)CREATE TRIGGER (\w+|"[^"]*")\s+(after|(before\s+)?insert)\s')
+_MAY_WRITE = re.compile(r"(?ais)\bbegin\b.*\b(insert|update|delete|replace)\b")
 
 
 @dataclasses.dataclass
@@ -51,10 +56,17 @@ def end(run: Run) -> None:
     run(_DROP)
 
 
+def _is_tallied_right(run: Run, table: Table) -> bool:
+    triggers = run("select sql from sqlite_master where type = 'trigger' and tbl_name = ? collate nocase", (table.name,))
+    return not any(_MAY_WRITE.search(sql) and not _SEES_NO_EARLY_OLD.match(sql) for (sql,) in triggers)
+
+
 def survey(run: Run) -> Tallies:
-    """Counts the tables that a transaction sees, less what is tallied so far."""
+    """Counts the tables that a transaction sees, less what is tallied so far. It leaves out those whose tallies may be wrong."""
     found = {}
     for number, table in enumerate(_authors_tables(run)):
+        if not _is_tallied_right(run, table):
+            continue
         [(rows, size)] = run(f"select count(*), coalesce(sum({table.size('t')}), 0) from {quoted(table.name)} t")
         found[table.name] = Tally(number, rows, size, len(table.columns), len(run(_PARENTS, (table.name,))))
     _add(run, found, -1)
@@ -69,9 +81,9 @@ def finish(run: Run, surveyed: Tallies) -> None:
 
 def _add(run: Run, to: Tallies, sign: int) -> None:
     marks = dict(run("select id, mark from diarchy_host where id <> 0"))
-    if len(marks) < 2 * len(to):
-        raise ValueError(f"the old version tallies {len(marks) // 2} tables, but has {len(to)}")
-    for tally in to.values():
+    for name, tally in to.items():
+        if 2 * tally.number + 2 not in marks:
+            raise ValueError(f"the old version does not tally the table {name}")
         tally.rows += sign * marks[2 * tally.number + 1]
         tally.size += sign * marks[2 * tally.number + 2]
 
