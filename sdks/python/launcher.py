@@ -14,19 +14,51 @@ SAME = {"PYTHONHASHSEED": "0", "PYTHONUTF8": "1", "TZ": "UTC0"}
 if any(os.environ.get(name) != value for name, value in SAME.items()):
     os.execve(sys.executable, [sys.executable, *sys.argv], {**os.environ, **SAME})
 
+PACKED = os.path.dirname(__file__)
+try:
+    TO_UNPACK = zipimport.zipimporter(PACKED).get_data("__unpack__").decode().split("\n")
+except OSError:
+    TO_UNPACK = []
+
+
+def sort_listings() -> None:
+    """Each file system lists names in an order of its own. A machine that reads its unpacked files must not see that."""
+    listdir, scandir = os.listdir, os.scandir
+
+    class SortedEntries:
+        def __init__(self, path: str | None = None) -> None:
+            with scandir(path) as entries:
+                self._rest = sorted(entries, key=lambda entry: entry.name, reverse=True)
+
+        def __next__(self) -> os.DirEntry[str]:
+            if not self._rest:
+                raise StopIteration
+            return self._rest.pop()
+
+        def __iter__(self) -> "SortedEntries":
+            return self
+
+        def close(self, *_: object) -> None:
+            self._rest.clear()
+
+        __enter__, __exit__ = __iter__, close
+
+    vars(os).update(listdir=lambda path=None: sorted(listdir(path)), scandir=SortedEntries)
+    os.supports_fd.update((os.listdir, os.scandir))
+
+
+if TO_UNPACK:
+    sort_listings()  # before glob and pathlib can take the real ones
+
 try:
     import diarchy.plugin  # noqa: F401 - before any module can take the real clock
 except (ImportError, SyntaxError) as error:
     sys.exit(f"{sys.executable} cannot run this plugin, which needs Python 3.11 or later with grpcio and protobuf: {error}")
 
-PACKED = os.path.dirname(__file__)
-
 
 def unpack() -> str:
     """Writes the modules and packages that need real files into a directory, and returns that. See unpack.go."""
-    try:
-        names = zipimport.zipimporter(PACKED).get_data("__unpack__").decode().split("\n")
-    except OSError:
+    if not TO_UNPACK:
         return PACKED
     import atexit  # most programs start without these
     import shutil
@@ -40,7 +72,7 @@ def unpack() -> str:
     unpacked = os.path.join(own, "unpacked")
     if not os.path.isdir(unpacked):  # it is there for the plugin's further processes
         with zipfile.ZipFile(PACKED) as program:
-            program.extractall(unpacked, [file for file in program.namelist() if file.partition("/")[0] in names])
+            program.extractall(unpacked, [file for file in program.namelist() if file.partition("/")[0] in TO_UNPACK])
     sys.path.insert(0, unpacked)
     return unpacked
 

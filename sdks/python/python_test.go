@@ -183,6 +183,31 @@ func TestPackedCodeFindsItsFiles_python(t *testing.T) {
 	}
 }
 
+// The order of a directory differs between file systems, and so between replicas. That of the program's archive does not.
+func TestUnpackedFilesAreListedInOrder_python(t *testing.T) {
+	t.Parallel()
+	py, dir := interpreter(t), t.TempDir()
+	check(t, os.Mkdir(filepath.Join(dir, "rules"), 0o700))
+	// A file system may list in the order of creation, so a first name is added late.
+	const machine = `import glob, importlib.resources, os, rules
+home = importlib.resources.files(rules)
+(home / "0").touch()
+path = str(home)
+ways = [home.iterdir(), home.glob("*"), os.listdir(path), glob.glob(path + "/*"), next(os.walk(path))[2], os.scandir(path)]
+raise SystemExit(" ".join("".join(name for name in map(os.path.basename, way) if len(name) == 1) for way in ways))`
+	check(t, os.WriteFile(filepath.Join(dir, "machine.py"), []byte(machine), 0o600))
+	for name := range strings.FieldsSeq("__init__.py a b c d e f") {
+		check(t, os.WriteFile(filepath.Join(dir, "rules", name), nil, 0o600))
+	}
+	packed, err := python.Pack(dir, py)
+	check(t, err)
+	check(t, os.WriteFile(filepath.Join(dir, "packed"), packed, 0o600))
+	out, _ := exec.Command(py, filepath.Join(dir, "packed")).CombinedOutput()
+	if got := strings.TrimSpace(string(out)) + " "; got != strings.Repeat("0abcdef ", 6) {
+		t.Errorf("the orders are %s", got)
+	}
+}
+
 // The tests in Python import the package from its wheel, and get a node that runs the queue.
 func TestPackage_python(t *testing.T) {
 	t.Parallel()
