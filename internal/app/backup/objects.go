@@ -252,7 +252,7 @@ func (s *s3Store) Folder(ctx context.Context, folder, after string) (page []arch
 	if after != "" && s.sorts() {
 		o.StartAfter = o.Prefix + after
 	}
-	inOrder, last := 0, ""
+	inOrder, last, hasFolders := 0, "", false
 	for object := range s.client.ListObjectsIter(ctx, s.bucket, o) {
 		if object.Err != nil {
 			return nil, s.explain("list "+folder, object.Err)
@@ -261,7 +261,8 @@ func (s *s3Store) Folder(ctx context.Context, folder, after string) (page []arch
 		if name > after {
 			page = append(page, archive.Object{Name: name, Size: object.Size})
 		}
-		if strings.HasSuffix(name, "/") { // a folder comes after its page's objects, so those are read whole
+		if strings.HasSuffix(name, "/") {
+			hasFolders = true
 			continue
 		}
 		if name < last {
@@ -269,7 +270,8 @@ func (s *s3Store) Folder(ctx context.Context, folder, after string) (page []arch
 		} else if inOrder++; inOrder == sortedProof {
 			s.seenSorted.Store(true)
 		}
-		if last = name; len(page) >= listPage && s.sorts() {
+		// The library yields a page's folders after its objects. So to stop at an object could miss folders that sort before it.
+		if last = name; len(page) >= listPage && s.sorts() && !hasFolders {
 			break
 		}
 	}

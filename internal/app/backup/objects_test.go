@@ -5,8 +5,11 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"net/http"
+	"net/http/httptest"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -86,6 +89,39 @@ func TestLongFoldersAreListedWhole_long(t *testing.T) {
 		if got := namesIn(t, Objects{Store: store}, "", want[0]); !slices.Equal(got, want[1:]) {
 			t.Errorf("%T: %d of %d names", store, len(got), count-1)
 		}
+	}
+}
+
+// The folder of the lines has both.
+func TestFoldersAmongObjectsAreListedWhole(t *testing.T) {
+	var want []string
+	for i := range listPage {
+		want = append(want, fmt.Sprintf("%04d/", i), fmt.Sprintf("%04d~", i))
+	}
+	srv := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		after := max(r.FormValue("start-after"), r.FormValue("continuation-token"))
+		rest := slices.DeleteFunc(slices.Clone(want), func(name string) bool { return name <= after })
+		fmt.Fprint(w, "<ListBucketResult>")
+		if len(rest) > listPage {
+			rest = rest[:listPage]
+			fmt.Fprintf(w, "<IsTruncated>true</IsTruncated><NextContinuationToken>%s</NextContinuationToken>", rest[listPage-1])
+		}
+		for _, name := range rest {
+			if strings.HasSuffix(name, "/") {
+				fmt.Fprintf(w, "<CommonPrefixes><Prefix>%s</Prefix></CommonPrefixes>", name)
+			} else {
+				fmt.Fprintf(w, "<Contents><Key>%s</Key></Contents>", name)
+			}
+		}
+		fmt.Fprint(w, "</ListBucketResult>")
+	}))
+	defer srv.Close()
+	s3, err := OpenS3("s3://backups", s3Options(t, srv.URL))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if got := namesIn(t, Objects{Store: s3}, "", ""); !slices.Equal(got, want) {
+		t.Errorf("%d of %d names", len(got), len(want))
 	}
 }
 
