@@ -35,6 +35,10 @@ func loadsWhatAFileHolds(t *testing.T, path probeProgram) {
 	copyTo := func(table string) string {
 		return "; create table v " + table + "; insert into v select * from u; drop table u; alter table v rename to u"
 	}
+	long := "(a as (c0 = '1') stored, body /* " + strings.Repeat("A comment. ", 9000) + "*/"
+	for i := range 200 {
+		long += fmt.Sprintf(", c%d int default 1", i)
+	}
 	for name, c := range map[string]struct {
 		table, steps string
 		mayBeRefused bool
@@ -66,6 +70,7 @@ func loadsWhatAFileHolds(t *testing.T, path probeProgram) {
 			steps:    addFlag + addKind + "; create index some on u (kind) where json_valid(body)",
 			findings: noJSON,
 		},
+		"a long definition": {table: long + ")", steps: addFlag},
 		"a copy with a key": {
 			table: "(body)", steps: addFlag + "; create unique index k on u (body, flag)" +
 				copyTo("(body, flag text default false, unique (body, flag) on conflict abort)"),

@@ -50,12 +50,13 @@ func loosen(c *conn.Conn, definition string) (name, loose string, err error) {
 		// What a key or a stored column needs was there when the rows were inserted. A fault stays with the connection.
 		_ = t.alter("drop column " + quoted(column.name))
 	}
-	parts, generated := t.read(), t.columns(isGenerated)
-	for _, column := range t.columns(isDoubtful) {
-		// Without its type, a column could give a generated one other values.
-		if !t.isNeededBy(generated, column, len(definition)) && t.err == nil {
-			parts[column.part] = parts[column.part].stripped(column.name, t.isStrict)
-		}
+	parts := t.read()
+	if t.err != nil {
+		return "", "", t.err
+	}
+	// Without its type, a column could give a generated one other values.
+	for _, column := range t.withoutNeeded(t.columns(isDoubtful), definition) {
+		parts[column.part] = parts[column.part].stripped(column.name, t.isStrict)
 	}
 	return t.name, textOf(parts), t.err
 }
@@ -91,15 +92,25 @@ func (t *scratchTable) read() (parts []part) {
 	return parts
 }
 
-// isNeededBy renames a column, and looks for the new name in the definitions of others. No name is longer than nameBytesMax.
-func (t *scratchTable) isNeededBy(others []scratchColumn, column scratchColumn, nameBytesMax int) bool {
-	if len(others) == 0 {
-		return false
+// withoutNeeded removes the columns that a generated one needs. It renames them, and looks for the new names in its definition.
+func (t *scratchTable) withoutNeeded(columns []scratchColumn, definition string) []scratchColumn {
+	generated := t.columns(isGenerated)
+	if len(generated) == 0 {
+		return columns
 	}
-	mark := fmt.Sprintf("%s%d_", strings.Repeat("_", nameBytesMax), column.part)
-	t.err = cmp.Or(t.err, t.alter("rename column "+quoted(column.name)+" to "+quoted(mark)))
+	unused := "_"
+	for strings.Contains(definition, unused) {
+		unused += "_"
+	}
+	markOf := func(c scratchColumn) string { return fmt.Sprintf("%s%d_", unused, c.part) }
+	for _, c := range columns {
+		t.err = cmp.Or(t.err, t.alter("rename column "+quoted(c.name)+" to "+quoted(markOf(c))))
+	}
 	marked := t.read()
-	return t.err == nil && slices.ContainsFunc(others, func(o scratchColumn) bool { return strings.Contains(marked[o.part].text, mark) })
+	return slices.DeleteFunc(columns, func(c scratchColumn) bool {
+		needs := func(g scratchColumn) bool { return strings.Contains(marked[g.part].text, markOf(c)) }
+		return t.err != nil || slices.ContainsFunc(generated, needs)
+	})
 }
 
 // A part is a piece of a definition: its head, a column, a constraint, or its end.

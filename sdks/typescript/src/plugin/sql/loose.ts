@@ -56,16 +56,17 @@ export function loosen(run: Run, own: string): Definition {
     }
   }
   const [parts, generated] = [read(), columns(IS_GENERATED)];
-  for (const [place, column] of columns(IS_DOUBTFUL)) {
-    if (generated.length > 0) {
-      // Without its type, a column could give them other values.
-      const mark = `${"_".repeat(own.length)}${place}_`; // longer than any other name
-      alter(`rename column ${quoted(column)} to ${quoted(mark)}`);
-      const marked = read();
-      if (generated.some(([each]) => marked[each]?.text.includes(mark))) continue;
-    }
-    parts[place]?.strip(column, isStrict !== 0n);
+  let doubtful = columns(IS_DOUBTFUL);
+  if (generated.length > 0) {
+    // Without its type, a column could give them other values.
+    let unused = "_";
+    while (own.includes(unused)) unused += "_";
+    for (const [place, column] of doubtful) alter(`rename column ${quoted(column)} to "${unused}${place}_"`);
+    const marked = read();
+    const needs = generated.map(([place]) => marked[place]?.text).join();
+    doubtful = doubtful.filter(([place]) => !needs.includes(`${unused}${place}_`));
   }
+  for (const [place, column] of doubtful) parts[place]?.strip(column, isStrict !== 0n);
   run("detach scratch");
   return { name, own, loose: textOf(parts) };
 }

@@ -65,14 +65,17 @@ def loosen(db: sqlite3.Connection, sql: str) -> Definition:
         except sqlite3.Error as error:  # what a key or a stored column needs was there when the rows were inserted
             if not is_ordinary(error):
                 raise
-    parts, generated = read(), columns(_IS_GENERATED)
-    for place, column in columns(_IS_DOUBTFUL):
-        if generated:  # without its type, a column could give them other values
-            mark = f"{'_' * len(sql)}{place}_"  # longer than any other name
-            alter(f"rename column {quoted(column)} to {quoted(mark)}")
-            marked = read()
-            if any(mark in marked[1 + each].text for each, _ in generated):
-                continue
+    parts, generated, doubtful = read(), columns(_IS_GENERATED), columns(_IS_DOUBTFUL)
+    if generated:  # without its type, a column could give them other values
+        unused = "_"
+        while unused in sql:
+            unused += "_"
+        for place, column in doubtful:
+            alter(f'rename column {quoted(column)} to "{unused}{place}_"')
+        marked = read()
+        needs = "".join(marked[1 + place].text for place, _ in generated)
+        doubtful = [(place, column) for place, column in doubtful if f"{unused}{place}_" not in needs]
+    for place, column in doubtful:
         parts[1 + place].strip(column, is_strict)
     db.execute("detach scratch")
     return Definition(name, sql, "".join(part.text for part in parts))
