@@ -37,8 +37,8 @@ type Unreachable struct {
 	Why   error
 	// inHole: the line goes on after the point.
 	inHole bool
-	// tooEarly: the line begins after the point.
-	tooEarly bool
+	// begins is set if the line begins after the point.
+	begins *service.LogPoint
 }
 
 func (e *Unreachable) Unwrap() error { return e.Why }
@@ -55,7 +55,8 @@ func (e *Unreachable) Error() string {
 const lookAhead = 1000
 
 // Plan finds the way to a point of a group. Of several incarnations that have the point it takes the first, which has
-// what a recovery has lost. The error may be an *Unreachable.
+// what a recovery has lost. But a time after that recovery belongs to the recovered one, even if the first has run on, as
+// the old site of a take-over does. The error may be an *Unreachable.
 func (a Archive) Plan(ctx context.Context, group engine.UUID, until service.Until) (*Plan, error) {
 	marks, err := a.readProgress(ctx) // before the objects, of which it may otherwise know more
 	if err != nil {
@@ -80,8 +81,18 @@ func (a Archive) Plan(ctx context.Context, group engine.UUID, until service.Unti
 		ages = ages[max(0, len(ages)-1):]
 	}
 	failure := &Unreachable{Why: errors.New("the continuous backup has nothing of this group")}
-	for _, age := range ages {
-		p, err := planAmong(ctx, where(lines, func(l Line) bool { return l.Incarnation == age.incarnation }), until, marks)
+	for i, own := range ages {
+		p, err := planAmong(ctx, where(lines, func(l Line) bool { return l.Incarnation == own.incarnation }), until, marks)
+		if err == nil && until.Time != 0 {
+			later := where(counted, func(l Line) bool {
+				return slices.ContainsFunc(ages[i+1:], func(a age) bool { return a.incarnation == l.Incarnation })
+			})
+			if superseded, err := p.isSuperseded(ctx, later, until, marks); err != nil {
+				return nil, err
+			} else if superseded {
+				continue
+			}
+		}
 		if err == nil && until == (service.Until{}) && marks == nil {
 			return nil, &Unreachable{Reach: &p.End, ToEnd: p, Why: errProgressDamaged}
 		}
@@ -102,6 +113,33 @@ func (a Archive) Plan(ctx context.Context, group engine.UUID, until service.Unti
 	return nil, failure
 }
 
+// isSuperseded reports whether the recovery of one of some later lines had happened by the plan's time.
+func (p *Plan) isSuperseded(ctx context.Context, later []Line, until service.Until, marks progress) (bool, error) {
+	for _, l := range later {
+		var near []*service.LogPoint
+		other, err := l.plan(ctx, until, marks[l.name()])
+		if u, unreachable := errors.AsType[*Unreachable](err); unreachable {
+			near = append(near, u.Reach, u.begins)
+		} else if err != nil {
+			return false, err
+		} else {
+			near = append(near, &other.Least, &other.End)
+		}
+		if slices.ContainsFunc(near, func(at *service.LogPoint) bool { return at != nil && hasJumped(*at, p.End.Number, until.Time) }) {
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// hasJumped reports whether a point is of a past that had parted by some time from another, which had counted at most to a
+// number then. At a recovery the numbers jump to the clock in microseconds, and otherwise they rise more slowly than that.
+// So it is if the point is further ahead than the time since explains, and its number is no later than the time.
+func hasJumped(at service.LogPoint, number uint64, when int64) bool {
+	micros := func(nanos int64) uint64 { return uint64(max(nanos, 0) / int64(time.Microsecond)) }
+	return at.Number > number+micros(at.Time-when) && at.Number <= micros(when)
+}
+
 // planAmong gets the lines of one incarnation. Those that are left count only for a point before the others begin.
 func planAmong(ctx context.Context, lines []Line, until service.Until, marks progress) (plan *Plan, failure error) {
 	for _, tier := range [][]Line{where(lines, isKept), where(lines, Line.IsLeft)} {
@@ -112,7 +150,7 @@ func planAmong(ctx context.Context, lines []Line, until service.Until, marks pro
 			switch {
 			case err != nil && !unreachable:
 				return nil, err
-			case err == nil || !u.tooEarly:
+			case err == nil || u.begins == nil:
 				meant, plan, failure = append(meant, l), p, err
 			case len(meant) == 0:
 				failure = err
@@ -157,7 +195,8 @@ func (l Line) plan(ctx context.Context, until service.Until, m mark) (*Plan, err
 	if len(states) == 0 {
 		return nil, &Unreachable{Why: errors.New("the continuous backup has no state of this group yet")}
 	}
-	err = &Unreachable{tooEarly: true, Why: fmt.Errorf("the continuous backup begins later, with the state after %s", states[0].LogPoint)}
+	first := states[0].LogPoint
+	err = &Unreachable{begins: &first, Why: fmt.Errorf("the continuous backup begins later, with the state after %s", first)}
 	for i, s := range slices.Backward(states) {
 		if !isPast(s.LogPoint, until) {
 			var p *Plan

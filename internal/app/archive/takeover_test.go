@@ -3,7 +3,9 @@ package archive_test
 import (
 	"context"
 	"errors"
+	"fmt"
 	"testing"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -59,5 +61,60 @@ func TestTheOldSiteOfATakeOverKeepsOutOfThePlace(t *testing.T) {
 		expect("the new site", next, true, nil)
 		old.standby = nil
 		expect("an image from before a recovery", old, false, nil)
+	}
+}
+
+// The link is cut in second 10, and the standby takes over in second 20. The old site writes to the place until second 60.
+func TestATimeAfterATakeOverIsOneOfTheNewSite(t *testing.T) {
+	t.Parallel()
+	at := func(second int64) int64 { return time.Date(2030, 1, 1, 0, 0, int(second), 0, time.UTC).UnixNano() }
+	jump := func(second int64) uint64 { return uint64(at(second) / 1000) }
+	for _, base := range []uint64{0, jump(-3600)} { // the second has been restored before
+		for name, c := range map[string]struct {
+			newSite func(*namedLine)
+			want    string // for the seconds 5, 15, 21, 35 and 55
+		}{
+			"it has archived from the start": {func(l *namedLine) {
+				l.state(0, base, at(0))
+				l.piece(12, jump(20)+2, at(28))
+				l.piece(14, jump(20)+4, at(40))
+			}, "[old old new new refused]"},
+			"it has reached the place late": {func(l *namedLine) {
+				l.state(12, jump(20)+2, at(28))
+				l.piece(14, jump(20)+4, at(58))
+			}, "[old old refused new new]"},
+			"it was restored in second 37": {func(l *namedLine) {
+				l.state(8, base+8, at(8))
+				l.piece(12, jump(20)+2, at(28))
+				l.piece(14, jump(37), at(58))
+			}, "[old old new new new]"},
+		} {
+			l := &namedLine{Archive: archive.Archive{Store: memstore.New()}, group: engine.GroupIdentity{Name: "g", ID: engine.UUID{1}}}
+			l.state(0, base, at(0))
+			l.piece(6, base+6, at(6))
+			l.piece(16, base+16, at(16))
+			l.piece(60, base+60, at(60))
+			old, err := l.Lines(t.Context())
+			if err != nil {
+				t.Fatal(err)
+			}
+			l.group.Incarnation = 1 << 16
+			c.newSite(l)
+			siteAt := func(second int64) string {
+				p, err := l.Plan(t.Context(), l.group.ID, service.Until{Time: at(second)})
+				if err != nil {
+					return "refused"
+				} else if p.Incarnation == 0 {
+					return "old"
+				}
+				return "new"
+			}
+			if got := fmt.Sprint([]string{siteAt(5), siteAt(15), siteAt(21), siteAt(35), siteAt(55)}); got != c.want {
+				t.Errorf("%s, from number %d: %s, expected %s", name, base, got, c.want)
+			}
+			if l.Wanted = []string{old[0].Tag()}; siteAt(35) != "old" {
+				t.Errorf("%s: the old site's line cannot be named", name)
+			}
+		}
 	}
 }
