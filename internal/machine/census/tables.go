@@ -7,6 +7,7 @@ import (
 	"io"
 	"maps"
 	"slices"
+	"strconv"
 	"strings"
 )
 
@@ -15,7 +16,11 @@ import (
 type Tables struct {
 	Census
 	columns map[*path]*spread
+	// counters has the last id that AUTOINCREMENT has given in each table.
+	counters map[string]int64
 }
+
+const countersTable = "sqlite_sequence"
 
 // A spread says whether the values of a column differ. NULL is no value.
 type spread struct {
@@ -32,7 +37,7 @@ func (s *spread) add(hash uint64) {
 
 // ReadTables counts a snapshot of a SQLite machine. It returns nil as soon as r has anything else, or fails.
 func ReadTables(r io.Reader) *Tables {
-	t := &Tables{Census: Census{root: path{below: map[string]*path{}}}, columns: map[*path]*spread{}}
+	t := &Tables{Census: Census{root: path{below: map[string]*path{}}}, columns: map[*path]*spread{}, counters: map[string]int64{}}
 	s, isDatabase := newScanner(r, &t.Census), false
 	isWhole := s.object(func(key string) bool {
 		if key != "tables" {
@@ -48,6 +53,9 @@ func ReadTables(r io.Reader) *Tables {
 }
 
 func (t *Tables) readTable(s *scanner, name string) bool {
+	if name == countersTable {
+		return t.readCounters(s)
+	}
 	if strings.HasPrefix(name, "diarchy_") || strings.HasPrefix(name, "sqlite_") {
 		return s.skip()
 	}
@@ -95,6 +103,30 @@ func (t *Tables) readTable(s *scanner, name string) bool {
 	})
 }
 
+// readCounters passes over rows that are no name and number: a migration can write anything there.
+func (t *Tables) readCounters(s *scanner) bool {
+	readRow := func() bool {
+		var row []string
+		isWhole := s.array(func() bool {
+			isCell := s.cell()
+			row = append(row[:min(len(row), 2)], string(s.text))
+			return isCell
+		})
+		if len(row) == 2 && len(t.counters) < pathsMax {
+			table := strings.TrimSuffix(strings.TrimPrefix(row[0], `"`), `"`)
+			last, _ := strconv.ParseInt(row[1], 10, 64)
+			t.counters[table] = max(t.counters[table], last)
+		}
+		return isWhole
+	}
+	return s.object(func(key string) bool {
+		if key == "rows" {
+			return s.array(readRow)
+		}
+		return s.skip()
+	})
+}
+
 // cell reads a scalar, or an object such as {"blob":"…"}, which counts as the string in it.
 func (s *scanner) cell() bool {
 	if s.skipSpace() != '{' {
@@ -104,7 +136,8 @@ func (s *scanner) cell() bool {
 }
 
 // CompareTables is [Compare] for databases. It also names a column whose values were different and are all the same now, as
-// after a migration that has forgotten a column with a default. "drop" has tables, columns, and TABLE.COLUMN.
+// after a migration that has forgotten a column with a default, and a counter of AUTOINCREMENT that has fallen, as when a table
+// is built anew. "drop" has tables, columns, TABLE.COLUMN, and sqlite_sequence.TABLE.
 func CompareTables(before, after *Tables, drop []string) error {
 	if before == nil || after == nil || slices.Contains(drop, each) {
 		return nil
@@ -117,6 +150,10 @@ func CompareTables(before, after *Tables, drop []string) error {
 		if rows := c.loss("."+name, was, is); rows > 0 {
 			add(name, fmt.Sprintf("%d of %d rows", rows, was.count))
 			continue
+		}
+		counter, last, next := countersTable+"."+name, before.counters[name], after.counters[name]
+		if next < last && after.root.below[name] != nil && !c.drops("."+counter) {
+			add(counter, fmt.Sprintf("AUTOINCREMENT falls from %d to %d, so ids can be given again", last, next))
 		}
 		for _, column := range slices.Sorted(maps.Keys(was.below)) {
 			field, old, now := name+"."+column, was.below[column], is.at(column)

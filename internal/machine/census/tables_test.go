@@ -22,6 +22,9 @@ func database(tables string) string {
 
 func TestCompareTables(t *testing.T) {
 	const two = `t id,v [1,100] [2,200]`
+	counted := func(table string, last int) string {
+		return fmt.Sprintf(`sqlite_sequence name,seq [%q,%d];`, table, last)
+	}
 	for _, c := range []struct{ name, before, after, drop, want string }{
 		{"a new column", two, `t id,v,w [1,100,null] [2,200,null]`, "", ""},
 		{"a forgotten column", two, `t id,v [1,0] [2,0]`, "", "t.v (2 of 2 values). Let them keep it, or, if this is meant, add --drop-field 't.v'"},
@@ -49,6 +52,12 @@ func TestCompareTables(t *testing.T) {
 		{"by the table's name", two + "; u v [7]", `u v [7]`, "t", ""},
 		{"all is meant", two, `u v`, "*", ""},
 		{"without rowids", `t rowid,v [1,7] [5,8]`, `t v [7] [8]`, "", ""},
+		{"a counter that falls", counted("t", 9) + two, counted("t", 2) + two, "", "sqlite_sequence.t (AUTOINCREMENT falls from 9 to 2,"},
+		{"one that is gone", counted("t", 9) + "t id", "t id", "", "add --drop-field 'sqlite_sequence.t'"},
+		{"one that may fall", counted("t", 9) + two, two, "sqlite_sequence.t", ""},
+		{"one that is kept", counted("t", 9) + two, counted("t", 9) + two, "", ""},
+		{"one that is renamed", counted("t", 9) + two, counted("u", 9) + `u id,v [1,100] [2,200]`, "", ""},
+		{"odd counters", `sqlite_sequence name,seq [null,1] ["t","x"] ["t"];` + two, two, "", ""},
 		{"the library's tables", `diarchy_size id,bytes [0,9]; sqlite_sequence name,seq ["t",1]`, `diarchy_size id,bytes [0,0]`, "", ""},
 	} {
 		before, after := ReadTables(strings.NewReader(database(c.before))), ReadTables(strings.NewReader(database(c.after)))
