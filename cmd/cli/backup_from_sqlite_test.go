@@ -20,12 +20,16 @@ func TestSQLiteCommandsRefuseWrongArguments(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := write(t, filepath.Join(dir, "file"), "text")
+	write(t, filepath.Join(dir, "a-wal"), "pages")
+	write(t, filepath.Join(dir, "b-journal"), "pages")
 	for args, want := range map[string]string{
 		"sqlite DIR builtin:kv OUT --until=":                    "--until is empty",
 		"sqlite DIR builtin:kv OUT --until latest":              "--until needs --group",
 		"sqlite DIR builtin:kv OUT --any-version":               "need --until",
 		"sqlite DIR builtin:kv OUT --until latest --group a":    "has no continuous backup",
 		"sqlite DIR builtin:kv OUT --until yesterday --group a": "--until ",
+		"sqlite DIR/file builtin:kv DIR/a":                      "a-wal belongs to an earlier database",
+		"sqlite DIR/file builtin:kv DIR/b":                      "b-journal belongs to an earlier database",
 		"from-sqlite DIR/none builtin:kv OUT":                   "no such file",
 		"from-sqlite DIR/file builtin:kv OUT":                   "keeps no database",
 		"from-sqlite DIR/file builtin:kv DIR/file":              "exists",
@@ -35,7 +39,7 @@ func TestSQLiteCommandsRefuseWrongArguments(t *testing.T) {
 			t.Errorf("%s: exit code %d\n%s", args, code, out)
 		}
 	}
-	if left, _ := filepath.Glob(filepath.Join(dir, "*")); len(left) != 1 || readAll(t, file) != "text" {
+	if left, _ := filepath.Glob(filepath.Join(dir, "*")); len(left) != 3 || readAll(t, file) != "text" {
 		t.Errorf("the directory has %q", left)
 	}
 }

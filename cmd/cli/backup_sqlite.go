@@ -51,6 +51,9 @@ func backupSQLiteCommand() *cobra.Command {
 		if err != nil {
 			return err
 		}
+		if err := checkNoCompanions(args[2]); err != nil {
+			return err
+		}
 		return withLocalMachine(cmd, &plugin, args, func(ctx context.Context, m *localMachine) error {
 			x.localMachine = m
 			if err := load(ctx, cmd, args[0]); err != nil {
@@ -60,6 +63,17 @@ func backupSQLiteCommand() *cobra.Command {
 		})
 	}
 	return cmd
+}
+
+// checkNoCompanions looks for the files that a deleted database may have left. SQLite would apply them to a new one of its name.
+func checkNoCompanions(database string) error {
+	for _, end := range []string{"-wal", "-journal"} {
+		if info, err := os.Stat(database + end); err == nil && info.Size() > 0 {
+			return fmt.Errorf("%s belongs to an earlier database, and SQLite would apply it to the new one: "+
+				"choose another file, or remove it first", database+end)
+		}
+	}
+	return nil
 }
 
 // An sqliteExport lets a plugin load a backup, and write its pages.
