@@ -116,6 +116,25 @@ orders.cents: text such as "0250" becomes a number, which is written in another 
 	p.tick("<fired:soon>", time.Minute)
 }
 
+func warnsOfIDs(t *testing.T, path probeProgram) {
+	source := madeInShell(t, `create table old (id integer primary key autoincrement, name);
+		insert into old values (1, 'ann'), (9, 'gone'); delete from old where id = 9; create view guests as select * from old;
+		create table log (id int, what); insert into log values (1, 'a'), (null, 'b');`)
+	warnings := func() string {
+		report, err := path.start(t, all{shopTables}).importFile(source, "old")
+		check(t, err)
+		return strings.Join(report.Warnings, "\n")
+	}
+	const counter, nulls = "guests: a view has no counter", "log.id: rows with NULL get new ids, 1 in all"
+	if got := warnings(); !strings.Contains(got, counter) || !strings.Contains(got, nulls) {
+		t.Errorf("the warnings are %q", got)
+	}
+	inShell(t, source, "insert into sqlite_sequence values ('guests', 9); delete from log where id is null;")
+	if got := warnings(); strings.Contains(got, counter) || strings.Contains(got, "NULL") {
+		t.Errorf("with the advice followed, the warnings are %q", got)
+	}
+}
+
 // The snapshot has the schema's order, the rowids, the counters, the timers, the calls, and the size that the library has counted.
 func importsWhatCameOut(t *testing.T, path probeProgram) {
 	p := path.start(t, all{shopTables})
@@ -193,8 +212,11 @@ func refusesFiles(t *testing.T, path probeProgram) {
 		_, err := p.importFile(file)
 		failsWith(t, err, c[1])
 	}
+	inShell(t, file, "alter table items rename to old; create view items as select * from old;")
+	_, err := p.importFile(file, "old")
+	failsWith(t, err, "the table old: the file is damaged")
 	same(t, "the state after the refusals", p.rows(), empty)
 
-	_, err := p.importFile(madeInShell(t, "create table t (id, v); insert into t values (1, 'odd');"))
+	_, err = p.importFile(madeInShell(t, "create table t (id, v); insert into t values (1, 'odd');"))
 	failsWith(t, err, "invariant does not hold")
 }

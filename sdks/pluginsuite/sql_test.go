@@ -75,6 +75,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"import: a plain file goes in":            importsAFile,
 	"import: what came out goes in":           importsWhatCameOut,
 	"import: files that are refused":          refusesFiles,
+	"import: ids that change":                 warnsOfIDs,
 	"migrations":                              migrates,
 	"migrations that are refused":             refusesMigrations,
 	"a takeover ends as a copy does":          takesOverAsACopyWould,

@@ -29,11 +29,21 @@ func (j *job) checkMigrations() error {
 // lacksExtension matches SQLite's errors for what the source's own program has registered.
 var lacksExtension = regexp.MustCompile(`no such (collation|function)|unknown function`)
 
+// checkSources checks each table that may give rows. A view can take them from any, also from one that is left out.
+func (j *job) checkSources(source schema, copies []tableCopy) error {
+	for _, t := range source {
+		if !t.hasPages || isSQLites(t.name) || !slices.ContainsFunc(copies, func(c tableCopy) bool { return c.from == t || c.from.isView }) {
+			continue
+		}
+		if err := j.checkPages(t); err != nil {
+			return fmt.Errorf("the table %s: %w", t.name, err)
+		}
+	}
+	return nil
+}
+
 // checkPages finds the damage that a scan would pass over. The other findings concern the source's own constraints.
 func (j *job) checkPages(from *table) error {
-	if from.isView {
-		return nil
-	}
 	rows, err := j.query("pragma ignore_check_constraints = on", "pragma source.quick_check("+quoted(from.name)+")")
 	if err != nil && lacksExtension.MatchString(err.Error()) { // the rows can be read all the same
 		return nil
@@ -165,6 +175,31 @@ func doubtsOf(t *table, c column) []doubt {
 		return []doubt{respelt, noNumber, roundedInteger}
 	}
 	return []doubt{respelt} // such as DATE, where text is usual
+}
+
+// reviewIDs describes the ids that SQLite has chosen in place of NULL, and a counter of AUTOINCREMENT that a view has hidden.
+func (j *job) reviewIDs(c tableCopy, from string, hasCounters bool) (found []string, _ error) {
+	var nulls, hidden int
+	if i := slices.IndexFunc(c.pairs, func(p pair) bool { return p.to.name == c.to.rowid && p.from != c.from.rowid }); i >= 0 {
+		if err := j.one(fmt.Sprintf("select count(*) from %s where f.%s is null", from, quoted(c.pairs[i].from)), &nulls); err != nil {
+			return nil, err
+		}
+	}
+	if hasCounters && c.from.isView {
+		const lacks = `select count(*) from main.sqlite_sequence where name = %s
+			and not exists (select 1 from source.sqlite_sequence f where f.name = %[1]s collate nocase)`
+		if err := j.one(fmt.Sprintf(lacks, literal(c.to.name)), &hidden); err != nil {
+			return nil, err
+		}
+	}
+	if nulls > 0 {
+		found = append(found, fmt.Sprintf("%s.%s: rows with NULL get new ids, %d in all", c.to.name, c.to.rowid, nulls))
+	}
+	if hidden > 0 {
+		found = append(found, c.to.name+": a view has no counter of AUTOINCREMENT, so the ids of deleted rows can be given again, "+
+			"unless the file's sqlite_sequence gets a row with this name")
+	}
+	return found, nil
 }
 
 // doubtsAtOnce keeps a statement below SQLite's limit of columns.

@@ -12,6 +12,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -106,13 +107,17 @@ func (j *job) fill(drop []string) error {
 	if len(f.misfits) > 0 {
 		return f.refusal()
 	}
+	if err := j.checkSources(source, f.copies); err != nil {
+		return err
+	}
 	j.report.Warnings = f.warnings
+	counts := state.find(sequenceTable) != nil
 	definitions, err := j.dropAllButTables()
 	if err != nil {
 		return err
 	}
 	for _, c := range f.copies {
-		if err := j.copy(c); err != nil {
+		if err := j.copy(c, counts && f.hasCounters); err != nil {
 			return fmt.Errorf("the table %s: %w", c.to.name, err)
 		}
 	}
@@ -121,7 +126,7 @@ func (j *job) fill(drop []string) error {
 			return fmt.Errorf("%w, in %.200s", err, sql)
 		}
 	}
-	if state.find(sequenceTable) != nil {
+	if counts {
 		if err := j.copyCounters(f.hasCounters); err != nil {
 			return err
 		}
@@ -144,10 +149,7 @@ func (j *job) dropAllButTables() (definitions []string, _ error) {
 }
 
 // copy replaces the rows that the migrations have inserted.
-func (j *job) copy(c tableCopy) error {
-	if err := j.checkPages(c.from); err != nil {
-		return err
-	}
+func (j *job) copy(c tableCopy, hasCounters bool) error {
 	var into, values []string
 	for _, p := range c.pairs {
 		into, values = append(into, quoted(p.to.name)), append(values, "f."+quoted(p.from))
@@ -169,8 +171,9 @@ func (j *job) copy(c tableCopy) error {
 		j.report.Rows += rows
 		j.report.Tables++
 		doubts, err := j.reviewValues(c, from)
-		j.report.Warnings = append(j.report.Warnings, doubts...)
-		return err
+		ids, unread := j.reviewIDs(c, from, hasCounters)
+		j.report.Warnings = slices.Concat(j.report.Warnings, doubts, ids)
+		return cmp.Or(err, unread)
 	}
 	return nil
 }

@@ -45,6 +45,7 @@ func (s schema) find(name string) *table {
 type table struct {
 	name                       string
 	isView, isStrict, hasRowid bool
+	hasPages                   bool // it is neither a view nor virtual
 	// These are set only for the machine's tables, and for their namesakes in the source.
 	columns []column
 	rowid   string // its name, which may be a column's; "" if there is none, or columns hide it
@@ -92,7 +93,9 @@ func (s scratch) tables(database string) (all schema, err error) {
 	) order by name`
 	const parts = `["config", "content", "data", "docsize", "idx", "segdir", "segments", "stat", "node", "parent", "rowid"]`
 	err = s.each(fmt.Sprintf(list, literal(database), database, literal(parts)), func() {
-		all = append(all, &table{name: name, isView: kind == "view", isStrict: strict == 1, hasRowid: kind != "view" && withoutRowid == 0})
+		all = append(all, &table{
+			name: name, isView: kind == "view", isStrict: strict == 1, hasRowid: kind != "view" && withoutRowid == 0, hasPages: kind == "table",
+		})
 	}, &name, &kind, &withoutRowid, &strict)
 	return all, err
 }
