@@ -57,3 +57,12 @@ func TestAStandbyThatCannotRunAGroupSaysSo(t *testing.T) {
 		}
 	}
 }
+
+// Its nodes were drained, or have come back with another zone.
+func TestAStandbyWithoutNodesIsIncomplete(t *testing.T) {
+	s := withoutMachine(1, "xxxyy", "")
+	s.Standby = []string{"z"}
+	if p := problemNamed(t, s, "L", standbyIncomplete); p.Severity != service.Warning || !strings.Contains(p.Text, "no node in zone z") {
+		t.Errorf("%+v", p)
+	}
+}

@@ -66,7 +66,11 @@ func (e *examination) checkSites() {
 		p := e.add(service.Warning, votesOnStandby, "", "the group still has votes on the standby, which the cluster moves by itself")
 		mention(p, "; if that lasts, '%s' says why", rebalance)
 	}
-	if lacks := e.standbyLacks(); lacks != "" {
+	if h.Wanted == 0 {
+		p := e.add(service.Warning, standbyIncomplete, "", "the group has no learner on the standby, because no node in %s can take one: "+
+			"start nodes with such a zone", zonesText(e.state.Standby))
+		mention(p, ", or see '%s'", "diarchy standby --help")
+	} else if lacks := e.standbyLacks(); lacks != "" {
 		e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, because %s: "+
 			"start the standby's nodes with a program that has it", lacks)
 	} else if h.Replicas < h.Wanted {
