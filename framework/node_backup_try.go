@@ -110,3 +110,6 @@ func (n *Node) ReportUnloadable(groups []service.UnloadableBackup) {
 	groups = slices.Clone(groups)
 	n.survey.unloadable.Store(&groups)
 }
+
+// ReportBackupFailures sets [service.NodeInfo].BackupFailures, which the cluster's health shows as a problem.
+func (n *Node) ReportBackupFailures(inARow int) { n.survey.backupFailures.Store(int64(inARow)) }

@@ -110,5 +110,14 @@ func TestABackupIsTriedOnASpareMachine(t *testing.T) {
 			!slices.Equal(found[0].Groups, []string{"notes"}) {
 			t.Errorf("the problems are %+v", found)
 		}
+
+		for inARow, isProblem := range []bool{false, false, true} {
+			leader.ReportBackupFailures(inARow)
+			h, err := others[0].ClusterHealth(r.ctx(time.Minute))
+			r.must(err)
+			if slices.ContainsFunc(h.Problems, func(p service.Problem) bool { return p.Name == "backups-fail" }) != isProblem {
+				t.Errorf("after %d failures, the problems are %+v", inARow, h.Problems)
+			}
+		}
 	})
 }

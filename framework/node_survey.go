@@ -26,7 +26,8 @@ type survey struct {
 	replicas *replicaSet
 	files    fileCount
 
-	unloadable atomic.Pointer[[]service.UnloadableBackup] // never modified
+	unloadable     atomic.Pointer[[]service.UnloadableBackup] // never modified
+	backupFailures atomic.Int64
 }
 
 // self describes this node.
@@ -44,6 +45,7 @@ func (sv *survey) self() service.NodeInfo {
 		info.DyingLinks = s.DyingLinks()
 	}
 	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
+	info.BackupFailures = int(sv.backupFailures.Load())
 	if groups := sv.unloadable.Load(); groups != nil {
 		info.Unloadable = *groups
 	}

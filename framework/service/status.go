@@ -314,6 +314,8 @@ type NodeInfo struct {
 	StandsAside bool `json:"stands_aside,omitempty"`
 	// Unloadable is set on the node that takes the scheduled backups.
 	Unloadable []UnloadableBackup `json:"unloadable,omitempty"`
+	// BackupFailures is how many of that node's attempts in a row have failed.
+	BackupFailures int `json:"backup_failures,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

@@ -40,6 +40,8 @@ type Schedule struct {
 	Continuous func() engine.UUID
 	// Report is nil, or is told which groups count as failed (loads.go). It gets none while this node does not lead.
 	Report func([]service.UnloadableBackup)
+	// ReportFailures is nil, or is told how many attempts in a row have failed. It gets 0 while this node does not lead.
+	ReportFailures func(int)
 
 	store   Store        // nil until Open has succeeded
 	running atomic.Int32 // calls of the function "watched" whose work has not returned
@@ -75,7 +77,9 @@ func (s *Schedule) Run(ctx context.Context) {
 	var due, retry time.Time // due is zero until the store was listed
 	failures := 0
 	defer s.setUnloadable(nil)
+	defer s.setFailures(0)
 	for ctx.Err() == nil {
+		s.setFailures(failures)
 		if !s.Leads() {
 			due, retry, failures = time.Time{}, time.Time{}, 0
 			s.setUnloadable(nil)
@@ -121,6 +125,12 @@ func (s *Schedule) step(ctx context.Context, due time.Time) (time.Time, error) {
 		return found.due, err
 	}
 	return s.runOnce(ctx)
+}
+
+func (s *Schedule) setFailures(inARow int) {
+	if s.ReportFailures != nil {
+		s.ReportFailures(inARow)
+	}
 }
 
 func (s *Schedule) setUnloadable(groups []service.UnloadableBackup) {

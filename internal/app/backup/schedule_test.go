@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
@@ -135,6 +136,37 @@ func TestScheduleRetries(t *testing.T) {
 		if got := names(t, dir); got != "20000101T030700Z.backup" {
 			t.Errorf("got %s", got)
 		}
+	})
+}
+
+func TestScheduleReportsItsFailures(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		times, err := ParseSchedule("0 3 * * *")
+		if err != nil {
+			t.Fatal(err)
+		}
+		dir := Dir(t.TempDir() + "/unmounted")
+		var leads atomic.Bool
+		var failures atomic.Int64
+		s := &Schedule{
+			Cluster: newCluster("orders"), Leads: leads.Load, Open: func() (Store, error) { return dir, nil }, Times: times,
+			Metrics: &Metrics{}, Logger: slog.New(slog.DiscardHandler), ReportFailures: func(n int) { failures.Store(int64(n)) },
+		}
+		defer notify.Go(t.Context(), s.Run)()
+		expect := func(when string, leader bool, want int64) {
+			t.Helper()
+			leads.Store(leader)
+			if time.Sleep(2 * time.Minute); failures.Load() != want {
+				t.Errorf("%s: %d failures, expected %d", when, failures.Load(), want)
+			}
+		}
+		expect("without the directory", true, 2)
+		expect("as a follower", false, 0)
+		expect("as the leader again", true, 2)
+		if err := os.Mkdir(string(dir), 0o700); err != nil {
+			t.Fatal(err)
+		}
+		expect("with the directory", true, 0)
 	})
 }
 

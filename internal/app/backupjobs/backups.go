@@ -97,7 +97,7 @@ func (b *Jobs) Set(c config.Backup) error {
 	node := b.node
 	s.Cluster, s.Logger, s.Metrics = node, b.log, &b.metrics
 	s.Leads = func() bool { return takesBackups(node) }
-	s.Save.Try, s.Report = node.TryBackup, node.ReportUnloadable
+	s.Save.Try, s.Report, s.ReportFailures = node.TryBackup, node.ReportUnloadable, node.ReportBackupFailures
 	if c.Continuous {
 		s.Continuous = node.Cluster
 		b.startArchive(archiveStoreOf(s), archive.Pace{})
