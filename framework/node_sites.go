@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"maps"
 	"slices"
 	"strings"
 	"time"
@@ -35,30 +36,46 @@ func (n *Node) SetStandby(ctx context.Context, zones []string, keepTied bool) er
 // returnTicks is how long SetStandby waits for a node that is out.
 const returnTicks = 15
 
-// awaitReturn returns an error unless all nodes of some zones answer, if they are out. One that is still cut off may
-// acknowledge writes. So clients must not get its address again, and the problem that says so must stay.
+// awaitReturn returns an error unless all nodes of some zones know of the take-over, if they are out. One that is still cut
+// off may acknowledge writes. So may one that answers, if its side has drained this one: it does not listen to former nodes.
+// So clients must not get its address again, and the problem that says so must stay.
 func (n *Node) awaitReturn(ctx context.Context, zones []string) error {
+	const refusal = "nothing was changed, because these nodes are out since a take-over, and "
 	for until := time.Now().Add(returnTicks * n.cfg.Tick); ; {
-		s, ask := n.views.Get().State, map[engine.NodeID][]engine.UUID{}
-		for _, id := range s.NodesOn(catalogue.Out) {
-			if slices.Contains(zones, s.Node(id).Zone) {
-				ask[id] = nil
-			}
-		}
-		var silent []string
-		for id, a := range n.survey.askEach(ctx, ask) {
-			if !a.Reached {
-				silent = append(silent, s.NameOf(id))
-			}
-		}
-		if len(silent) == 0 {
+		silent, unaware := n.stillAway(ctx, zones)
+		switch {
+		case len(silent)+len(unaware) == 0:
 			return nil
-		}
-		if slices.Sort(silent); time.Now().After(until) || !notify.Sleep(ctx, n.cfg.Tick/2) {
-			return engine.ErrConflict.Because("nothing was changed, because these nodes are out since a take-over, and may not know it yet: %s; "+
+		case time.Now().Before(until) && notify.Sleep(ctx, n.cfg.Tick/2):
+		case len(silent) > 0:
+			return engine.ErrConflict.Because(refusal+"may not know it yet: %s; "+
 				"they do not answer, so start them and repair the link, or drain those that are gone for good", strings.Join(silent, ", "))
+		default:
+			return engine.ErrConflict.Because(refusal+"still run their old replicas: %s; if that lasts, they have drained this side, "+
+				"and will never hear of it: stop them, drain them, and start them with new data directories", strings.Join(unaware, ", "))
 		}
 	}
+}
+
+// stillAway names the nodes in some zones that are out and do not answer, and those that have a replica from before a recovery.
+func (n *Node) stillAway(ctx context.Context, zones []string) (silent, unaware []string) {
+	v, ask := n.views.Get(), map[engine.NodeID][]engine.UUID{}
+	for _, id := range v.State.NodesOn(catalogue.Out) {
+		if slices.Contains(zones, v.Nodes[id].Zone) {
+			ask[id] = slices.Collect(maps.Keys(v.ByID))
+		}
+	}
+	for id, a := range n.survey.askEach(ctx, ask) {
+		isOld := func(g *catalogue.Group) bool { r, has := a.Reports[g.ID]; return has && r.Incarnation < g.Incarnation }
+		if !a.Reached {
+			silent = append(silent, v.NodeName(id))
+		} else if slices.ContainsFunc(v.State.AllGroups(), isOld) {
+			unaware = append(unaware, v.NodeName(id))
+		}
+	}
+	slices.Sort(silent)
+	slices.Sort(unaware)
+	return silent, unaware
 }
 
 // mayGetClients reports whether clients may learn the address of another node, which has a status in gossip. A node that is

@@ -297,20 +297,36 @@ func (t *takingOver) awaitGroups(ctx context.Context) (service.TakeOverReport, e
 		return service.TakeOverReport{}, engine.ErrMaybe.Because("the take-over has happened, and goes on by itself; "+
 			"%d groups are not recovered yet, such as %s: see 'diarchy status'", len(names), strings.Join(names[:min(len(names), 3)], ", "))
 	}
-	return t.result(ctx, t.views.Get().State), nil
+	isUnsure := func(g service.TakenGroup) bool { return g.OrLater && g.Outcome == service.GoesOn }
+	for until := time.Now().Add(replayTicks * t.cfg.Tick); ; {
+		rep := t.result(ctx, t.views.Get().State)
+		if !slices.ContainsFunc(rep.Groups, isUnsure) || time.Now().After(until) || !notify.Sleep(ctx, t.cfg.Tick/4) {
+			return rep, nil
+		}
+	}
 }
 
-// result reports on a take-over that has happened. It keeps the last commands that this call has seen before.
+// replayTicks is how long the report waits for machines that have yet to execute their recovered logs.
+const replayTicks = 5
+
+// result reports on a take-over that has happened. Until a group has executed its recovery, it keeps the last command that
+// this call has seen before.
 func (t *takingOver) result(ctx context.Context, s *catalogue.State) service.TakeOverReport {
 	own := s.NodesOn(catalogue.Active)
-	fates := fatesOf(s, own, t.look(ctx, s, own))
-	for i := range fates {
+	answers := t.look(ctx, s, own)
+	fates := fatesOf(s, own, answers)
+	for i, g := range s.AllGroups() {
 		f := &fates[i]
-		if f.Outcome == service.ToRecover && s.Groups[i].Survivors == nil { // its learner was away at the time
+		if f.Outcome == service.ToRecover && g.Survivors == nil { // its learner was away at the time
 			f.Outcome, f.TakenGroup.Survivors = service.LeftNoLearner, nil
 		}
-		if at := slices.IndexFunc(t.fates, func(old plan.Fate) bool { return old.Name == f.Name }); at >= 0 {
-			f.Number, f.Time, f.Silence = t.fates[at].Number, t.fates[at].Time, t.fates[at].Silence
+		at := slices.IndexFunc(t.fates, func(old plan.Fate) bool { return old.Name == f.Name })
+		if at >= 0 {
+			old := &t.fates[at]
+			f.Number, f.Time, f.OrLater, f.Silence = old.Number, old.Time, old.OrLater, old.Silence
+		}
+		if f.Outcome == service.GoesOn && (at < 0 || t.fates[at].Outcome == service.ToRecover) {
+			f.NoteRecovery(g, answers.On(g.ID))
 		}
 	}
 	return takeOverReport(s.ZonesOf(catalogue.Out), fates)

@@ -316,6 +316,54 @@ func TestClientsAreNotSentToASiteThatIsOut(t *testing.T) {
 	})
 }
 
+func TestASiteThatHasDrainedTheOtherDoesNotBecomeItsStandby(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := newTwoSites(t, vsrengine.Driver(), nil)
+		through, ctx := s.west[0], s.ctx(time.Hour)
+		heal := s.cut()
+		s.takeOver(through)
+		for _, name := range westNames {
+			s.eventually("the old site drains the standby", func() bool {
+				rep, _ := s.east[0].DrainNode(ctx, service.DrainRequest{Node: name})
+				return rep.Done
+			})
+		}
+		heal()
+		s.expectError(through.SetStandby(ctx, eastZones, false), ErrConflict, "still run their old replicas: n1, n2, n3;")
+		if problems := s.problemNames(through); !slices.Contains(problems, "site-out") {
+			t.Errorf("the problems are %q", problems)
+		}
+	})
+}
+
+// Whoever takes the commands after the reported one for lost, and repeats them, must not execute one twice.
+func TestATakeOverNamesTheLastCommandThatItKeeps(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+		s := newTwoSites(t, driver, nil)
+		last := s.propose(s.east[0], "notes", "two").Token.Number
+		time.Sleep(time.Second)
+		s.cut()
+		for i, name := range westNames {
+			s.stop(name)
+			s.west[i] = s.start(name)
+		}
+		var dry service.TakenGroup
+		s.eventually("the learners run again", func() bool {
+			rep, _ := s.west[0].TakeOver(s.ctx(time.Minute), false)
+			dry = byName(rep)["notes"]
+			return len(dry.Survivors) == len(westNames)
+		})
+		if dry.Number != last && !dry.OrLater {
+			t.Errorf("the dry run reports %+v, and the learners have command %d", dry, last)
+		}
+		for _, through := range s.west[:2] { // the second is a repeat
+			if g := s.takeOver(through)["notes"]; g.Number != last || g.OrLater {
+				t.Errorf("%s reports %+v, and the group goes on after command %d", through.name, g, last)
+			}
+		}
+	})
+}
+
 func TestATakeOverNeedsAMajorityThatHearsNoVoter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, raftengine.Driver(), nil)

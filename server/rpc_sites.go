@@ -31,7 +31,7 @@ func (p *rpc) TakeOver(ctx context.Context, m *pb.TakeOverRequest) (*pb.TakeOver
 	r, err := sites.TakeOver(ctx, m.AcceptLoss)
 	return &pb.TakeOverResponse{Out: r.Out, Groups: each(r.Groups, func(g service.TakenGroup) *pb.TakenGroup {
 		out := &pb.TakenGroup{Name: g.Name, Outcome: string(g.Outcome), Survivors: g.Survivors, Number: g.Number}
-		out.SilenceNs = int64(g.Silence)
+		out.SilenceNs, out.OrLater = int64(g.Silence), g.OrLater
 		if !g.Time.IsZero() {
 			out.TimeNs = g.Time.UnixNano()
 		}

@@ -5786,7 +5786,9 @@ type TakenGroup struct {
 	Number uint64 `protobuf:"varint,4,opt,name=number,proto3" json:"number,omitempty"`
 	TimeNs int64  `protobuf:"varint,5,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	// How long ago this side has last heard from the group's leader; -1 if that is not known.
-	SilenceNs     int64 `protobuf:"varint,6,opt,name=silence_ns,json=silenceNs,proto3" json:"silence_ns,omitempty"`
+	SilenceNs int64 `protobuf:"varint,6,opt,name=silence_ns,json=silenceNs,proto3" json:"silence_ns,omitempty"`
+	// This side has stored entries that it has not executed, so the group may go on after a later command than "number".
+	OrLater       bool `protobuf:"varint,7,opt,name=or_later,json=orLater,proto3" json:"or_later,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -5861,6 +5863,13 @@ func (x *TakenGroup) GetSilenceNs() int64 {
 		return x.SilenceNs
 	}
 	return 0
+}
+
+func (x *TakenGroup) GetOrLater() bool {
+	if x != nil {
+		return x.OrLater
+	}
+	return false
 }
 
 type SetQuotaRequest struct {
@@ -10905,7 +10914,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"acceptLoss\"T\n" +
 	"\x10TakeOverResponse\x12\x10\n" +
 	"\x03out\x18\x01 \x03(\tR\x03out\x12.\n" +
-	"\x06groups\x18\x02 \x03(\v2\x16.diarchy.v1.TakenGroupR\x06groups\"\xa8\x01\n" +
+	"\x06groups\x18\x02 \x03(\v2\x16.diarchy.v1.TakenGroupR\x06groups\"\xc3\x01\n" +
 	"\n" +
 	"TakenGroup\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
@@ -10914,7 +10923,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06number\x18\x04 \x01(\x04R\x06number\x12\x17\n" +
 	"\atime_ns\x18\x05 \x01(\x03R\x06timeNs\x12\x1d\n" +
 	"\n" +
-	"silence_ns\x18\x06 \x01(\x03R\tsilenceNs\"=\n" +
+	"silence_ns\x18\x06 \x01(\x03R\tsilenceNs\x12\x19\n" +
+	"\bor_later\x18\a \x01(\bR\aorLater\"=\n" +
 	"\x0fSetQuotaRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05quota\x18\x02 \x01(\x03R\x05quota\"\x12\n" +

@@ -204,6 +204,7 @@ type takenRow struct {
 	Outcome   service.Outcome `json:"outcome"`
 	Survivors []string        `json:"survivors,omitempty"`
 	Number    uint64          `json:"number"`
+	OrLater   bool            `json:"or_later,omitempty"`
 	Time      time.Time       `json:"time,omitzero"`
 	// Silence is -1 if it is not known.
 	Silence time.Duration `json:"silence"`
@@ -220,7 +221,7 @@ func reportTakeOver(cmd *cobra.Command, answer *pb.TakeOverResponse, dryRun bool
 	result, left := takeOverResult{DryRun: dryRun, Out: answer.GetOut()}, 0
 	for _, g := range answer.GetGroups() {
 		row := takenRow{Group: g.GetName(), Outcome: service.Outcome(g.GetOutcome()), Survivors: g.GetSurvivors()}
-		row.Number, row.Silence = g.GetNumber(), time.Duration(g.GetSilenceNs())
+		row.Number, row.OrLater, row.Silence = g.GetNumber(), g.GetOrLater(), time.Duration(g.GetSilenceNs())
 		if g.GetTimeNs() != 0 {
 			row.Time = time.Unix(0, g.GetTimeNs()).UTC()
 		}
@@ -250,7 +251,11 @@ func (r *takeOverResult) print(w io.Writer) error {
 		if g.Silence >= 0 {
 			heard += " ago"
 		}
-		rows = append(rows, []string{g.Group, fmt.Sprint(g.Number), at, heard, orDash(strings.Join(g.Survivors, ", "))})
+		last := fmt.Sprint(g.Number)
+		if g.OrLater {
+			last += " or later"
+		}
+		rows = append(rows, []string{g.Group, last, at, heard, orDash(strings.Join(g.Survivors, ", "))})
 	}
 	if err := writeTable(w, []string{"GROUP", "LAST COMMAND", "AT", "LEADER HEARD", "GOES ON WITH"}, rows); err != nil {
 		return err

@@ -3,6 +3,7 @@ package plan
 import (
 	"cmp"
 	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -55,11 +56,13 @@ func FateOf(s *catalogue.State, g *catalogue.Group, own []engine.NodeID, reports
 	usable := usableReplicas(g, own, reports)
 	f := Fate{TakenGroup: service.TakenGroup{Name: g.Name, Outcome: service.ToRecover, Silence: -1}}
 	var newest engine.Membership
+	var stored, executed engine.Position
 	for _, id := range usable {
 		r := reports[id]
 		if r.Status.Number >= f.Number {
 			f.Number, f.Time = r.Status.Number, r.Status.Time
 		}
+		stored, executed = max(stored, r.Status.Last), max(executed, r.Status.Applied)
 		if r.Status.Lag >= 0 && (f.Silence < 0 || r.Status.LagAge < f.Silence) {
 			f.Silence = r.Status.LagAge
 		}
@@ -67,6 +70,7 @@ func FateOf(s *catalogue.State, g *catalogue.Group, own []engine.NodeID, reports
 			newest = r.Membership
 		}
 	}
+	f.OrLater = stored > executed
 	voters := slices.DeleteFunc(slices.Clone(usable), func(id engine.NodeID) bool {
 		m, member := newest.Find(id)
 		return !member || m.Suffrage != engine.Voter
@@ -95,6 +99,23 @@ func FateOf(s *catalogue.State, g *catalogue.Group, own []engine.NodeID, reports
 	}
 	slices.Sort(f.TakenGroup.Survivors)
 	return f
+}
+
+// NoteRecovery takes the last command from the replicas that have executed the group's recovery. Only they know it for sure.
+func (f *Fate) NoteRecovery(g *catalogue.Group, reports health.Reports) {
+	var last *uint64
+	for _, r := range reports {
+		if n := r.Status.RecoveredAfter; n != nil && r.Incarnation == g.Incarnation && (last == nil || *n > *last) {
+			last = n
+		}
+	}
+	if last == nil {
+		return
+	}
+	if *last != f.Number {
+		f.Time = time.Time{}
+	}
+	f.Number, f.OrLater = *last, false
 }
 
 // usableReplicas returns the nodes whose replicas run and have been members, those with the best logs first. A learner

@@ -42,6 +42,9 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		Archived: g.a.feed.Load().published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),
 	}
 	s.Capture, s.States = g.a.captures.status(), g.a.stateStatus(&es)
+	if !g.a.renumbering.Load() { // until then, a jump is that of an earlier recovery
+		s.RecoveredAfter = g.a.tail.BeforeJump()
+	}
 	s.Machine.Timers = g.a.timekeeper.status()
 	s.Machine.Trial, s.Machine.Kept = g.trials.status(), g.a.kept.Load().status()
 	if s.Machine.Err == "" && g.LacksState() {

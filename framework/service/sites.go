@@ -35,6 +35,9 @@ type TakenGroup struct {
 	// Number and Time are those of the last command that this side has executed.
 	Number uint64
 	Time   time.Time
+	// OrLater says that it has stored entries which it has not executed, so the group may go on after a later command.
+	// A learner that has restarted executes nothing until a leader tells it what is committed.
+	OrLater bool
 	// Silence is the time since this side has last heard from a leader, or -1 if that is not known.
 	Silence time.Duration
 }

@@ -58,6 +58,9 @@ type ReplicaStatus struct {
 	Number  uint64          `json:"number"`
 	History engine.UUID     `json:"history"`
 	Time    time.Time       `json:"time"`
+	// RecoveredAfter is the last command before the group's last recovery. It is nil unless the replica has executed that
+	// recovery since it started.
+	RecoveredAfter *uint64 `json:"recovered_after,omitempty"`
 	// PerEntry is how many log positions each entry takes, if that is more than one.
 	PerEntry int `json:"per_entry,omitempty"`
 	// Level is the group's feature level, as far as the replica has applied the log.

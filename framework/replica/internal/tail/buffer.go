@@ -154,6 +154,16 @@ func (t *Buffer) Jump(from, to uint64) {
 	t.jumpedFrom, t.jumpedTo = from, to
 }
 
+// BeforeJump returns the number of the last command before the newest jump, or nil if there was none.
+func (t *Buffer) BeforeJump() *uint64 {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if t.jumpedFrom == 0 {
+		return nil
+	}
+	return new(t.jumpedFrom - 1)
+}
+
 // PastJump returns the number of the command that a subscriber expects under the given number.
 func (t *Buffer) PastJump(next uint64) uint64 {
 	t.mu.Lock()
