@@ -187,8 +187,8 @@ func (j *jury) amend(s *service.StateStanding, m *memberResult, check engine.Pos
 // prevails reports whether a hash is that of the voters' majority, however many learners have another. If there is no such
 // majority, it must be that of most replicas.
 func (j *jury) prevails(hash uint64) bool {
-	if j.has(j.isVouched) {
-		return j.has(func(o *memberResult) bool { return o.hash == hash && j.isVouched(o) })
+	if j.has(j.decides) {
+		return j.has(func(o *memberResult) bool { return o.hash == hash && j.decides(o) })
 	}
 	return 2*j.holders(hash) > j.hashes()
 }
@@ -201,6 +201,10 @@ func (j *jury) isVouched(m *memberResult) bool {
 	}
 	return m.hash != 0 && backs(m) && 2*j.count(backs) > j.voters
 }
+
+// decides reports whether a member's hash counts against others. An only voter is a majority, but its own word does not show
+// that the fault is another's.
+func (j *jury) decides(m *memberResult) bool { return j.isVouched(m) && j.holders(m.hash) > 1 }
 
 // isOutvoted reports whether more replicas have some other hash than this member's.
 func (j *jury) isOutvoted(m *memberResult) bool {
@@ -224,5 +228,5 @@ func (j *jury) condemns(m *memberResult) service.StateOutcome {
 
 // loses reports whether a majority with the member's own build vouches for another hash.
 func (j *jury) loses(m *memberResult) bool {
-	return m.hash != 0 && j.has(func(o *memberResult) bool { return o.hash != m.hash && o.build == m.build && j.isVouched(o) })
+	return m.hash != 0 && j.has(func(o *memberResult) bool { return o.hash != m.hash && o.build == m.build && j.decides(o) })
 }
