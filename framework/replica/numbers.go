@@ -43,22 +43,28 @@ func (p *proposer) checkRenumbered() error {
 	if !p.renumbering.Load() {
 		return nil
 	}
-	return cmp.Or(p.consensus.mustLead(), error(errRenumbering))
+	return cmp.Or(p.consensus.mustLead(), p.checkLoaded(), error(errRenumbering))
 }
 
 var errNotLoaded = engine.ErrBusy.Because("a restore has created this group, and its leader has not loaded the data yet: " +
 	"retry, and if this lasts, run the restore again")
 
 // checkLoaded returns an error while a group that a restore has created is empty. A single command would make the
-// next attempt of a failed restore keep the group. The numbers jump at a restore, so they show that it has happened.
+// next attempt of a failed restore keep the group.
 func (p *proposer) checkLoaded() error {
-	if !p.cfg.RestoreFirst {
-		return nil
-	}
-	if _, number, _, _ := p.progress.get(); number > 0 {
+	if !p.awaitsRestore() {
 		return nil
 	}
 	return cmp.Or(p.consensus.mustLead(), error(errNotLoaded))
+}
+
+// awaitsRestore goes by the numbers, which jump at a restore. So do the group's health, its backups and the next restore.
+func (s *shared) awaitsRestore() bool {
+	if !s.cfg.RestoreFirst {
+		return false
+	}
+	_, number, _, _ := s.progress.get()
+	return number == 0
 }
 
 // renumber lets the leader of a recovered group take commands. After a failure, its next round
@@ -73,6 +79,7 @@ func (l *leader) renumber(ctx context.Context) {
 	case l.group.barrier.awaitReadIndex(wait) != nil: // only the whole log tells the group's level
 	case l.level.Load() < level.NumbersJump:
 		l.renumbering.Store(false)
+	case l.awaitsRestore(): // the jump would pass for that restore
 	case l.renumbering.Load():
 		l.propose(ctx, binary.AppendUvarint([]byte{byte(codec.ControlRecovered)}, uint64(l.cfg.Identity.Incarnation)))
 	}

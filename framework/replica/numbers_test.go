@@ -216,3 +216,17 @@ func TestTailOverTheJump(t *testing.T) {
 		t.Errorf("a command of the lost history: number %d, %v", got, err)
 	}
 }
+
+func TestRecoveryDoesNotPassForARestore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newClockedRig(t, level.NumbersJump)
+		c.cfg.RestoreFirst = true
+		c.restartIn(1 << 16)
+		elapse(time.Minute)
+		if _, err := c.add(1, service.Session{}); !errors.Is(err, engine.ErrBusy) || c.g.Status().Number != 0 {
+			t.Fatalf("the empty group is at %d, and a command gets: %v", c.g.Status().Number, err)
+		}
+		c.restore(archiveOf(t, 10))
+		c.expectNext("after the restore", uint64(c.micros.Load())+1)
+	})
+}
