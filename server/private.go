@@ -96,6 +96,17 @@ func withoutTexts(r service.ReplicaStatus) service.ReplicaStatus {
 		r.LastSkip = new(*r.LastSkip)
 		leaveOut(&r.LastSkip.Exception)
 	}
+	leaveOut(&r.States.Damage)
+	leaveOut(&r.States.Result.Finding)
+	leaveOut(&r.States.Result.Err)
+	if r.ArchiveLag != nil {
+		r.ArchiveLag = new(*r.ArchiveLag)
+		leaveOut(&r.ArchiveLag.Cause)
+	}
+	if r.ArchiveCheck != nil {
+		r.ArchiveCheck = new(*r.ArchiveCheck)
+		leaveOut(&r.ArchiveCheck.Fault)
+	}
 	m := &r.Machine
 	leaveOut(&m.Err)
 	leaveOut(&m.Lost)
@@ -103,6 +114,10 @@ func withoutTexts(r service.ReplicaStatus) service.ReplicaStatus {
 	if m.Upgrade != nil {
 		m.Upgrade = new(*m.Upgrade)
 		leaveOut(&m.Upgrade.Err)
+	}
+	if m.Kept != nil {
+		m.Kept = new(*m.Kept)
+		leaveOut(&m.Kept.Err)
 	}
 	if m.Halted != nil {
 		m.Halted = new(*m.Halted)

@@ -23,7 +23,9 @@ func (n telling) LocalStatus(group string) (service.ReplicaStatus, error) {
 	r, err := n.fakeRules.LocalStatus(group)
 	r.Err, r.Machine.State, r.Machine.Err, r.Machine.Lost = card, "down", card, card
 	r.Machine.Upgrade, r.Machine.Halted = &service.UpgradeStatus{Err: card}, &service.HaltedCommand{Cause: card}
-	r.Machine.Timers.Failure = card
+	r.Machine.Timers.Failure, r.Machine.Kept = card, &service.KeptStatus{Err: card}
+	r.States = service.StateStatus{Damage: card, Result: service.StateResult{Finding: card, Err: card}}
+	r.ArchiveLag, r.ArchiveCheck = &service.ArchiveLag{Cause: card}, &service.ArchiveCheck{Fault: card}
 	r.Machine.SnapshotFailure = &service.SnapshotFailure{Cause: card}
 	r.LastSkip = &service.SkippedCommand{Exception: card}
 	r.Leaderships = []service.Leadership{{Why: card}}
