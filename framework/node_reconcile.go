@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/view"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
@@ -340,11 +341,36 @@ func (rc *reconciler) announceGroup(ctx context.Context, v *view.View, r *hosted
 // group.
 func (rc *reconciler) announceUpgrade(ctx context.Context, r *hosted, g *catalogue.Group) {
 	live := r.live.Load()
-	if live == nil || live.Status().Machine.UpgradedAt <= g.UpgradedAt {
-		return // the usual case: the catalogue already has the newest upgrade
+	if live == nil {
+		return
 	}
-	if leads(live) {
-		rc.catalogue.tellUpgrade(ctx, &g.GroupInfo, live.Status().Machine)
+	switch m := live.Status().Machine; {
+	case m.UpgradedAt > g.UpgradedAt && leads(live):
+		rc.catalogue.tellUpgrade(ctx, &g.GroupInfo, m)
+	case lacksUpgrade(m, g) && m.State == "running" && leads(live):
+		rc.announceLostUpgrade(ctx, live, g)
+	}
+}
+
+func lacksUpgrade(m service.MachineStatus, g *catalogue.Group) bool {
+	return m.UpgradedAt < g.UpgradedAt || m.UpgradedAt == g.UpgradedAt && m.UpgradedAt != 0 && m.Machine != g.Machine
+}
+
+// announceLostUpgrade corrects a catalogue that has an upgrade which the group has lost in a recovery. The catalogue hears only of
+// committed ones. So a leader that has executed all that was committed afterwards, and lacks it, is not merely behind.
+func (rc *reconciler) announceLostUpgrade(ctx context.Context, live *replica.Group, g *catalogue.Group) {
+	if rc.views.Get().State.FeatureLevel() < level.Reverts {
+		return
+	}
+	wait, cancel := context.WithTimeout(ctx, rc.cfg.Tick)
+	defer cancel()
+	m, err := live.ConfirmedMachine(wait)
+	if err != nil || !lacksUpgrade(m, g) {
+		return
+	}
+	cmd := catalogue.Command{Op: catalogue.OpUpgrade, ID: g.ID, Machine: m.Machine, At: m.UpgradedAt, Lost: g.UpgradedAt}
+	if _, err := rc.catalogue.propose(ctx, cmd, nil); err != nil {
+		rc.log.Warn("the catalogue could not be told yet that the group has lost an upgrade", "group", g.Name, "err", err)
 	}
 }
 

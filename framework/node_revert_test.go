@@ -3,6 +3,7 @@ package framework_test
 import (
 	"context"
 	"errors"
+	"io"
 	"os"
 	"strings"
 	"testing"
@@ -124,5 +125,27 @@ func TestRevertThatCannotBeLoadedIsCalledOff(t *testing.T) {
 		g.must(g.leader.Resolve(g.ctx(time.Minute), "notes", service.Resolution{At: at, Skip: true}))
 		g.propose(g.leader, "notes", "on")
 		g.allRun("builtin:notes2", "saved later on")
+	})
+}
+
+// A group that is made from another, and one that a restore creates, get the machine that the catalogue names.
+func TestCatalogueDropsAnUpgradeThatARecoveryHasLost(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		survivor := g.followers[0]
+		g.allHave("saved")
+		g.stop(survivor.name)
+		_, err := g.upgrade(g.leader, "builtin:notes2")
+		g.must(err)
+		listed := func() string {
+			s, _ := g.leader.GroupStatus(g.ctx(time.Second), "notes")
+			return s.Machine
+		}
+		g.eventually("the catalogue has the upgrade", func() bool { return listed() == "builtin:notes2" })
+		g.must(RecoverGroup(t.Context(), RecoverConfig{
+			DataDir: survivor.dir, Group: "notes", Peers: []NodeID{NodeID(survivor.name)}, AcceptLoss: true,
+			Engines: map[string]EngineDriver{"raft": g.driver}, Out: io.Discard,
+		}))
+		g.start(survivor.name)
+		g.eventually("the catalogue names the machine that runs", func() bool { return listed() == "builtin:notes" })
 	})
 }

@@ -23,7 +23,7 @@ const (
 	OpUnplace     Op = "unplace"      // ID, Target; Tie, if an operator's choice has removed the replica
 	OpDestroy     Op = "destroy"      // ID
 	OpCleaned     Op = "cleaned"      // ID, Target: the node has removed its data of the destroyed group
-	OpUpgrade     Op = "upgrade"      // ID, Machine, At: the log position from which the group runs the machine
+	OpUpgrade     Op = "upgrade"      // ID, Machine, At: the log position from which the group runs the machine; Lost: see State.upgrade
 	OpIncarnation Op = "incarnation"  // ID, Incarnation, Nodes: the members left after a recovery; Spec and Eras: those of the survivors
 	OpPrefer      Op = "prefer"       // ID, Target or Zone: where the group's leader should be; with neither, anywhere
 	OpDrain       Op = "drain"        // Target, Cancel: the node gets no new replicas; with Cancel, it can get them again
@@ -61,6 +61,7 @@ type Command struct {
 	Incarnation uint32             `json:"incarnation,omitempty"`
 	Machine     string             `json:"machine,omitempty"`
 	At          engine.Position    `json:"at,omitempty"`
+	Lost        engine.Position    `json:"lost,omitempty"`
 	Level       int                `json:"level,omitempty"`
 	Cancel      bool               `json:"cancel,omitempty"`
 	Zone        string             `json:"zone,omitempty"`
@@ -389,12 +390,13 @@ func (s *State) cleaned(c Command) error {
 }
 
 // upgrade records an upgrade that a group has decided in its own log. It ignores an
-// upgrade that is older than the recorded one.
+// upgrade that is older than the recorded one, unless the command names that as lost, as in a recovery.
 func (s *State) upgrade(g *Group, c Command) error {
 	if c.Machine == "" || len(c.Machine) > service.MachineBytesMax {
 		return engine.ErrInvalid.Because("upgrade names no machine")
 	}
-	if c.At <= g.UpgradedAt {
+	isLost := c.Lost != 0 && c.Lost == g.UpgradedAt && s.FeatureLevel() >= level.Reverts
+	if c.At <= g.UpgradedAt && !isLost {
 		return nil
 	}
 	s.noteUpgrade(g, c)
