@@ -175,6 +175,9 @@ func (f *Feed) WriteState(ctx context.Context, atLeast engine.Position, w io.Wri
 		return Part{}, err
 	}
 	if g.consensus.status().Snapshot < atLeast {
+		if g.a.needsOldSnapshot() {
+			return Part{}, engine.ErrBusy.Because("the leader's file is damaged, so it takes no snapshot")
+		}
 		if _, err := g.Snapshot(ctx); err != nil {
 			return Part{}, err
 		}

@@ -139,8 +139,12 @@ func (m *member) whyQuarantined() error {
 }
 
 // A quarantine begins with an entry in the log. After a restart, the replica must not
-// answer reads before it has replayed that entry. This file holds the entry's position.
-const quarantineFile = "quarantine.json"
+// answer reads before it has replayed that entry. The first file holds the entry's position.
+// When the quarantine ends, it becomes the second: what the replica has saved before that position stays in doubt.
+const (
+	quarantineFile     = "quarantine.json"
+	pastQuarantineFile = "past-quarantine.json"
+)
 
 type quarantineRecord struct {
 	Position engine.Position `json:"position"`
@@ -149,7 +153,7 @@ type quarantineRecord struct {
 func (s *shared) saveQuarantine(quarantined bool, at engine.Position) error {
 	path := s.home.path(quarantineFile)
 	if !quarantined {
-		if err := s.home.fs.Remove(path); !errors.Is(err, fs.ErrNotExist) {
+		if err := s.home.fs.Rename(path, s.home.path(pastQuarantineFile)); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
@@ -160,9 +164,31 @@ func (s *shared) saveQuarantine(quarantined bool, at engine.Position) error {
 // loadQuarantine returns the position of the quarantine that was in force when the
 // replica stopped, or 0 if there was none.
 func (s *shared) loadQuarantine() engine.Position {
-	var r quarantineRecord
-	if err := storage.ReadJSON(s.home.fs, s.home.path(quarantineFile), &r); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	at, err := s.readQuarantine(quarantineFile)
+	if err != nil {
 		s.log.Warn("cannot read whether this replica was quarantined: it may briefly answer stale reads", "err", err)
 	}
-	return r.Position
+	return at
+}
+
+// readQuarantine returns 0 if the file does not exist.
+func (s *shared) readQuarantine(file string) (engine.Position, error) {
+	var r quarantineRecord
+	if err := storage.ReadJSON(s.home.fs, s.home.path(file), &r); !errors.Is(err, fs.ErrNotExist) {
+		return r.Position, err
+	}
+	return 0, nil
+}
+
+// checkTrustedSince returns an error if this replica has had a quarantine from a position on. Nobody knows for how long
+// its state had been wrong by then, and a rebuild does not mend what it has saved.
+func (s *shared) checkTrustedSince(at engine.Position) error {
+	for _, file := range []string{quarantineFile, pastQuarantineFile} {
+		if began, err := s.readQuarantine(file); err != nil {
+			return err
+		} else if began >= at {
+			return errors.New("the replica has been quarantined since, so its file may have a wrong state")
+		}
+	}
+	return nil
 }

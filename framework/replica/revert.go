@@ -20,7 +20,8 @@ import (
 // A revert is a restore of the state that was kept at an upgrade (upgrade_kept.go), whose entry also names the machine
 // that wrote it. One entry does both, because neither machine may be able to load the other's state.
 
-// OpenKept opens this replica's backup of the state from before the upgrade at a position. It returns ErrConflict if there is none.
+// OpenKept opens this replica's backup of the state from before the upgrade at a position. It returns ErrConflict if
+// there is none that can be trusted.
 func (g *Group) OpenKept(upgrade engine.Position) (io.ReadCloser, error) {
 	if err := g.a.checkGate(life.Export); err != nil {
 		return nil, engine.ErrConflict.Because("%s", engine.AsError(err).Message)
@@ -36,6 +37,9 @@ func (g *Group) OpenKept(upgrade engine.Position) (io.ReadCloser, error) {
 		var number uint64
 		var at engine.Position
 		if _, err := fmt.Sscanf(f.Name(), keptName+"\n", &number, &at); err == nil && at == upgrade {
+			if err := g.a.checkTrustedSince(upgrade); err != nil {
+				return nil, engine.ErrConflict.Because("%s", err)
+			}
 			return storage.Open(g.a.home.fs, g.a.home.path(f.Name()))
 		}
 	}

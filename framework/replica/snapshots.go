@@ -34,7 +34,7 @@ func (a *applier) snapshotIfDue() {
 	if a.kept.Load().isUnfinished() {
 		return // after a crash, only a replay from the last snapshot could finish it
 	}
-	if a.leavesSnapshotToFollower() {
+	if a.needsOldSnapshot() || a.leavesSnapshotToFollower() {
 		return
 	}
 	hold := a.captures.tryReserve(forOwnSnapshot)

@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"time"
 
@@ -121,6 +122,14 @@ func (s *shared) stateVerdict() *service.StateVerdict {
 		return &r.States
 	}
 	return new(service.StateVerdict)
+}
+
+// needsOldSnapshot reports whether this replica's snapshot and log may be the last good copy of what its file has lost. It then
+// takes no snapshot by itself, unless a disk is short (room_maker.go). If several files all fail, the data is at fault.
+func (s *shared) needsOldSnapshot() bool {
+	v := s.stateVerdict()
+	isSound := func(o service.StateStanding) bool { return !o.Damaged }
+	return v.Standing(s.cfg.Self).Damaged && (len(v.Standings) == 1 || slices.ContainsFunc(v.Standings, isSound))
 }
 
 var (

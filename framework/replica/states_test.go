@@ -285,6 +285,58 @@ func TestLoneReplicaBuildsItsFileAnew(t *testing.T) {
 	})
 }
 
+func TestDamagedFileDoesNotReplaceTheSnapshot(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var disk fakeDisk
+		r := newRig(t, func(r *rig) { r.useFiles(&disk); r.cfg.Snapshots.Entries = 20 })
+		r.mustAdd(2, service.Session{})
+		disk.spoil(t, flippedRow)
+		disk.spoil(t, brokenIndex)
+		if got := r.outcomes(); got != "damaged" {
+			t.Fatal(got)
+		}
+		for range 40 {
+			r.mustAdd(1, service.Session{})
+		}
+		elapse(time.Minute)
+		r.must(r.g.Rebuild(t.Context(), "self", nil))
+		if r.mustAdd(1, service.Session{}); r.sum() != 43 {
+			t.Errorf("the sum is %d", r.sum())
+		}
+		if elapse(time.Minute); r.g.EngineStatus().Snapshot == 0 {
+			t.Error("the new file gets no snapshots either")
+		}
+	})
+}
+
+func TestRebuiltReplicaGivesOutNoStateFromBefore(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckedTrio(t, nil)
+		leader, bad := c.trio[0], c.trio[2]
+		upgrade := func(machine string) engine.Position {
+			_, err := leader.g.CommitUpgrade(t.Context(), machine, time.Minute)
+			leader.must(err)
+			elapse(time.Minute)
+			return leader.g.Status().Machine.UpgradedAt
+		}
+		gives := func(r *rig, at engine.Position) bool {
+			f, err := r.g.OpenKept(at)
+			return err == nil && f.Close() == nil
+		}
+		c.disks[2].spoil(t, flippedRow)
+		first := upgrade("next")
+		if c.rebuilds.Load() != 1 || c.quarantined(t) != nil {
+			t.Fatalf("%v are quarantined after %d rebuilds", c.quarantined(t), c.rebuilds.Load())
+		}
+		if bad.restart(); gives(bad, first) || !gives(leader, first) {
+			t.Errorf("the rebuilt replica gives its file: %t; the leader: %t", gives(bad, first), gives(leader, first))
+		}
+		if !gives(bad, upgrade("last")) {
+			t.Error("the rebuilt replica withholds the file of a later upgrade")
+		}
+	})
+}
+
 func TestLoneReplicaIsRebuiltWhileItsMachineStartsAgain(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var disk fakeDisk
