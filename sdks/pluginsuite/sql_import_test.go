@@ -135,6 +135,22 @@ func warnsOfIDs(t *testing.T, path probeProgram) {
 	}
 }
 
+func warnsOfValues(t *testing.T, path probeProgram) {
+	p := path.start(t, all{"create table posts_content (price decimal(10, 2), paid boolean, day date, long real, whole real, fits real)"})
+	report, err := p.importFile(madeInShell(t, `create table t (id, v);
+		create table posts_content (price text, paid text, day text, long text, whole integer, fits text);
+		insert into posts_content values ('1,234.50', 'TRUE', '2027-01-05', '9007199254740993', 9007199254740993, '0.1');
+		create virtual table posts using fts5(day, content = posts_content);`), "posts")
+	check(t, err)
+	same(t, "the warnings", strings.Join(report.Warnings, "\n"),
+		`on_notice: the file has no such table, so it stays as the migrations leave it
+posts_content.price: values such as "1,234.50" are no numbers
+posts_content.paid: values such as "TRUE" are no numbers
+posts_content.long: integers such as "9007199254740993" are rounded
+posts_content.whole: integers such as "9007199254740993" are rounded`)
+	p.ask("1", "select count(*) from posts_content")
+}
+
 // The snapshot has the schema's order, the rowids, the counters, the timers, the calls, and the size that the library has counted.
 func importsWhatCameOut(t *testing.T, path probeProgram) {
 	p := path.start(t, all{shopTables})

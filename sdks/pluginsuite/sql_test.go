@@ -76,6 +76,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"import: what came out goes in":           importsWhatCameOut,
 	"import: files that are refused":          refusesFiles,
 	"import: ids that change":                 warnsOfIDs,
+	"import: nothing changes unsaid":          warnsOfValues,
 	"migrations":                              migrates,
 	"migrations that are refused":             refusesMigrations,
 	"a takeover ends as a copy does":          takesOverAsACopyWould,

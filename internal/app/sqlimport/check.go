@@ -155,7 +155,7 @@ var (
 	respelt = doubt{"typeof($) = 'text' and cast($ as numeric) = $ and cast(cast($ as numeric) as text) <> $",
 		"text such as %s becomes a number, which is written in another way"}
 	noNumber       = doubt{"typeof($) = 'blob' or typeof($) = 'text' and cast($ as numeric) <> $", "values such as %s are no numbers"}
-	roundedInteger = doubt{"typeof($) = 'integer' and $ <> cast($ as real)", "integers such as %s are rounded"}
+	roundedInteger = doubt{"cast($ as numeric) = $ and cast($ as numeric) <> cast($ as real)", "integers such as %s are rounded"}
 	roundedReal    = doubt{"typeof($) = 'real' and $ <> cast(cast($ as text) as real)", "numbers such as %s lose digits as text"}
 )
 
@@ -173,6 +173,8 @@ func doubtsOf(t *table, c column) []doubt {
 		return nil
 	case has("real", "floa", "doub"):
 		return []doubt{respelt, noNumber, roundedInteger}
+	case has("num", "dec", "money", "bool"):
+		return []doubt{respelt, noNumber}
 	}
 	return []doubt{respelt} // such as DATE, where text is usual
 }

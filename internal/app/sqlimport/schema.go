@@ -88,13 +88,16 @@ func (s scratch) tables(database string) (all schema, err error) {
 	var name, kind string
 	var withoutRowid, strict int
 	// SQLite does not always know which tables hold the insides of a virtual one, as when it lacks the module.
+	// A name that the machine has is the author's all the same, like that of the external content of an FTS table.
 	const list = `select name, type, wr, strict from pragma_table_list where schema = %s and name not in (
 		select v.name || '_' || part.value from %s.sqlite_master v, json_each(%s) part where v.sql like 'create virtual table%%'
+		except select name from main.sqlite_master
 	) order by name`
 	const parts = `["config", "content", "data", "docsize", "idx", "segdir", "segments", "stat", "node", "parent", "rowid"]`
 	err = s.each(fmt.Sprintf(list, literal(database), database, literal(parts)), func() {
 		all = append(all, &table{
-			name: name, isView: kind == "view", isStrict: strict == 1, hasRowid: kind != "view" && withoutRowid == 0, hasPages: kind == "table",
+			name: name, isView: kind == "view", isStrict: strict == 1, hasRowid: kind != "view" && withoutRowid == 0,
+			hasPages: kind == "table" || kind == "shadow",
 		})
 	}, &name, &kind, &withoutRowid, &strict)
 	return all, err
