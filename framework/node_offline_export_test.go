@@ -86,7 +86,7 @@ func TestWhatOnlyTheOldSiteHadCanBeExported(t *testing.T) {
 		s.expectError(err, ErrNoSuchGroup, "there are: meanwhile, notes, system")
 
 		heal()
-		s.must(s.west[0].SetStandby(ctx, eastZones, false))
+		s.takeBack(s.west[0], eastZones)
 		s.awaitPlace(old, "notes", "XYZabc")
 		s.eventually("the new replica has caught up", func() bool { return s.healthOf(old).Well })
 		s.expectLocal(old, "notes", "one lost")

@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -65,6 +66,12 @@ func newTwoSites(t *testing.T, driver EngineDriver, more func(*NodeConfig)) *two
 
 // cut parts the sites, of which both go on running.
 func (s *twoSites) cut() (heal func()) { return s.cluster.Cut(eastNames, westNames) }
+
+// takeBack makes zones that are out the standby. That is refused until their nodes have heard of the take-over.
+func (s *twoSites) takeBack(through *rigNode, zones []string) {
+	s.t.Helper()
+	eventually.NoError(s.t, "the old site becomes the standby", func() error { return through.SetStandby(s.ctx(time.Minute), zones, false) })
+}
 
 func (s *twoSites) takeOver(through *rigNode) map[string]service.TakenGroup {
 	s.t.Helper()
@@ -266,7 +273,7 @@ func TestAStandbyTakesOverAndTheOldSiteReturns(t *testing.T) {
 		}
 		s.expectError(old.ChangeMembership(ctx, "notes", ChangeRequest{Op: AddLearner, Node: "n1"}), ErrConflict, "is out")
 
-		s.must(s.west[0].SetStandby(ctx, eastZones, false))
+		s.takeBack(s.west[0], eastZones)
 		s.awaitPlace(old, "notes", "XYZabc")
 		s.awaitPlace(old, "system", "XYZabc")
 		_, err = old.Propose(ctx, "meanwhile", Command{Data: []byte("x")})
@@ -311,7 +318,7 @@ func TestClientsAreNotSentToASiteThatIsOut(t *testing.T) {
 		}
 		s.stop("n3")
 		heal()
-		s.must(through.SetStandby(ctx, eastZones[:2], false))
+		s.takeBack(through, eastZones[:2])
 		s.eventually("clients get the new standby", func() bool { return len(s.addresses(through)) == 5 })
 	})
 }
@@ -495,7 +502,7 @@ func TestANodeThatIsOutAcknowledgesNothing(t *testing.T) {
 func TestTheOldSideIsLostInAPlannedSwitch(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
-		s.must(s.west[0].SetStandby(s.ctx(time.Minute), eastZones, false))
+		s.takeBack(s.west[0], eastZones)
 		s.eventually("a vote has moved", func() bool { return strings.ContainsAny(s.placeOf(s.west[0], "notes"), "XYZ") })
 		s.cut()
 		s.takeOver(s.west[0])
