@@ -214,14 +214,15 @@ func (o *opening) countOpening() {
 
 func (o *opening) scanLog() {
 	o.scan = newScan(o.seed, o.headSeed, &o.boot)
-	var buf []byte
+	var largest uint64
+	for _, g := range o.segs {
+		largest = max(largest, g.size)
+	}
+	buf := make([]byte, largest)
 	late := len(o.segs) - 2*readyMax - 2
 	for i, g := range o.segs {
 		if i >= late {
 			g.f.Uncache(0, int64(g.size)) // read from the disk: the system's cache may hold bytes that were never synced
-		}
-		if uint64(cap(buf)) < g.size {
-			buf = make([]byte, g.size)
 		}
 		buf = buf[:g.size]
 		o.report.Unreadable += g.read(buf)

@@ -95,6 +95,10 @@ func newScan(seed, headSeed uint64, b *boot) *scan {
 // segment scans one segment. b is the whole segment, but its header block is skipped.
 func (s *scan) segment(base uint64, b []byte) {
 	for p := uint64(block); p+align <= uint64(len(b)); {
+		if le.Uint32(b[p:]) == 0 { // the log of a quiet group is mostly padding, and a call of piece costs far more than this
+			p += align
+			continue
+		}
 		it, ok := s.piece(b[p:], base+p)
 		if !ok {
 			p += align
