@@ -133,7 +133,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	replicas.replicaHost = &replicaHost{env, replica.NewNeighbours(), &helm.Config{
 		ID: c.ID, Tick: c.Tick, CallTimeout: c.CallTimeout, Driver: c.driver,
 		Dir: env.dir, Views: env.views, Others: env.others, Change: n.catalogue.change, Log: env.log,
-	}}
+	}, make(turns, recoveriesAtOnce)}
 	peers.Leads = n.router.currentLeader
 	peers.NameOf = func(id engine.NodeID) string { return env.views.Get().NodeName(id) }
 	return n

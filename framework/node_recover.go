@@ -4,7 +4,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -15,6 +17,29 @@ import (
 // any other failure to start.
 
 var errRecovering = errors.New("a take-over recovers it")
+
+// A node recovers a few replicas at a time. Each recovery holds a whole file of its log in memory, and if all shared the
+// disk, the first group would serve no sooner than the last.
+const (
+	recoveriesAtOnce = 8
+	// slowRecovery is the time after which a recovery no longer delays the next one. Its group may be large, or its disk may hang.
+	slowRecovery = 5 * time.Second
+)
+
+// turns has an element for each recovery that delays others.
+type turns chan struct{}
+
+// take waits for a turn, which lasts until "end" is called or slowRecovery has passed.
+func (t turns) take(ctx context.Context) (end func(), err error) {
+	select {
+	case t <- struct{}{}:
+	case <-ctx.Done():
+		return nil, ctx.Err()
+	}
+	pass := sync.OnceFunc(func() { <-t })
+	slow := time.AfterFunc(slowRecovery, pass)
+	return func() { slow.Stop(); pass() }, nil
+}
 
 // recoveryOrder says that a replica is to be recovered. It is not stored, because whoever has given it gives it again.
 type recoveryOrder struct {
@@ -49,6 +74,11 @@ func (r *hosted) recoverIfDue(ctx context.Context) error {
 	if t == nil {
 		return nil
 	}
+	endTurn, err := r.recovering.take(ctx)
+	if err != nil {
+		return err
+	}
+	defer endTurn()
 	r.recordMu.Lock()
 	defer r.recordMu.Unlock()
 	record, err := r.dir.RecoverClosed(ctx, r.id, t.incarnation, t.survivors, r.cfg.Engines, r.cfg.Now)

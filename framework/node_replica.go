@@ -28,6 +28,7 @@ type replicaHost struct {
 	nodeEnv
 	neighbours *replica.Neighbours // tells each replica how busy the others are
 	helms      *helm.Config
+	recovering turns
 }
 
 // hosted is this node's replica of one group. It exists from the time when the group is
