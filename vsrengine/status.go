@@ -63,6 +63,7 @@ func (e *replica) setPositions(s *engine.Status) {
 		s.Commit = max(s.Commit, s.Last)
 	}
 	s.Last = max(s.Last, s.Commit)
+	s.Unused = s.Last == 0 && e.where.Head > 0 // its log has only changes of members
 	s.LeaderContact = e.primaryContact
 	if s.Role == engine.RoleLeader {
 		s.LeaderContact = e.now

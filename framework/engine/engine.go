@@ -291,6 +291,9 @@ type Status struct {
 	// can return. Snapshot is the position of the newest durable snapshot, 0 if there is
 	// none.
 	Last, Commit, First, Snapshot Position
+	// Unused is set if Last is 0 because the group has had no entry yet. Without it, such a replica
+	// counts as one that has yet to get the log. It is for engines whose own entries take no positions.
+	Unused bool
 	// PerEntry is how many positions each entry takes, if that is more than one. The
 	// number of entries between two positions is smaller by this factor.
 	PerEntry   int

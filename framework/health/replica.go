@@ -28,6 +28,8 @@ type Report struct {
 	Durable bool `json:"durable,omitempty"`
 	// New is true for NewFor after the replica was created together with its group.
 	New bool `json:"new,omitempty"`
+	// Unused is engine.Status.Unused.
+	Unused bool `json:"unused,omitempty"`
 	// The other fields are set by a leader. Earlier releases send no Followers.
 	Peers     []engine.PeerProgress      `json:"peers,omitempty"`
 	Followers map[engine.NodeID]Follower `json:"followers,omitempty"`

@@ -96,6 +96,8 @@ func TestTheFateOfAGroupInATakeOver(t *testing.T) {
 		{"vvvlll", func(_ *catalogue.Group, r *health.Report) { r.Status.Err = "damaged" }, service.ToRecover, "df"},
 		{"vvvlll", func(_ *catalogue.Group, r *health.Report) { r.Incarnation++ }, service.ToRecover, "df"},
 		{"vvv.l.", func(_ *catalogue.Group, r *health.Report) { r.Membership.Members = nil }, service.LeftNoLearner, ""},
+		{"vvv.l.", func(_ *catalogue.Group, r *health.Report) { r.Status.Commit = 0 }, service.LeftNoLearner, ""},
+		{"vvv.l.", func(_ *catalogue.Group, r *health.Report) { r.Status.Commit, r.Unused = 0, true }, service.ToRecover, "e"},
 		{"vvvlll", func(_ *catalogue.Group, r *health.Report) { r.SwitchFor = time.Second }, service.LeftSwitching, ""},
 		{"vvvlll", func(_ *catalogue.Group, r *health.Report) { r.Status.Era.ID = 7 }, service.LeftSwitching, ""},
 		{"vvvlll", func(g *catalogue.Group, _ *health.Report) { g.Durability = "memory" }, service.LeftInMemory, ""},

@@ -124,7 +124,8 @@ func usableReplicas(g *catalogue.Group, own []engine.NodeID, reports health.Repo
 	ids := slices.DeleteFunc(slices.Clone(own), func(id engine.NodeID) bool {
 		r, answered := reports[id]
 		_, member := r.Membership.Find(id)
-		return !answered || !member || r.Incarnation != g.Incarnation || r.Status.Err != "" || r.Status.Commit == 0 && r.Status.Last == 0
+		lacksLog := r.Status.Commit == 0 && r.Status.Last == 0 && !r.Unused
+		return !answered || !member || r.Incarnation != g.Incarnation || r.Status.Err != "" || lacksLog
 	})
 	slices.SortFunc(ids, func(a, b engine.NodeID) int {
 		x, y := reports[a].Status, reports[b].Status

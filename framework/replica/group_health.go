@@ -51,7 +51,7 @@ func (g *Group) Report() health.Report {
 	s, l := g.office.look()
 	r := health.Report{Status: g.statusWith(s, l), Incarnation: g.cfg.Identity.Incarnation, Membership: s.Membership, Peers: s.Peers}
 	opened, _ := g.a.state.openedAs()
-	r.Durable = opened.Capabilities.Durable
+	r.Durable, r.Unused = opened.Capabilities.Durable, s.Unused
 	if l != nil {
 		r.Followers, r.NoRoom, r.SnapshotBytes = l.followers.observe(&s), g.office.noRoom(), g.roomMaker.snapshotBytes()
 	}
