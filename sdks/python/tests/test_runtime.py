@@ -5,14 +5,17 @@ import contextlib
 import ctypes
 import errno
 import gzip
+import io
 import re
 import socket
 import ssl
 import sys
 import tempfile
+import threading
 import unittest
 import uuid
 import zoneinfo
+from concurrent.futures import ThreadPoolExecutor
 from dataclasses import dataclass
 from datetime import UTC, datetime
 from pathlib import Path
@@ -21,9 +24,9 @@ from unittest import mock
 import grpc
 
 import diarchy
-from diarchy._pb.fsm_pb2 import Crash
+from diarchy._pb.fsm_pb2 import DESCRIPTOR, Crash
 from diarchy.aio import _cluster
-from diarchy.plugin import Machine, NotDeterministic, _crash
+from diarchy.plugin import Machine, NotDeterministic, _crash, _server
 from diarchy.plugin.testing import Replica
 
 
@@ -87,6 +90,39 @@ class BlameTest(unittest.TestCase):
         self.assertEqual(cause(), Crash.IMPORT)
         Path(zones, "UTC").write_bytes(b"TZif" + bytes(35) + b"\1\0\0\0\4" + bytes(6) + b"UTC\0")  # one offset, no transitions
         self.assertEqual(cause(), Crash.EXCEPTION)
+
+
+class CancelTest(unittest.TestCase):
+    def test_a_canceled_call_prints_no_traceback(self):
+        service = DESCRIPTOR.services_by_name["Machine"]
+        for name, kind in (("Restore", "stream_unary"), ("Apply", "stream_stream")):
+            with self.subTest(name):
+                self.assertEqual(self.printed_by_cancel(service.methods_by_name[name], kind), "")
+
+    def printed_by_cancel(self, method, kind):
+        reading, ended = threading.Event(), threading.Event()
+
+        def run(requests):
+            reading.set()
+            return list(requests)
+
+        def requests():
+            ended.wait()
+            yield from ()
+
+        handlers = {method.name: _server._handler(method, run, lambda: None)}
+        with contextlib.redirect_stderr(io.StringIO()) as printed, ThreadPoolExecutor() as pool:
+            server = grpc.server(pool, [grpc.method_handlers_generic_handler("m", handlers)])
+            port = server.add_insecure_port("127.0.0.1:0")
+            server.start()
+            with grpc.insecure_channel(f"127.0.0.1:{port}") as channel:
+                stub = getattr(channel, kind)(f"/m/{method.name}")
+                call = getattr(stub, "future", stub)(requests())
+                reading.wait()
+                server.stop(None).wait()  # this cancels the call
+                call.cancel()
+                ended.set()
+        return printed.getvalue()
 
 
 class AddressTest(unittest.IsolatedAsyncioTestCase):

@@ -106,19 +106,27 @@ def _handler(method: Any, run: Callable[..., Any], inherit: Callable[[], None]) 
     """An exception becomes the reply's failure, since a status of gRPC is only for errors of the transport."""
     request, reply = getattr(pb, method.input_type.name), getattr(pb, method.output_type.name)
 
+    def was_canceled(error: Exception, context: Any) -> bool:
+        """A node may cancel any call. That is no fault of the machine, and grpcio logs nothing for it."""
+        return isinstance(error, grpc.RpcError) and not context.is_active()
+
     def unary(message: Any, context: Any) -> Any:
         inherit()  # newer versions of grpcio give each call an empty context
         try:
             return run(message, context.is_active) if method.name in ("Select", "CheckFile") else run(message)
         except Exception as error:
+            if was_canceled(error, context):
+                raise
             why = failure(error)
             return reply() if method.name == "FreesRoom" else reply(failure=why)
 
-    def stream(message: Any, _: Any) -> Iterator[Any]:
+    def stream(message: Any, context: Any) -> Iterator[Any]:
         inherit()
         try:
             yield from run(message)
         except Exception as error:
+            if was_canceled(error, context):
+                raise
             yield reply(failure=failure(error))
 
     kind, behaviour = {
