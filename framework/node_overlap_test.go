@@ -13,6 +13,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -33,6 +34,7 @@ type hookedGroup struct {
 	*rig
 	leader    *rigNode
 	followers []*rigNode
+	disks     map[string]*engine.DiskFaults // by the nodes' names
 
 	refusesSnapshots atomic.Bool // only those that are for no upgrade
 
@@ -44,8 +46,10 @@ func withHookedGroup(t *testing.T, test func(*testing.T, *hookedGroup)) {
 	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				g := &hookedGroup{rig: newRig(t, driver)}
+				g := &hookedGroup{rig: newRig(t, driver), disks: map[string]*engine.DiskFaults{}}
 				g.tune = func(c *NodeConfig) {
+					c.DiskFaults = engine.NewDiskFaults()
+					g.disks[c.Name] = c.DiskFaults
 					c.Machines = func(_, machine string) (fsm.Factory, error) {
 						return func(context.Context) (fsm.Machine, error) {
 							return &hookedNotes{group: g, node: c.Name, machine: machine}, nil

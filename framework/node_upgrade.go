@@ -68,6 +68,7 @@ func (co *coordinator) upgrade(ctx context.Context, info *service.GroupInfo, g *
 	}
 	rep.Machine, rep.Name, rep.Version = machine, m.Name, m.Version
 	if m.Machine != machine || m.Upgrade != nil || o.DryRun {
+		defer g.KeepLeading()()
 		began := time.Now()
 		t := replica.Trial{Machine: machine, UpgradeOptions: o}
 		if t, err = t.Pin(g); err != nil {

@@ -7,11 +7,13 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -110,4 +112,46 @@ func TestUpgradeReachesEveryNode(t *testing.T) {
 			t.Errorf("%q", got)
 		}
 	})
+}
+
+// A trial slows the node that it runs on. A leader that gave way for that would be followed by another that does.
+func TestALeaderThatItsTrialSlowsStays(t *testing.T) {
+	for _, slowed := range []string{"disk", "machine"} {
+		t.Run(slowed, func(t *testing.T) {
+			withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+				var tried, loading atomic.Bool
+				disk := g.disks[g.leader.name]
+				g.on(func(_ context.Context, c hookedCall) error { // all sleep in the bubble
+					switch {
+					case c.node != g.leader.name:
+					case c.machine == "builtin:notes2" && c.method == "restore" && !tried.Swap(true):
+						if slowed == "disk" {
+							disk.Set(engine.DiskFault{Slow: 300 * time.Millisecond})
+							defer disk.Set(engine.DiskFault{})
+						}
+						loading.Store(true)
+						time.Sleep(15 * time.Second)
+						if now := g.status(g.leader).Leader; now != g.leader.id {
+							t.Errorf("at the end of the trial, the leader is %q", now)
+						}
+						loading.Store(false)
+					case slowed == "machine" && loading.Load():
+						time.Sleep(3 * time.Second)
+					}
+					return nil
+				})
+				ended := make(chan error, 1)
+				go func() {
+					_, err := g.upgrade(g.followers[0], "builtin:notes2")
+					ended <- err
+				}()
+				g.eventually("the trial has begun", loading.Load)
+				for loading.Load() {
+					g.propose(g.followers[0], "notes", "more")
+					time.Sleep(time.Second)
+				}
+				g.must(<-ended)
+			})
+		})
+	}
 }

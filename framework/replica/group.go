@@ -189,6 +189,7 @@ type Group struct {
 	following  followerReads
 	lookout    lookout
 	trials     trialBoard
+	keepers    atomic.Int32                   // see KeepLeading
 	calledOff  atomic.Pointer[upgradeFailure] // the last upgrade that has failed under this leader
 	unregister func()
 	closing    atomic.Bool

@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -63,6 +64,16 @@ func (l *leader) observeRace(ctx context.Context) {
 	}
 }
 
+// KeepLeading makes a leader stay although it is slow or in the wrong place, until the returned function is called. It is
+// for long work that would begin anew under the next leader, and would slow that one just the same.
+func (g *Group) KeepLeading() (release func()) {
+	g.keepers.Add(1)
+	return sync.OnceFunc(func() { g.keepers.Add(-1) })
+}
+
+// keptStallFactor multiplies the time after which a leader's machine counts as slow, during KeepLeading. It may also hang.
+const keptStallFactor = 10
+
 // whyNotLead returns why this replica should not lead, "" if it may. The function "accepts"
 // reports whether another replica may lead in its place. If "accepts" is nil, every replica
 // that is fit may lead.
@@ -70,7 +81,11 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 	if h := l.life().Halt(); h != nil {
 		return "its machine is halted at " + h.What(), h.PassedBy
 	}
-	if call, onlyBusy := l.state.soundCall(); !l.state.mayLead(l.cfg.MachineStallAfter) {
+	stays, stallAfter := l.group.keepers.Load() > 0, l.cfg.MachineStallAfter
+	if stays {
+		stallAfter *= keptStallFactor
+	}
+	if call, onlyBusy := l.state.soundCall(); !l.state.mayLead(stallAfter) {
 		if onlyBusy && l.cfg.PeerState != nil {
 			accepts = func(r service.ReplicaStatus) bool {
 				still, _ := l.state.soundCall() // it may have ended while the members were asked
@@ -93,6 +108,8 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 		return c.warning, c.accepts
 	case l.group.office.shouldMakeWay():
 		return "its node is short of memory or disk", func(r service.ReplicaStatus) bool { return !l.cfg.isShort(r.Node) && clockAgrees(r) }
+	case stays:
+		return "", nil
 	case disk.Sync >= health.SlowSync: // between similar disks, leadership would move to and fro
 		return "its disk is slow", func(r service.ReplicaStatus) bool { return r.Disk.Sync <= disk.Sync/2 && clockAgrees(r) }
 	case may == nil || may(l.cfg.Self):
