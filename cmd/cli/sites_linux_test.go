@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"fmt"
 	"math/rand/v2"
+	"net"
 	"os"
 	"slices"
 	"strconv"
@@ -28,6 +29,8 @@ type dataCentre struct {
 	hosts  []string
 	prefix string // of the agents' command lines
 	agents []*started
+	// fenced says that new clients reach only this site. Otherwise they turn to the other when a node is slow.
+	fenced bool
 }
 
 func (s *dataCentre) addresses() (addrs []string) {
@@ -117,7 +120,16 @@ func TestSitesPage_long(t *testing.T) {
 }
 
 func (s *dataCentre) client(t *testing.T) *client.Client {
-	cl, err := client.New(client.Config{Addresses: s.addresses()})
+	c := client.Config{Addresses: s.addresses()}
+	if s.fenced {
+		c.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+			if !slices.Contains(s.addresses(), addr) {
+				return nil, fmt.Errorf("%s is not in the %s", addr, s.name)
+			}
+			return new(net.Dialer).DialContext(ctx, network, addr)
+		}
+	}
+	cl, err := client.New(c)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -209,7 +221,7 @@ func keepWriting(t *testing.T, through *dataCentre, counters []*tally) (stop fun
 var siteGroups, _ = strconv.Atoi(os.Getenv("DIARCHY_SITE_GROUPS"))
 
 // TestSitesUnderLoad_long goes through a switch, a cut, a take-over and a return, with a group on each engine and a deployed
-// machine on SQLite. DIARCHY_SITE_GROUPS adds so many groups, which each get a write a second. The log has the figures.
+// machine on SQLite. DIARCHY_SITE_GROUPS adds so many groups, which each get a write every five seconds. The log has the figures.
 func TestSitesUnderLoad_long(t *testing.T) {
 	r := newReader(t, "go")
 	subnet, prefixes, cut := twoNamespaces(r)
@@ -232,7 +244,7 @@ backup {
 	const busy = 20 * time.Millisecond
 	counters := []*tally{{group: "stock", pause: busy}, {group: "raft", pause: busy}, {group: "vsr", pause: busy}}
 	for i := range siteGroups {
-		counters = append(counters, &tally{group: fmt.Sprint("small-", i), pause: time.Second})
+		counters = append(counters, &tally{group: fmt.Sprint("small-", i), pause: 5 * time.Second})
 	}
 	cl := east.client(t)
 	for i, c := range counters[1:] {
@@ -266,8 +278,12 @@ backup {
 	for _, c := range counters {
 		before = append(before, c.count())
 	}
+	west.fenced = true // the east would refuse their sessions, which its recovery ends
 	stop = keepWriting(t, west, counters)
 	eventually.True(t, "the load runs", func() bool { return counters[0].count() > before[0]+200 })
+	size, err := r.execute("du -sm e1")
+	r.check(err)
+	t.Logf("the megabytes on a node of the standby: %s", size)
 	cut.Store(true)
 	cutAt := time.Now()
 	var survived []int64
