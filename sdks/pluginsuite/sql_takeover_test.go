@@ -19,7 +19,13 @@ const heirloom = `create table child (id integer primary key, parent references 
 	create trigger logs after update on "Odd name" begin insert into log values (new.v); end;
 	create table touched (n, at); create table gone (n, at);
 	create trigger "touch after all" before update of n on touched begin update touched set at = 'just now!' where rowid = old.rowid; end;
-	create trigger after_all delete on GONE begin update gone set at = 'just now!' where rowid = old.rowid; end`
+	create trigger after_all delete on GONE begin update gone set at = 'just now!' where rowid = old.rowid; end;
+	create table staff (name text unique, id integer primary key, boss references STAFF (name) on delete set null);
+	create table "seat plan" (place integer primary key, note); create view seats as select * from "seat plan";
+	create trigger frees after delete on "seat plan" begin update seats set note = 'one has left'; end;
+	create trigger notes instead of update on seats begin update [Seat Plan] set note = new.note; end;
+	create table box (id integer primary key); create table thing (box references box on delete cascade);
+	create trigger objects after delete on thing begin select raise(fail, 'not empty'); end`
 
 func (p *probe) takeOver(step fsm.TakeOverStep, dir string) (migrated bool, err error) {
 	return p.opened.TakeOver(p.t.Context(), fsm.TakeOverRequest{Step: step, Dir: dir, Host: []byte("taken over")})
@@ -42,6 +48,11 @@ func (p *probe) changeHeirloom() {
 		fmt.Sprintf(`replace into "Odd name" (k, v) values ('a', zeroblob(%d)), ('%[1]d', 1.5)`, p.index), `update "Odd name" set v = 'w' where v = 1.5`,
 		"insert into touched (n) values (0)", "update touched set n = 1", "insert into gone (n) values (0)", "delete from gone",
 		do{"timer": fmt.Sprint(id), "after": 1000, "then": all{do{"emit": "fired"}}})
+	p.run("", "delete from staff", "insert into staff values ('the only boss', 1, null), ('ann', 2, 'the only boss')",
+		"update or replace staff set id = 1, boss = null where id = 2",
+		`delete from "seat plan"`, `insert into "seat plan" (place) values (1), (2)`,
+		`update or replace "seat plan" set place = 1 where place = 2`)
+	p.run("caught", "insert into box values (1)", "insert into thing values (1)", do{"try": all{"delete from box"}})
 	p.run("error: undone", "delete from child", do{"refuse": "undone"})
 }
 
@@ -170,7 +181,9 @@ func abortsATakeover(t *testing.T, path probeProgram) {
 
 func takesOverWithoutReading(t *testing.T, path probeProgram) {
 	const tableBytes = 20 << 20
-	steps := all{heirloom}
+	steps := all{heirloom, `alter table child add above integer references child on delete cascade; create index under on child (above);
+		create trigger history before update on child begin insert into log values (old.id); end;
+		create trigger stamp after update of above on child begin update child set note = 'moved' where id = new.id; end`}
 	old := path.start(t, steps)
 	old.run("", "insert into t values (1, 1)", numbers(tableBytes/1000)+"insert into child (parent, note) select 1, printf('%.1000c', 'x') from n")
 	next := path.start(t, append(slices.Clone(steps), "alter table child add n default 7; create table u (id references t); insert into log values (1)"))

@@ -3,7 +3,6 @@ package format
 import (
 	"fmt"
 	"maps"
-	"regexp"
 	"slices"
 	"strings"
 
@@ -61,29 +60,19 @@ func EndTallies(c *conn.Conn) error {
 	return c.Script(strings.Join(append(script, dropTallies), ";"))
 }
 
-// SQLite reads OLD before the BEFORE triggers run. If one of those changes the row, the tally of its table is wrong, by an amount
-// that depends on the moment of the survey. These patterns take a trigger for such a one in doubt.
-var (
-	seesNoEarlyOld = regexp.MustCompile(`(?i)^CREATE TRIGGER (\w+|"[^"]*")\s+(after|(before\s+)?insert)\s`)
-	mayWrite       = regexp.MustCompile(`(?is)\bbegin\b.*\b(insert|update|delete|replace)\b`)
-)
-
-func (t table) isTalliedRight(c *conn.Conn) (bool, error) {
-	triggers, err := texts(c, "select sql from sqlite_master where type = 'trigger' and tbl_name = ? collate nocase", t.name)
-	return !slices.ContainsFunc(triggers, func(sql string) bool { return mayWrite.MatchString(sql) && !seesNoEarlyOld.MatchString(sql) }), err
-}
-
 // Survey counts the tables that a transaction sees, less what is tallied so far. It leaves out those whose tallies may be wrong.
 func Survey(c *conn.Conn) (Tallies, error) {
 	all, err := authorsTables(c)
 	if err != nil {
 		return nil, err
 	}
+	effects, err := readEffects(c)
+	if err != nil {
+		return nil, err
+	}
 	found := Tallies{}
 	for n, t := range all {
-		if isRight, err := t.isTalliedRight(c); err != nil {
-			return nil, err
-		} else if !isRight {
+		if effects.spoilTally(t.name) {
 			continue
 		}
 		parents, err := parentsOf(c, t)

@@ -4,16 +4,13 @@
 // the n-th of the author's tables by name, from 0, the row 2n+1 has a number of rows, and the row 2n+2 their bytes.
 
 import { Refused } from "../../errors.js";
+import { readEffects, spoilTally } from "./effects.js";
 import type { Run } from "./native.js";
 import { quoted, ROW_BYTES, sizeOf, tablesOf, type Table } from "./schema.js";
 
 const DROP = "delete from diarchy_host where id <> 0";
 const PARENTS = `select (select name from sqlite_master where type = 'table' and name = key."table" collate nocase)
   from pragma_foreign_key_list(?) key`;
-// SQLite reads OLD before the BEFORE triggers run. If one of those changes the row, the tally of its table is wrong, by an amount
-// that depends on the moment of the survey. These patterns take a trigger for such a one in doubt.
-const SEES_NO_EARLY_OLD = /^CREATE TRIGGER (\w+|"[^"]*")\s+(after|(before\s+)?insert)\s/i;
-const MAY_WRITE = /\bbegin\b.*\b(insert|update|delete|replace)\b/is;
 
 interface Tally {
   readonly number: number;
@@ -54,16 +51,12 @@ export function endTallies(run: Run): void {
   run(DROP);
 }
 
-function isTalliedRight(run: Run, { name }: Table): boolean {
-  const triggers = run<[string]>("select sql from sqlite_master where type = 'trigger' and tbl_name = ? collate nocase", name);
-  return !triggers.some(([sql]) => MAY_WRITE.test(sql) && !SEES_NO_EARLY_OLD.test(sql));
-}
-
 /** Counts the tables that a transaction sees, less what is tallied so far. It leaves out those whose tallies may be wrong. */
 export function survey(run: Run): Tallies {
   const found = new Map<string, Tally>();
+  const effects = readEffects(run);
   for (const [number, table] of authorsTables(run).entries()) {
-    if (!isTalliedRight(run, table)) continue;
+    if (spoilTally(effects, table.name)) continue;
     const count = `select count(*), ifnull(sum(${sizeOf(table, "t")}), 0) from ${quoted(table.name)} t`;
     for (const [rows, bytes] of run<[bigint, bigint]>(count))
       found.set(table.name, { number, rows, bytes, columns: table.columns.length, keys: run(PARENTS, table.name).length });

@@ -5,17 +5,13 @@ the n-th of the author's tables by name, from 0, the row 2n+1 has a number of ro
 """
 
 import dataclasses
-import re
 
+from . import effects
 from .schema import ROW_BYTES, Run, Table, quoted, tables
 
 _DROP = "delete from diarchy_host where id <> 0"
 _PARENTS = """select (select name from sqlite_master where type = 'table' and name = key."table" collate nocase)
     from pragma_foreign_key_list(?) key"""
-# SQLite reads OLD before the BEFORE triggers run. If one of those changes the row, the tally of its table is wrong, by an amount
-# that depends on the moment of the survey. These patterns take a trigger for such a one in doubt.
-_SEES_NO_EARLY_OLD = re.compile(r'(?ai)CREATE TRIGGER (\w+|"[^"]*")\s+(after|(before\s+)?insert)\s')
-_MAY_WRITE = re.compile(r"(?ais)\bbegin\b.*\b(insert|update|delete|replace)\b")
 
 
 @dataclasses.dataclass
@@ -56,16 +52,11 @@ def end(run: Run) -> None:
     run(_DROP)
 
 
-def _is_tallied_right(run: Run, table: Table) -> bool:
-    triggers = run("select sql from sqlite_master where type = 'trigger' and tbl_name = ? collate nocase", (table.name,))
-    return not any(_MAY_WRITE.search(sql) and not _SEES_NO_EARLY_OLD.match(sql) for (sql,) in triggers)
-
-
 def survey(run: Run) -> Tallies:
     """Counts the tables that a transaction sees, less what is tallied so far. It leaves out those whose tallies may be wrong."""
-    found = {}
+    found, all_effects = {}, effects.read(run)
     for number, table in enumerate(_authors_tables(run)):
-        if not _is_tallied_right(run, table):
+        if effects.spoil_tally(all_effects, table.name):
             continue
         [(rows, size)] = run(f"select count(*), coalesce(sum({table.size('t')}), 0) from {quoted(table.name)} t")
         found[table.name] = Tally(number, rows, size, len(table.columns), len(run(_PARENTS, (table.name,))))
