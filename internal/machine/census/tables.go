@@ -103,7 +103,8 @@ func (t *Tables) readTable(s *scanner, name string) bool {
 	})
 }
 
-// readCounters passes over rows that are no name and number: a migration can write anything there.
+// readCounters passes over rows that are no name and number: a migration can write anything there. Of several rows for one
+// table, SQLite uses the first.
 func (t *Tables) readCounters(s *scanner) bool {
 	readRow := func() bool {
 		var row []string
@@ -114,8 +115,9 @@ func (t *Tables) readCounters(s *scanner) bool {
 		})
 		if len(row) == 2 && len(t.counters) < pathsMax {
 			table := strings.TrimSuffix(strings.TrimPrefix(row[0], `"`), `"`)
-			last, _ := strconv.ParseInt(row[1], 10, 64)
-			t.counters[table] = max(t.counters[table], last)
+			if _, isKnown := t.counters[table]; !isKnown {
+				t.counters[table], _ = strconv.ParseInt(row[1], 10, 64)
+			}
 		}
 		return isWhole
 	}

@@ -56,6 +56,7 @@ func TestCompareTables(t *testing.T) {
 		{"one that is gone", counted("t", 9) + "t id", "t id", "", "add --drop-field 'sqlite_sequence.t'"},
 		{"one that may fall", counted("t", 9) + two, two, "sqlite_sequence.t", ""},
 		{"one that is kept", counted("t", 9) + two, counted("t", 9) + two, "", ""},
+		{"one that is copied after the rows", counted("t", 9) + two, `sqlite_sequence name,seq ["t",2] ["t",9];` + two, "", "from 9 to 2"},
 		{"one that is renamed", counted("t", 9) + two, counted("u", 9) + `u id,v [1,100] [2,200]`, "", ""},
 		{"odd counters", `sqlite_sequence name,seq [null,1] ["t","x"] ["t"];` + two, two, "", ""},
 		{"the library's tables", `diarchy_size id,bytes [0,9]; sqlite_sequence name,seq ["t",1]`, `diarchy_size id,bytes [0,0]`, "", ""},
