@@ -231,6 +231,11 @@ func refusesFiles(t *testing.T, path probeProgram) {
 	inShell(t, file, "alter table items rename to old; create view items as select * from old;")
 	_, err := p.importFile(file, "old")
 	failsWith(t, err, "the table old: the file is damaged")
+	inShell(t, file, `drop view items; create virtual table items using fts5(item); drop table items_content;
+		alter table old rename to items_content; alter table items_content rename item to c0; alter table items_content add id;`)
+	if _, err = p.importFile(file); err == nil || !strings.Contains(err.Error(), "no such module") { // not every SQLite has FTS
+		failsWith(t, err, "the table items_content: the file is damaged")
+	}
 	same(t, "the state after the refusals", p.rows(), empty)
 
 	_, err = p.importFile(madeInShell(t, "create table t (id, v); insert into t values (1, 'odd');"))

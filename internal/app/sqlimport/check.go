@@ -29,22 +29,28 @@ func (j *job) checkMigrations() error {
 // lacksExtension matches SQLite's errors for what the source's own program has registered.
 var lacksExtension = regexp.MustCompile(`no such (collation|function)|unknown function`)
 
-// checkSources checks each table that may give rows. A view can take them from any, also from one that is left out.
-func (j *job) checkSources(source schema, copies []tableCopy) error {
-	for _, t := range source {
-		if !t.hasPages || isSQLites(t.name) || !slices.ContainsFunc(copies, func(c tableCopy) bool { return c.from == t || c.from.isView }) {
+// checkSources checks each table that may give rows. A view or a virtual table can take them from any, also from one that is left out.
+func (j *job) checkSources(copies []tableCopy) error {
+	const list = "select name from pragma_table_list where schema = 'source' and type in ('table', 'shadow') order by name"
+	var tables []string
+	var name string
+	if err := j.each(list, func() { tables = append(tables, name) }, &name); err != nil {
+		return err
+	}
+	for _, name := range tables {
+		if isSQLites(name) || !slices.ContainsFunc(copies, func(c tableCopy) bool { return c.from.name == name || !c.from.hasPages }) {
 			continue
 		}
-		if err := j.checkPages(t); err != nil {
-			return fmt.Errorf("the table %s: %w", t.name, err)
+		if err := j.checkPages(name); err != nil {
+			return fmt.Errorf("the table %s: %w", name, err)
 		}
 	}
 	return nil
 }
 
 // checkPages finds the damage that a scan would pass over. The other findings concern the source's own constraints.
-func (j *job) checkPages(from *table) error {
-	rows, err := j.query("pragma ignore_check_constraints = on", "pragma source.quick_check("+quoted(from.name)+")")
+func (j *job) checkPages(table string) error {
+	rows, err := j.query("pragma ignore_check_constraints = on", "pragma source.quick_check("+quoted(table)+")")
 	if err != nil && lacksExtension.MatchString(err.Error()) { // the rows can be read all the same
 		return nil
 	}

@@ -107,7 +107,7 @@ func (j *job) fill(drop []string) error {
 	if len(f.misfits) > 0 {
 		return f.refusal()
 	}
-	if err := j.checkSources(source, f.copies); err != nil {
+	if err := j.checkSources(f.copies); err != nil {
 		return err
 	}
 	j.report.Warnings = f.warnings
