@@ -45,6 +45,9 @@ def sort_listings() -> None:
 
     vars(os).update(listdir=lambda path=None: sorted(listdir(path)), scandir=SortedEntries)
     os.supports_fd.update((os.listdir, os.scandir))
+    # In 3.13 pathlib globs with this class, which has the real function if a .pth file has imported it.
+    if (globber := getattr(sys.modules.get("glob"), "_StringGlobber", None)) and getattr(globber, "scandir", None) is scandir:
+        globber.scandir = SortedEntries
 
 
 if TO_UNPACK:

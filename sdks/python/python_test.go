@@ -202,7 +202,11 @@ raise SystemExit(" ".join("".join(name for name in map(os.path.basename, way) if
 	packed, err := python.Pack(dir, py)
 	check(t, err)
 	check(t, os.WriteFile(filepath.Join(dir, "packed"), packed, 0o600))
-	out, _ := exec.Command(py, filepath.Join(dir, "packed")).CombinedOutput()
+	site := t.TempDir() // as with the .pth file of a package that is installed for editing
+	check(t, os.WriteFile(filepath.Join(site, "sitecustomize.py"), []byte("import glob, pathlib"), 0o600))
+	program := exec.Command(py, filepath.Join(dir, "packed"))
+	program.Env = append(os.Environ(), "PYTHONPATH="+site)
+	out, _ := program.CombinedOutput()
 	if got := strings.TrimSpace(string(out)) + " "; got != strings.Repeat("0abcdef ", 6) {
 		t.Errorf("the orders are %s", got)
 	}
