@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"regexp"
 	"slices"
 	"time"
 
@@ -14,6 +15,9 @@ import (
 const missesWarnMin = 7
 
 const renewAdvice = "; '%s' builds the file anew from the replica's snapshot and log"
+
+// staleIndex matches SQLite's findings for an index that does not fit its table.
+var staleIndex = regexp.MustCompile(`missing from index|wrong # of entries in index|stores an imprecise floating-point value`)
 
 // damageOf returns what a replica says of damage in its machine's file, or "".
 func damageOf(r *service.ReplicaStatus) string {
@@ -98,8 +102,12 @@ func (e *examination) addQuarantine(r *service.ReplicaStatus, s *service.Standin
 func (e *examination) addDamage(damaged []*service.ReplicaStatus, leader *service.ReplicaStatus) {
 	const unknown = "its last check has failed"
 	if len(damaged) > 1 && len(damaged) == len(e.Membership.Members) && failAlike(damaged) {
+		found, remedy := cmp.Or(damageOf(damaged[0]), unknown), "mend the rows with a command or a migration"
+		if staleIndex.MatchString(found) {
+			remedy = "a newer SQLite may compute the index in another way: deploy a migration with REINDEX and the index's name"
+		}
 		e.add(service.Warning, "data-inconsistent", "", "the machine's file fails its check on every replica, so the data is at fault, "+
-			"and no disk: %s; mend the rows with a command or a migration, and run '%s'", cmp.Or(damageOf(damaged[0]), unknown), e.command("check"))
+			"and no disk: %s; %s, and run '%s'", found, remedy, e.command("check"))
 		return
 	}
 	sound, _ := e.soundVoters(leader.Digests)

@@ -8,13 +8,16 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// Each letter is a replica: V vouched for, F quarantined for its file, B the same with another build, and a digit damaged in that row.
+// Each letter is a replica: V vouched for, F quarantined for its file, B the same with another build, a digit damaged in that row,
+// and I with a stale index.
 func TestAdviceOnFaultyStatesCanComeTrue(t *testing.T) {
 	for _, c := range []struct{ replicas, want, not string }{
 		{"VVF", "The leader rebuilds it by itself", "not rebuilt"},
 		{"-FF", "too few voters are left", "once a majority"},
 		{"VVB", "because of another build", "The leader rebuilds"},
 		{"111", "the data is at fault", "group rebuild"},
+		{"111", "mend the rows", "REINDEX"},
+		{"III", "a migration with REINDEX", "mend the rows"},
 		{"121", "'diarchy group rebuild g n1' builds the file anew", "no disk"},
 		{"1F2", "'diarchy group rebuild g n1' builds the file anew", "once a majority"},
 		{"1--", "until another replica has passed", "builds the file anew"},
@@ -30,6 +33,8 @@ func TestAdviceOnFaultyStatesCanComeTrue(t *testing.T) {
 				fallthrough
 			case letter == 'F':
 				d.Standings = append(d.Standings, service.Standing{Node: id, Differs: 5, Cause: service.StateDamaged})
+			case letter == 'I':
+				r.Status.States.Result.Finding = "row 7 missing from index by_price"
 			case found.Damaged:
 				r.Status.States.Result.Finding = "row " + string(letter)
 			}
