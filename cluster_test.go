@@ -262,7 +262,6 @@ func TestConfigErrorsSayWhatToDo(t *testing.T) {
 		"Config.Name is not set":                  func(c *diarchy.Config) { c.Name = "" },
 		"Config.Dir is not set":                   func(c *diarchy.Config) { c.Dir = "" },
 		"Config.Machines is empty":                func(c *diarchy.Config) { c.Machines = nil },
-		"Config.Engines[\"e\"] has no function":   func(c *diarchy.Config) { c.Engines = map[string]engine.Driver{"e": {}} },
 		"Config.Gossip = \"here\": expected":      func(c *diarchy.Config) { c.Gossip = "here" },
 		"is in use by another program":            func(c *diarchy.Config) { c.Gossip = taken.Addr().String() },
 		"Config.Peer: listen tcp":                 func(c *diarchy.Config) { c.Peer = taken.Addr().String() },

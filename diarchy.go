@@ -146,11 +146,6 @@ func (n *Node) open(ctx context.Context, conf *config.Config, fail func(error)) 
 	for _, w := range problems.Warnings() {
 		c.Logger.Warn(w.Message)
 	}
-	for _, name := range slices.Sorted(maps.Keys(c.Engines)) {
-		if c.Engines[name].New == nil {
-			problems.Add(config.Place{}, "Config.Engines[%q] has no function New: expected a driver such as raftengine.Driver()", name)
-		}
-	}
 	if len(c.Machines) == 0 {
 		problems.Add(config.Place{}, "Config.Machines is empty: expected the state machines that groups run, by name")
 	}
