@@ -37,8 +37,8 @@ type Unreachable struct {
 	Why   error
 	// inHole: the line goes on after the point.
 	inHole bool
-	// begins is set if the line begins after the point.
-	begins *service.LogPoint
+	// tooEarly: the line begins after the point.
+	tooEarly bool
 }
 
 func (e *Unreachable) Unwrap() error { return e.Why }
@@ -87,7 +87,7 @@ func (a Archive) Plan(ctx context.Context, group engine.UUID, until service.Unti
 			later := where(counted, func(l Line) bool {
 				return slices.ContainsFunc(ages[i+1:], func(a age) bool { return a.incarnation == l.Incarnation })
 			})
-			if superseded, err := p.isSuperseded(ctx, later, until, marks); err != nil {
+			if superseded, err := p.isSuperseded(ctx, later, until.Time); err != nil {
 				return nil, err
 			} else if superseded {
 				continue
@@ -113,20 +113,28 @@ func (a Archive) Plan(ctx context.Context, group engine.UUID, until service.Unti
 	return nil, failure
 }
 
-// isSuperseded reports whether the recovery of one of some later lines had happened by the plan's time.
-func (p *Plan) isSuperseded(ctx context.Context, later []Line, until service.Until, marks progress) (bool, error) {
+// isSuperseded reports whether the recovery of one of some later lines had happened by the plan's time. Any name may
+// tell that, also in a line that does not lead to the time.
+func (p *Plan) isSuperseded(ctx context.Context, later []Line, when int64) (bool, error) {
 	for _, l := range later {
-		var near []*service.LogPoint
-		other, err := l.plan(ctx, until, marks[l.name()])
-		if u, unreachable := errors.AsType[*Unreachable](err); unreachable {
-			near = append(near, u.Reach, u.begins)
-		} else if err != nil {
+		states, err := l.states(ctx)
+		if err != nil {
 			return false, err
-		} else {
-			near = append(near, &other.Least, &other.End)
 		}
-		if slices.ContainsFunc(near, func(at *service.LogPoint) bool { return at != nil && hasJumped(*at, p.End.Number, until.Time) }) {
-			return true, nil
+		var from engine.Position
+		for _, s := range states {
+			if hasJumped(s.LogPoint, p.End.Number, when) {
+				return true, nil
+			} else if s.Time <= when {
+				from = s.Position
+			}
+		}
+		for next, err := range l.pieces(ctx, from) {
+			if err != nil || hasJumped(next.LogPoint, p.End.Number, when) {
+				return err == nil, err
+			} else if next.Time > when {
+				break
+			}
 		}
 	}
 	return false, nil
@@ -150,7 +158,7 @@ func planAmong(ctx context.Context, lines []Line, until service.Until, marks pro
 			switch {
 			case err != nil && !unreachable:
 				return nil, err
-			case err == nil || u.begins == nil:
+			case err == nil || !u.tooEarly:
 				meant, plan, failure = append(meant, l), p, err
 			case len(meant) == 0:
 				failure = err
@@ -196,7 +204,7 @@ func (l Line) plan(ctx context.Context, until service.Until, m mark) (*Plan, err
 		return nil, &Unreachable{Why: errors.New("the continuous backup has no state of this group yet")}
 	}
 	first := states[0].LogPoint
-	err = &Unreachable{begins: &first, Why: fmt.Errorf("the continuous backup begins later, with the state after %s", first)}
+	err = &Unreachable{tooEarly: true, Why: fmt.Errorf("the continuous backup begins later, with the state after %s", first)}
 	for i, s := range slices.Backward(states) {
 		if !isPast(s.LogPoint, until) {
 			var p *Plan

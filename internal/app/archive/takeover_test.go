@@ -2,15 +2,22 @@ package archive_test
 
 import (
 	"context"
+	"crypto/sha256"
 	"errors"
 	"fmt"
+	"os"
+	"path/filepath"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/testkit/memstore"
+	"github.com/diarchy/diarchy/raftengine"
 )
 
 // An idleSite has only the system group, whose leader has not looked at the store lately.
@@ -83,6 +90,15 @@ func TestATimeAfterATakeOverIsOneOfTheNewSite(t *testing.T) {
 				l.state(12, jump(20)+2, at(28))
 				l.piece(14, jump(20)+4, at(58))
 			}, "[old old refused new new]"},
+			"its first piece is missing": {func(l *namedLine) {
+				l.state(8, base+8, at(8))
+				l.last = 12
+				l.piece(14, jump(20)+4, at(40))
+			}, "[old old refused refused refused]"},
+			"its first state is on its way": {func(l *namedLine) {
+				l.last = 8
+				l.piece(12, jump(20)+2, at(28))
+			}, "[old old refused refused refused]"},
 			"it was restored in second 37": {func(l *namedLine) {
 				l.state(8, base+8, at(8))
 				l.piece(12, jump(20)+2, at(28))
@@ -117,4 +133,45 @@ func TestATimeAfterATakeOverIsOneOfTheNewSite(t *testing.T) {
 			}
 		}
 	}
+}
+
+// A copy of the cluster stands for the old site, and a recovery of the catalogue for the take-over.
+func TestTheOldSiteTakesNoTokenOfTheNewOneAway(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, memstore.New(), testPace)
+		r.rest()
+		grant := func(r *rig, name string) {
+			token, rules := sha256.Sum256([]byte(name)), []service.AccessRule{{Right: "read", Groups: "g"}}
+			r.must(r.node().SetAccess(r.ctx, service.Grant{Name: name, Token: token[:], Rules: rules}))
+		}
+		for _, n := range r.nodes {
+			r.cluster.Stop(n.Member)
+			n.stop()
+		}
+		dir := t.TempDir()
+		r.must(os.CopyFS(dir, os.DirFS(r.cluster.Dir)))
+		peers := []engine.NodeID{"n1", "n2", "n3"}
+		for _, name := range peers {
+			r.must(framework.RecoverGroup(r.ctx, framework.RecoverConfig{
+				DataDir: filepath.Join(dir, string(name)), Group: service.SystemGroup, Peers: peers, AcceptLoss: true,
+				Engines: map[string]engine.Driver{"raft": raftengine.Driver()},
+			}))
+		}
+		old, next := openRig(t, r.store, testPace, r.cluster.Dir, nil), openRig(t, r.store, testPace, dir, nil)
+		next.rest()
+		grant(next, "new")
+		when := now()
+		grant(old, "lost")
+		next.rest()
+
+		fresh := newRig(t, memstore.New(), testPace)
+		fresh.rest()
+		moment := backup.Moment{Archive: next.archive(), Until: when}
+		out, err := backup.RestoreUntil(r.ctx, fresh.node(), moment, backup.RestoreOptions{TempDir: t.TempDir()})
+		r.must(err)
+		fresh.rest()
+		if grants, _ := fresh.node().AccessRules(); len(grants) != 1 || grants[0].Name != "new" {
+			t.Errorf("%+v, %+v", grants, out)
+		}
+	})
 }

@@ -241,8 +241,22 @@ func (m Moment) PlanOf(ctx context.Context, group string) (*archive.Plan, error)
 	if err != nil {
 		return nil, err
 	}
-	return m.Plan(ctx, g.ID, m.Until)
+	return m.planFor(ctx, g)
 }
+
+// planFor gets a group as the catalogue had it at the moment. That knows of a recovery even if the recovered group has
+// stored nothing, while its old replicas run on.
+func (m Moment) planFor(ctx context.Context, g service.GroupInfo) (*archive.Plan, error) {
+	plan, err := m.Plan(ctx, g.ID, m.Until)
+	if err == nil && m.Until.Time != 0 && precedes(plan.Incarnation, g.Incarnation) && !slices.Contains(m.Wanted, plan.Tag()) {
+		return nil, fmt.Errorf("the group had been recovered by then, and the continuous backup has that time only from its old replicas: "+
+			"see 'diarchy backup list', or take theirs with --line %s", plan.Tag())
+	}
+	return plan, err
+}
+
+// precedes reports whether fewer recoveries have led to one incarnation than to another.
+func precedes(incarnation, other uint32) bool { return incarnation < catalogue.LeastRival(other) }
 
 // Choose returns one of the archives in a store: the named cluster's, or else the only one with data. It returns false if there is none.
 func Choose(ctx context.Context, s archive.Store, cluster string) (_ archive.Archive, found bool, _ error) {

@@ -34,7 +34,8 @@ func (r removals) String() string {
 	return joinSaid(names, doubt)
 }
 
-// removedSince looks at the end of each line of the catalogue that may have followed the moment.
+// removedSince looks at the end of each line of the catalogue that may have followed the moment. The old site of a
+// take-over has not: it lacks the grants that the new one has added.
 func (p *past) removedSince(ctx context.Context) (r removals, _ error) {
 	if p.Until.Time == 0 || len(p.access) == 0 {
 		return r, nil
@@ -44,7 +45,7 @@ func (p *past) removedSince(ctx context.Context) (r removals, _ error) {
 		return r, err
 	}
 	for _, l := range lines {
-		if l.ID != p.plan.ID || l.IsLeft() && l.Tag() != p.plan.Tag() {
+		if l.ID != p.plan.ID || l.IsLeft() && l.Tag() != p.plan.Tag() || precedes(l.Incarnation, p.plan.Incarnation) {
 			continue
 		}
 		line := Moment{Archive: p.Archive}

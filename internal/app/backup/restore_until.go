@@ -174,7 +174,7 @@ func (r *rewinder) keeperFor(group string) func(programs.Bundle) error {
 
 // play fills the file with the backup of a group. The group's name is the one under which the nodes get its programs.
 func (r *rewinder) play(ctx context.Context, g service.GroupInfo) (plan *archive.Plan, info replica.BackupInfo, err error) {
-	if plan, err = r.past.Plan(ctx, g.ID, r.past.Until); err != nil {
+	if plan, err = r.past.planFor(ctx, g); err != nil {
 		return nil, info, err
 	}
 	var refused error // it matters only if the play needs that program: an upgrade to it may have been called off
