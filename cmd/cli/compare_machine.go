@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -45,14 +46,11 @@ func comparedMachine(ctx context.Context, text string, files []string, exe, home
 	case kind != "plugin" || path == "":
 		return m, usagef("--machine %q: expected %s, plugin:kv or plugin:PATH", text, strings.Join(builtinNames(), ", "))
 	}
-	program, err := programAt(ctx, path, filepath.Join(home, "built"))
-	if err == nil {
-		err = placeFiles(path, program, files)
-	}
+	spec, err := specAt(ctx, path, files, filepath.Join(home, "built"))
 	if err != nil {
 		return m, fmt.Errorf("--machine: %w", err)
 	}
-	spec, block, err := pinned(program, files)
+	block, err := pin(&spec)
 	if err != nil {
 		return m, fmt.Errorf("--machine: %w", err)
 	}
@@ -66,20 +64,20 @@ func comparedMachine(ctx context.Context, text string, files []string, exe, home
 	return m, nil
 }
 
-// pinned describes a program and its other files with their checksums, for this process and as a block for nodes.
-func pinned(program string, files []string) (spec plugins.Spec, block string, err error) {
-	spec = plugins.Spec{Name: pluginName(program), Path: program, Files: map[string]string{}}
-	if spec.SHA256, err = filehash.SHA256(program); err != nil {
-		return spec, "", err
+// pin gives a plugin the checksums of its program and its other files, and returns its block for the nodes.
+func pin(s *plugins.Spec) (block string, err error) {
+	if s.SHA256, err = filehash.SHA256(s.Path); err != nil {
+		return "", err
 	}
 	var sums []string
-	for _, name := range slices.Compact(slices.Sorted(slices.Values(files))) {
-		if spec.Files[name], err = filehash.SHA256(filepath.Join(filepath.Dir(program), name)); err != nil {
-			return spec, "", fmt.Errorf("--plugin-files: %w", err)
+	for _, name := range slices.Sorted(maps.Keys(s.Files)) {
+		if s.Files[name], err = filehash.SHA256(filepath.Join(filepath.Dir(s.Path), name)); err != nil {
+			return "", fmt.Errorf("--plugin-files: %w", err)
 		}
-		sums = append(sums, dev.Quote(name)+" = "+dev.Quote(spec.Files[name]))
+		sums = append(sums, dev.Quote(name)+" = "+dev.Quote(s.Files[name]))
 	}
-	return spec, dev.PluginBlock(spec.Name, program, spec.SHA256, sums), nil
+	s.AllowUnpinned = false
+	return dev.PluginBlock(s.Name, s.Path, s.SHA256, sums), nil
 }
 
 // quickVerify returns an error for a machine that is unfit to be replicated.

@@ -17,7 +17,7 @@ func TestComparedPluginHasItsFiles(t *testing.T) {
 	if err := os.Chmod(program, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	c := start(t, []string{"TMPDIR=" + tempHere(t)}, "compare", "--machine", "plugin:"+program, "--plugin-files", "serve.sh",
+	c := start(t, []string{"TMPDIR=" + tempHere(t)}, "compare", "--machine", "plugin:"+program, "--plugin-files", "serve.sh,./serve.sh",
 		"--engines", "vsr", "--nodes", "1", "--rate", "50", "--repeat", "1", "--duration", "200ms")
 	if code := c.wait(t); code != 0 {
 		t.Errorf("exit code %d:\n%s", code, c.output())

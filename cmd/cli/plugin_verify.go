@@ -177,15 +177,22 @@ func (f *pluginFlags) spec(ctx context.Context, path string, args []string, dir 
 		s.Args, s.Env = args, f.env
 		return s, err
 	}
+	s, err := specAt(ctx, path, f.files, dir, goFlags...)
+	s.Args, s.Env = args, f.env
+	return s, err
+}
+
+// specAt describes the program or project at path with the files of --plugin-files, and without checksums.
+func specAt(ctx context.Context, path string, files []string, dir string, goFlags ...string) (plugins.Spec, error) {
 	program, err := programAt(ctx, path, dir, goFlags...)
 	if err == nil {
-		err = placeFiles(path, program, f.files)
+		err = placeFiles(path, program, files)
 	}
-	files := map[string]string{}
-	for _, name := range f.files {
-		files[name] = ""
+	s := plugins.Spec{Name: pluginName(program), Path: program, Files: map[string]string{}, AllowUnpinned: true}
+	for _, name := range files {
+		s.Files[filepath.Clean(name)] = ""
 	}
-	return plugins.Spec{Name: pluginName(program), Path: program, Files: files, Args: args, Env: f.env, AllowUnpinned: true}, err
+	return s, err
 }
 
 // placeFiles copies the files of --plugin-files from a project to the program that was built from it.
