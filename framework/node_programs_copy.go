@@ -4,10 +4,12 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"slices"
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -73,7 +75,7 @@ func (n *Node) createFrom(ctx context.Context, given service.GroupSpec, by, sour
 		return g.GroupInfo, checkRepeat(g.GroupSpec, given, from.GroupSpec)
 	}
 	spec := inherit(given, from.GroupSpec)
-	if err := n.CheckSpec(spec); err != nil {
+	if err := cmp.Or(n.CheckSpec(spec), n.checkNodesRun(v, spec)); err != nil {
 		return info, err
 	}
 	if service.IsDeployed(spec.Machine) {
@@ -86,6 +88,17 @@ func (n *Node) createFrom(ctx context.Context, given service.GroupSpec, by, sour
 		return g.GroupInfo, checkRepeat(g.GroupSpec, given, from.GroupSpec)
 	}
 	return info, err
+}
+
+// checkNodesRun returns an error that a back end retries, if a new group only lacks nodes that are down.
+func (n *Node) checkNodesRun(v *view.View, spec service.GroupSpec) error {
+	able := slices.DeleteFunc(slices.Clone(v.State.Nodes), func(c catalogue.Node) bool { return !c.MayVote() })
+	live := len(n.gossip.Roster(v).VoteCandidates())
+	if len(spec.Nodes) > 0 || live >= spec.Replicas || len(able) < spec.Replicas {
+		return nil
+	}
+	return engine.ErrNoQuorum.Because("group %q was not created: it needs %d nodes, and only %d of %d run; retry when the others are back",
+		spec.Name, spec.Replicas, live, len(able))
 }
 
 // notCreated is for a failed copy. The program may be listed all the same, but there is no group.

@@ -171,3 +171,14 @@ func TestCopyOfADamagedProgramIsWhole(t *testing.T) {
 		r.propose(r.nodes[0], "tenant", "hello")
 	})
 }
+
+func TestGroupFromAnotherCanBeRetriedWhileANodeIsDown(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		r.deploy("first")
+		r.miss(r.nodes[2])
+		_, err := r.createFrom(r.nodes[0], GroupSpec{Name: "tenant"}, "notes")
+		r.expectError(err, engine.ErrNoQuorum, "only 2 of 3 run")
+		_, err = r.createFrom(r.nodes[0], GroupSpec{Name: "tenant", Replicas: 5}, "notes")
+		r.expectError(err, engine.ErrInvalid, "needs 5 nodes")
+	})
+}

@@ -99,6 +99,8 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 	switched.SetEngineSettings(to)
 	for _, r := range s.Replicas {
 		switch unable := room.CannotRun(v.State, r.Node, nodes[r.Node].Info, switched); {
+		case !r.Reachable && nodes[r.Node].Reached:
+			add("node %s has not started its replica yet: retry in a moment", r.Name)
 		case !r.Reachable || r.Err != "":
 			add("the replica on %s does not run, and every member must take part: start it, or replace it", r.Name)
 		case r.Machine.State != "running" && r.Machine.State != "slow":

@@ -322,6 +322,19 @@ func TestDryRunNamesTheObstacles(t *testing.T) {
 	})
 }
 
+func TestASwitchRightAfterTheCreationIsToldToWait(t *testing.T) {
+	switching(t, plainKV, func(t *testing.T, r *switchRig) {
+		for name, n := range r.nodes {
+			_, err := n.Node.CreateGroup(t.Context(), service.GroupSpec{Name: name, Engine: "raft", Replicas: 3})
+			r.must(err)
+			rep, err := n.Node.SwitchEngine(t.Context(), name, service.SwitchRequest{Engine: "vsr", DryRun: true})
+			if err != nil || strings.Contains(strings.Join(rep.Obstacles, "\n"), "replace it") {
+				t.Errorf("through %s: %q, %v", name, rep.Obstacles, err)
+			}
+		}
+	})
+}
+
 func TestReplicaThatLostItsEraDoesNotVote(t *testing.T) {
 	switching(t, plainKV, func(t *testing.T, r *switchRig) {
 		r.switchTo(service.SwitchRequest{Engine: "vsr"})
