@@ -18,18 +18,24 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// This file has the node's two doors for the trial of scheduled backups, which internal/app/backup takes.
+// This file has the node's doors for the scheduled backups, which internal/app/backup takes.
 
 // TryBackup loads an archive of a group on a spare machine, on a node that has a replica of the group and the room for a
-// second state. No group changes. The text says why the archive cannot be loaded, and is empty if it was. An error
+// second state. No group changes. The text says why the archive has failed, and is empty if it was loaded. An error
 // means that no node has tried it.
 //
-// A failure may be one node's, so the archive counts as loaded if any of them loads it.
+// A failure may be one node's, so the archive counts as loaded if any of them loads it. While a check has put the group's
+// state in doubt, every archive fails: wrong rows load like any others, and would push the last sound backups out.
 func (n *Node) TryBackup(ctx context.Context, group engine.UUID, archive io.ReaderAt, size int64) (failure string, _ error) {
 	v := n.views.Get()
 	g := v.ByID[group]
 	if g == nil || g.System {
 		return "", engine.ErrNoSuchGroup.Because("the group has no machine to try its backup on")
+	}
+	for _, p := range n.survey.statusOf(ctx, &g.GroupInfo).Health.Problems {
+		if p.Name == "file-damaged" || p.Name == "states-differ" {
+			return "its state may be wrong, because the group has had the problem " + p.Name, nil
+		}
 	}
 	nodes := slices.Clone(g.Placed)
 	if i := slices.Index(nodes, n.cfg.ID); i > 0 { // the archive need not travel
@@ -113,3 +119,6 @@ func (n *Node) ReportUnloadable(groups []service.UnloadableBackup) {
 
 // ReportBackupFailures sets [service.NodeInfo].BackupFailures, which the cluster's health shows as a problem.
 func (n *Node) ReportBackupFailures(inARow int) { n.survey.backupFailures.Store(int64(inARow)) }
+
+// ReportBackupSchedule sets [service.NodeInfo].HasBackups. It is a problem if only some nodes have a schedule.
+func (n *Node) ReportBackupSchedule(has bool) { n.survey.hasBackups.Store(has) }

@@ -16,6 +16,7 @@ import (
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/planted"
 )
 
 // spareNotes lets a test decide what a restore does.
@@ -117,6 +118,30 @@ func TestABackupIsTriedOnASpareMachine(t *testing.T) {
 			r.must(err)
 			if slices.ContainsFunc(h.Problems, func(p service.Problem) bool { return p.Name == "backups-fail" }) != isProblem {
 				t.Errorf("after %d failures, the problems are %+v", inARow, h.Problems)
+			}
+		}
+	})
+}
+
+func TestNoBackupOfADamagedFilePassesItsTrial(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) {
+			c.Machines = func(group, _ string) (fsm.Factory, error) {
+				return func(context.Context) (fsm.Machine, error) { return planted.New(group), nil }, nil
+			}
+		}
+		n := r.form(1)[0]
+		for group, fails := range map[string]bool{planted.SoundFile: false, planted.DamagedFile: true} {
+			info := r.create(n, group, 1)
+			r.propose(n, group, "a")
+			time.Sleep(2 * time.Minute) // the file is checked
+			var archive bytes.Buffer
+			_, err := n.Backup(r.ctx(time.Minute), group, &archive)
+			r.must(err)
+			failure, err := n.TryBackup(r.ctx(time.Minute), info.ID, bytes.NewReader(archive.Bytes()), int64(archive.Len()))
+			if err != nil || (failure != "") != fails || fails && !strings.Contains(failure, "file-damaged") {
+				t.Errorf("%s: %q, %v", group, failure, err)
 			}
 		}
 	})

@@ -28,6 +28,7 @@ type survey struct {
 
 	unloadable     atomic.Pointer[[]service.UnloadableBackup] // never modified
 	backupFailures atomic.Int64
+	hasBackups     atomic.Bool
 }
 
 // self describes this node.
@@ -45,7 +46,7 @@ func (sv *survey) self() service.NodeInfo {
 		info.DyingLinks = s.DyingLinks()
 	}
 	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
-	info.BackupFailures = int(sv.backupFailures.Load())
+	info.HasBackups, info.BackupFailures = sv.hasBackups.Load(), int(sv.backupFailures.Load())
 	if groups := sv.unloadable.Load(); groups != nil {
 		info.Unloadable = *groups
 	}

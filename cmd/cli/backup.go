@@ -302,7 +302,7 @@ func backupInspectCommand(stdio) *cobra.Command {
 			} else if problem == "" && r.NoProgram != "" {
 				problem = "without its program: " + r.NoProgram
 			} else if problem == "" && r.Unloadable != "" {
-				problem = "cannot be loaded: " + r.Unloadable
+				problem = "has failed its trial: " + r.Unloadable
 			} else if r.NotTried != "" {
 				problem = "not tried: " + r.NotTried
 			}

@@ -23,9 +23,9 @@ func TestBackupThatIsMarkedUnloadableIsNotTakenSilently(t *testing.T) {
 	first, good := put(1, ".unloadable", "{"), put(2, ".loaded", "{}")
 	put(3, ".unloadable", failed)
 	newest := put(4, ".unloadable", failed)
-	warning := newest + " is marked as unloadable: a spare machine has failed to load orders. " +
-		"If that fails again, restore it with --group from the newest backup without that mark: " + good
-	for place, want := range map[string]string{dir: warning, newest: warning, first: "a group. No earlier backup", good: ""} {
+	warning := newest + " is marked as unloadable: orders has failed its trial. " +
+		"Restore that with --group from the newest backup without that mark: " + good
+	for place, want := range map[string]string{dir: warning, newest: warning, first: "a group has failed its trial. No earlier", good: ""} {
 		out, _ := diarchy(t, "backup", "restore", place, "--addr", closedPort(t), "--timeout", "10ms")
 		if !strings.Contains(out, want) || strings.Contains(out, "warning:") != (want != "") {
 			t.Errorf("%s: %s", place, out)

@@ -302,7 +302,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The backup of group {{ $labels.group }} cannot be loaded'
-          description: 'A spare machine has failed to load the scheduled backup. No backup is deleted until a new one is loaded.'
+          description: 'The scheduled backup has failed to load, or its state is in doubt. No backup is deleted until a new one is loaded.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-backup-cannot-be-loaded
       - alert: DiarchyArchiveLags
         expr: 'max by (job, group) (diarchy_archive_lag_seconds) > 60'

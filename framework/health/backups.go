@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 const backupUnloadable = "backup-unloadable"
@@ -26,9 +27,32 @@ func backupProblems(s *catalogue.State, a *Answer) (found []service.Problem) {
 		}
 		found = append(found, service.Problem{
 			Name: backupUnloadable, Severity: service.Warning, Groups: []string{u.Group}, Command: "diarchy backup list -c node.hcl",
-			Text: fmt.Sprintf("the scheduled backup cannot be loaded, and no backup is deleted until a new one can: %s",
+			Text: fmt.Sprintf("the scheduled backup has failed its trial, and no backup is deleted until a new one passes: %s",
 				cmp.Or(u.Why, "'diarchy backup inspect' says why")),
 		})
 	}
 	return found
+}
+
+// unscheduledProblems names the nodes that may come to lead the system group, and would then take no backups. It does not wait
+// for that: after a take-over, no node that answers could tell that backups are wanted.
+func unscheduledProblems(s *catalogue.State, sv Survey) []service.Problem {
+	var lacking []string
+	wanted := false
+	for _, n := range s.Nodes {
+		info := sv[n.ID].Info
+		wanted = wanted || info.HasBackups
+		isSystem := func(g catalogue.Group) bool { return g.System && slices.Contains(g.Placed, n.ID) }
+		if !info.HasBackups && info.Level >= level.Sites && slices.ContainsFunc(s.Groups, isSystem) { // earlier releases do not tell
+			lacking = append(lacking, n.Name)
+		}
+	}
+	if !wanted || len(lacking) == 0 {
+		return nil
+	}
+	slices.Sort(lacking)
+	return []service.Problem{{
+		Name: "backups-unscheduled", Severity: service.Warning, Command: "diarchy backup list -c node.hcl",
+		Text: fmt.Sprintf("no backup is taken while %s leads the group system: give all nodes the same backup block", series(lacking, "or")),
+	}}
 }

@@ -62,7 +62,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		nodes[n.ID] = &service.NodeHealth{
 			ID: n.ID, Name: n.Name, Zone: n.Zone, Version: cmp.Or(a.Info.Version, n.Version), Reachable: a.Reached, Draining: n.Draining, NeededBy: []string{},
 		}
-		problems = append(problems, nodeProblems(n, &a)...)
+		problems = append(problems, nodeProblems(s, n, &a)...)
 		problems = append(problems, backupProblems(s, &a)...)
 		problems = append(problems, networkProblems(s, n, sv)...)
 		if !a.Reached {
@@ -101,7 +101,7 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		out.Zones, problems = zonesOf(s, out.Nodes, out.Groups), append(problems, nodesWithoutZone(s)...)
 	}
 	out.Standby, out.LeaderZones = standbySummary(s, out.Groups), s.LeaderZones
-	out.Problems = merge(slices.Concat(lostProblems(s, sv, out.Groups), problems, outProblems(s)))
+	out.Problems = merge(slices.Concat(lostProblems(s, sv, out.Groups), problems, unscheduledProblems(s, sv), outProblems(s)))
 	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note
 	return out
 }
@@ -122,7 +122,7 @@ func summary(s *catalogue.State, gs *service.GroupStatus) service.GroupSummary {
 }
 
 // nodeProblems have the same names as those that they cause in groups, so that merge lists them once.
-func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
+func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []service.Problem) {
 	add := func(name, format string, args ...any) {
 		text := "node " + n.Name + " " + fmt.Sprintf(format, args...)
 		found = append(found, service.Problem{Name: name, Severity: service.Warning, Node: n.Name, Text: text, Command: "diarchy members"})
@@ -140,7 +140,8 @@ func nodeProblems(n *catalogue.Node, a *Answer) (found []service.Problem) {
 	for _, r := range a.Info.Short {
 		if a.Reached {
 			found = append(found, service.Problem{
-				Name: "short-of-" + string(r.Resource), Severity: service.Warning, Node: n.Name, Text: DescribeShortage(n.Name, r), Command: "diarchy kv delete --help",
+				Name: "short-of-" + string(r.Resource), Severity: service.Warning, Node: n.Name, Text: DescribeShortage(n.Name, r),
+				Command: roomCommand(s, n.Name),
 			})
 		}
 	}

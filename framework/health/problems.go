@@ -265,9 +265,21 @@ func (e *examination) checkRoom(shortage string) {
 	p := e.add(service.Critical, "no-room", "", "the group takes only commands that free room, because %s", shortage)
 	head, _, _ := strings.Cut(strings.TrimPrefix(shortage, "node "), ":")
 	if node, resource, ok := strings.Cut(head, " is short of "); ok {
-		p.Node, p.Command = node, "diarchy kv delete --help"
+		p.Node, p.Command = node, roomCommand(e.state, node)
 		p.Covers = []service.Symptom{{Name: "short-of-" + resource, Severity: service.Warning, Node: node}}
 	}
+}
+
+// roomCommand helps a node that is short. Only the key-value machine has a command that deletes data.
+func roomCommand(s *catalogue.State, node string) string {
+	isNode := func(id engine.NodeID) bool { return s.NameOf(id) == node }
+	isKV := func(g catalogue.Group) bool {
+		return g.Machine == "builtin:kv" && slices.ContainsFunc(g.Placed, isNode)
+	}
+	if slices.ContainsFunc(s.Groups, isKV) {
+		return "diarchy kv delete --help"
+	}
+	return "diarchy group list"
 }
 
 func (e *examination) checkVoters() {

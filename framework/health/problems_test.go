@@ -299,3 +299,18 @@ func TestRiskSaysWhetherTheMajorityIsGone(t *testing.T) {
 		}
 	}
 }
+
+func TestKeysAreToBeDeletedOnlyOnANodeThatHasSome(t *testing.T) {
+	for _, c := range []struct {
+		machine string
+		node    int
+		hasKeys bool
+	}{{"builtin:kv", 0, true}, {"builtin:kv", 4, false}, {"plugin:shop", 0, false}} {
+		s := state(3)
+		s.Groups[0].Machine = c.machine
+		a := Answer{Reached: true, Info: service.NodeInfo{Short: []service.Room{{Resource: "disk", Size: 1}}}}
+		if p := nodeProblems(s, &s.Nodes[c.node], &a)[0]; strings.Contains(p.Command, "kv delete") != c.hasKeys {
+			t.Errorf("%+v: %+v", c, p)
+		}
+	}
+}

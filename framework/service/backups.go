@@ -2,7 +2,7 @@ package service
 
 import "github.com/diarchy/diarchy/framework/engine"
 
-// An UnloadableBackup is a group whose machine could not load its scheduled backup, and has loaded none since.
+// An UnloadableBackup is a group whose scheduled backup has failed its trial, and has passed none since.
 type UnloadableBackup struct {
 	ID    engine.UUID `json:"id"`
 	Group string      `json:"group"`

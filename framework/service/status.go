@@ -315,6 +315,8 @@ type NodeInfo struct {
 	// StandsAside is true if its followers close their machines in a shortage of memory. Those of earlier
 	// releases do not, nor those of a node without a data directory.
 	StandsAside bool `json:"stands_aside,omitempty"`
+	// HasBackups is true if the node has a schedule for backups. Releases below feature level 6 do not report it.
+	HasBackups bool `json:"has_backups,omitempty"`
 	// Unloadable is set on the node that takes the scheduled backups.
 	Unloadable []UnloadableBackup `json:"unloadable,omitempty"`
 	// BackupFailures is how many of that node's attempts in a row have failed.

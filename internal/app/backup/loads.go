@@ -207,11 +207,11 @@ func WarnOfMark(ctx context.Context, location string, o S3Options) string {
 	for _, u := range failed {
 		names = append(names, u.Group)
 	}
-	text := fmt.Sprintf("%s is marked as unloadable: a spare machine has failed to load %s. ",
+	text := fmt.Sprintf("%s is marked as unloadable: %s has failed its trial. ",
 		location, cmp.Or(strings.Join(names, ", "), "a group"))
 	earlier := slices.DeleteFunc(OfCluster(files[:i], files[i].Cluster), func(f File) bool { return f.Load == Unloadable })
 	if f, ok := Newest(earlier); ok {
-		return text + "If that fails again, restore it with --group from the newest backup without that mark: " + s.Location(f.Name)
+		return text + "Restore that with --group from the newest backup without that mark: " + s.Location(f.Name)
 	}
 	return text + "No earlier backup there is complete and without that mark"
 }

@@ -137,3 +137,20 @@ func TestAllGroupsCountAsFailedIfTheMarkIsDamaged(t *testing.T) {
 		t.Errorf("got %v", got)
 	}
 }
+
+func TestAGroupThatHasFailedIsRestoredOnlyByName(t *testing.T) {
+	old, c := newCluster("a", "b"), newCluster()
+	var file bytes.Buffer
+	mustSave(t, old, &file, SaveOptions{Try: func(_ context.Context, id engine.UUID, _ io.ReaderAt, _ int64) (string, error) {
+		return map[engine.UUID]string{old.groups["b"].ID: "a bad row"}[id], nil
+	}})
+	for _, step := range []struct {
+		only []string
+		want string
+	}{{nil, "system restored, a restored, b failed"}, {[]string{"b"}, "b restored"}, {nil, "system restored, a kept, b kept"}} {
+		out, err := Restore(t.Context(), c, bytes.NewReader(file.Bytes()), RestoreOptions{Only: step.only, TempDir: t.TempDir()})
+		if results(out) != step.want || err != nil {
+			t.Errorf("got %s, %v; want %s", results(out), err, step.want)
+		}
+	}
+}

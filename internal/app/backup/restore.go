@@ -78,6 +78,7 @@ type restorer struct {
 	began time.Time
 	// These are the backup's.
 	groups   []service.GroupInfo
+	saved    []GroupResult
 	programs savedPrograms
 }
 
@@ -102,7 +103,7 @@ func (r *restorer) run(ctx context.Context, file io.ReadSeeker, f func(context.C
 	if err != nil {
 		return nil, err
 	}
-	r.began, r.groups = time.Now(), summary.Contents.Groups
+	r.began, r.groups, r.saved = time.Now(), summary.Contents.Groups, summary.Saved
 	_, err = read(func(g service.GroupInfo, archive io.Reader) error {
 		if !r.chosen(g.Name) || ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -198,6 +199,9 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	if number > 0 && !replace {
 		return hasData(g.Name, number)
 	}
+	if err := r.checkTrial(g.Name); err != nil {
+		return failed(g.Name, err)
+	}
 	// The configuration of a new cluster may have created the group without the quota that it got later.
 	// A group with data keeps its quota.
 	if number == 0 && g.Quota != 0 && g.Quota != have.Quota {
@@ -233,6 +237,16 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 		return failed(g.Name, err)
 	}
 	return out
+}
+
+// checkTrial refuses a group that has failed its trial, unless it was asked for by name. Its state may load, and be wrong.
+func (r *restorer) checkTrial(group string) error {
+	i := slices.IndexFunc(r.saved, func(g GroupResult) bool { return g.Name == group && g.Unloadable != "" })
+	if i < 0 || len(r.Only) > 0 {
+		return nil
+	}
+	return fmt.Errorf("it has failed its trial in this backup: %s. Restore it with --group %s, from an earlier backup or from this one",
+		r.saved[i].Unloadable, group)
 }
 
 func (r *restorer) upgrade(ctx context.Context, to service.GroupSpec) error {

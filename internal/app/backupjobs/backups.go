@@ -91,6 +91,7 @@ func (b *Jobs) Set(c config.Backup) error {
 	if s == nil || !c.Continuous || c.To != b.conf.To && !backup.IsS3(b.conf.To) { // calls to the former directory may hang for ever
 		b.stop(&b.archive)
 	}
+	b.node.ReportBackupSchedule(s != nil)
 	if b.conf = c; s == nil {
 		return nil
 	}
