@@ -29,7 +29,7 @@ type peer struct {
 	match       uint64
 	knownCommit uint64 // the commit index that the follower has confirmed; 0 if the follower may have restarted since
 	contact     time.Time
-	deadConn    time.Time // when a connection to the peer was last given up as dead (reach.go)
+	deadConn    time.Time // when a connection to the peer was last given up as dead or stuck (reach.go)
 
 	silent bool   // the peer did not answer the last heartbeat
 	run    uint64 // identifies the run of raft that answered the last heartbeat; a restart changes it

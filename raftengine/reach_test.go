@@ -51,6 +51,15 @@ func (n *node) wantToStay(term engine.Term) {
 	}
 }
 
+func (n *node) dropConns() {
+	layer := n.E.trans.layer
+	layer.mu.Lock()
+	defer layer.mu.Unlock()
+	for conn := range layer.conns {
+		_ = conn.Conn.Close()
+	}
+}
+
 func TestForgottenConnectionsCostNoLeader(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.settled()
@@ -88,6 +97,26 @@ func TestLeaderWhoseEntriesReachNobodyGivesWay(t *testing.T) {
 			c.Until("the warning ends", func() bool { return l.E.Status().Warning == "" })
 		})
 	}
+}
+
+// After some dead connections the audit is so patient that raft's timeout comes before its next verdict.
+func TestLeaderGivesWayAfterEarlierDeadConnections(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l, hole := c.settled(), memnet.Quality{MTU: 1400}
+		for _, f := range c.Others(l) {
+			undo := c.harm(l, []*node{f}, hole)
+			at := l.Write(longCommand)
+			time.Sleep(15 * time.Second)
+			undo()
+			f.Host.UntilThrough(at)
+		}
+		c.harm(l, c.Others(l), hole)
+		l.dropConns() // as at the beginning of a term: a pipeline has a later timeout
+		l.Send(longCommand)
+		if time.Sleep(20 * time.Second); leaderNow(c.Others(l)) == nil {
+			t.Errorf("no other replica leads:\n%s", c.Describe())
+		}
+	})
 }
 
 func TestLeaderStaysIfGivingWayWouldNotHelp(t *testing.T) {
@@ -156,12 +185,7 @@ func TestLeaderGivesWayIfItsDialsGetNoAnswer(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.settled()
 		c.harm(l, c.Others(l), memnet.Quality{MTU: 45})
-		layer := l.E.trans.layer
-		layer.mu.Lock()
-		for conn := range layer.conns {
-			_ = conn.Conn.Close()
-		}
-		layer.mu.Unlock()
+		l.dropConns()
 		l.Send(longCommand)
 		time.Sleep(20 * time.Second)
 		if leaderNow(c.Others(l)) == nil || l.E.reach.silences.Load() != 1 {

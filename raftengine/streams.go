@@ -26,8 +26,8 @@ type streamLayer struct {
 	cancel   context.CancelFunc
 	// awaitStorage blocks incoming requests while this replica's storage hangs.
 	awaitStorage func() error
-	// onDead is called when raft closes a connection that it had dialed, and that the nodes have given up as dead.
-	// It is also called when a dial gets no answer.
+	// onDead is called when raft closes a connection that it had dialed, and that is stuck. The nodes may not have given it up
+	// yet: after earlier dead connections, their audit is more patient than raft's timeout. It is also called when a dial gets no answer.
 	onDead func(raft.ServerID)
 	// latest has the *layerConn on which raft has last sent a request, for each raft.ServerID. It has an
 	// unansweredDial instead if there has been one since.
@@ -96,7 +96,6 @@ func isUnanswered(err error) bool {
 // auditedConn is a connection whose node compares the bytes sent with those that have arrived (package streamnet).
 type auditedConn interface {
 	IsStuck() bool
-	IsDead() bool
 }
 
 // isStuck reports whether a replica waits in vain for the bytes of the last request to it, or no connection to it opens.
@@ -199,7 +198,7 @@ func (c *layerConn) Close() error {
 	c.layer.mu.Lock()
 	delete(c.layer.conns, c)
 	c.layer.mu.Unlock()
-	if audited, ok := c.Conn.(auditedConn); ok && c.to != "" && audited.IsDead() {
+	if audited, ok := c.Conn.(auditedConn); ok && c.to != "" && audited.IsStuck() {
 		c.layer.onDead(c.to)
 	}
 	return c.Conn.Close()
