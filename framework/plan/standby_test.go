@@ -92,6 +92,10 @@ func TestTheFateOfAGroupInATakeOver(t *testing.T) {
 		{"v..lll", nil, service.ToRecover, "f"},
 		{"vvlvll", nil, service.ToRecover, "def"},
 		{"vllvvl", nil, service.GoesOn, "de"},
+		{"l...v.", nil, service.GoesOn, "e"},
+		{"l...v.", func(_ *catalogue.Group, r *health.Report) { // a promotion that the catalogue lacks
+			r.Membership.Members = []engine.Member{{ID: "a", Suffrage: engine.Voter}, {ID: "e", Suffrage: engine.Voter}}
+		}, service.ToRecover, "e"},
 		{"vvv...", nil, service.LeftNoLearner, ""},
 		{"vvvlll", func(_ *catalogue.Group, r *health.Report) { r.Status.Err = "damaged" }, service.ToRecover, "df"},
 		{"vvvlll", func(_ *catalogue.Group, r *health.Report) { r.Incarnation++ }, service.ToRecover, "df"},

@@ -76,11 +76,15 @@ func FateOf(s *catalogue.State, g *catalogue.Group, own []engine.NodeID, reports
 		return !member || m.Suffrage != engine.Voter
 	})
 	isSwitching := func(id engine.NodeID) bool { return reports[id].SwitchFor > 0 || reports[id].Status.Era.ID != g.Era.ID }
+	isLost := func(id engine.NodeID) bool { return !slices.Contains(own, id) }
+	// The catalogue hears of a promotion only after the group.
+	hasLostVoter := slices.ContainsFunc(g.Voters(), isLost) ||
+		slices.ContainsFunc(newest.Members, func(m engine.Member) bool { return m.Suffrage == engine.Voter && isLost(m.ID) })
 	nodes := []engine.NodeID(nil)
 	switch {
 	case g.Survivors != nil:
 		f.Survivors, nodes = g.Survivors, g.Survivors
-	case !slices.ContainsFunc(g.Voters(), func(id engine.NodeID) bool { return !slices.Contains(own, id) }):
+	case !hasLostVoter:
 		f.Outcome, nodes = service.GoesOn, g.Voters() // the lost side has taken nothing from it
 	case 2*len(voters) > newest.Voters():
 		f.Outcome, nodes = service.GoesOn, voters
