@@ -53,6 +53,7 @@ func Next(own *service.DigestReport, members []Member, number uint64) *Compariso
 		}
 	}
 	c.choosePoint(own, members)
+	c.withholdLoneVote(own)
 	if c.Number == 0 && own.Right != 0 {
 		c.addLateDigests(own, members)
 	}
@@ -80,12 +81,37 @@ func (c *Comparison) choosePoint(own *service.DigestReport, members []Member) {
 	}
 }
 
+// withholdLoneVote turns a difference into a dispute if the majority is a single replica, such as a group's only voter: the
+// fault may be its own. It does so by leaving the entry without voters, which every release executes alike.
+func (c *Comparison) withholdLoneVote(own *service.DigestReport) {
+	d := State{DigestReport: *own}
+	right, decided, differ := d.majority(c)
+	holders := 0
+	for _, m := range c.members {
+		if m.word == digestKnown && m.digest == right && !d.ignores(m.node, c.Number) {
+			holders++
+		}
+	}
+	if decided && differ && holders == 1 {
+		for i := range c.members {
+			c.members[i].voter = false
+		}
+	}
+}
+
 // addLateDigests adds the digests of replicas that had not reported when the last point
 // was compared. It does not wait for the next point, because an idle group may reach no
-// further point for a long time.
+// further point for a long time. But a digest that differs from a single replica's does wait, because it could only lose.
 func (c *Comparison) addLateDigests(own *service.DigestReport, members []Member) {
+	holders := 0
+	for _, s := range own.Standings {
+		if s.Agreed == own.Judged {
+			holders++
+		}
+	}
 	for _, m := range members {
-		if s, d := own.Standing(m.Node), m.digestAt(own.Judged); s != nil && s.Late() && d.word == digestKnown {
+		s, d := own.Standing(m.Node), m.digestAt(own.Judged)
+		if s != nil && s.Late() && d.word == digestKnown && (d.digest == own.Right || holders > 1) {
 			c.Number, c.members = own.Judged, append(c.members, d)
 		}
 	}
