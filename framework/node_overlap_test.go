@@ -36,7 +36,9 @@ type hookedGroup struct {
 	followers []*rigNode
 	disks     map[string]*engine.DiskFaults // by the nodes' names
 
-	refusesSnapshots atomic.Bool // only those that are for no upgrade
+	refusesSnapshots atomic.Bool  // only those that are for no upgrade
+	isChecked        atomic.Bool  // machines that start from now on have their states compared
+	rotsOn           atomic.Value // the name of a node on which each command spoils the first note
 
 	mu   sync.Mutex
 	hook func(context.Context, hookedCall) error
@@ -122,9 +124,20 @@ type hookedNotes struct {
 	node, machine string
 }
 
+func (m *hookedNotes) Open(ctx context.Context) (fsm.Opened, error) {
+	o, err := m.notes.Open(ctx)
+	o.Capabilities.CanonicalSnapshots = m.group.isChecked.Load()
+	return o, err
+}
+
 func (m *hookedNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
 	if err := m.group.call(ctx, hookedCall{m.node, m.machine, "apply", b.Entries[0].Index, len(b.Entries)}); err != nil {
 		return err
+	}
+	if m.group.rotsOn.Load() == m.node {
+		m.mu.Lock()
+		m.kept[0] = []byte("rotten")
+		m.mu.Unlock()
 	}
 	return m.notes.Apply(ctx, b, results)
 }

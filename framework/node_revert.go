@@ -8,6 +8,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -46,6 +47,7 @@ func (s *peerService) Revert(ctx context.Context, q *peerpb.RevertRequest) (*pee
 }
 
 // revert runs on the leader. It takes the kept state from the first member that has a whole one, beginning with its own.
+// Those come last with which a check has found fault. They are not left out, because the upgrade may be what makes all differ.
 func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *replica.Group, dry bool) (service.RevertReport, error) {
 	var none service.RevertReport
 	s := g.EngineStatus()
@@ -60,9 +62,11 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 		return none, engine.ErrConflict.Because("group %q has never been upgraded, so there is nothing to revert", info.Name)
 	}
 	rest := slices.DeleteFunc(memberIDs(s.Membership), func(id engine.NodeID) bool { return id == co.cfg.ID })
+	sources := append([]engine.NodeID{co.cfg.ID}, rest...)
+	donor.SoundFirst(sources, g.Status().Digests)
 	var reasons []string
 	nodesWith := map[string][]string{} // by reason
-	for _, node := range append([]engine.NodeID{co.cfg.ID}, rest...) {
+	for _, node := range sources {
 		kept := keptOn{co, g, info.ID, node, m.UpgradedAt}
 		var r replica.Revert
 		var hash [32]byte

@@ -81,6 +81,26 @@ func TestRevertTakesAnotherMembersFile(t *testing.T) {
 	}
 }
 
+func TestRevertPassesOverALeaderWhoseStateDiffers(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		ctx := g.ctx(time.Hour)
+		for _, n := range g.followers { // so no majority quarantines the leader
+			g.eventually(n.name+" is a learner", func() bool {
+				return g.leader.ChangeMembership(ctx, "notes", ChangeRequest{Op: Demote, Node: n.name}) == nil
+			})
+		}
+		g.rotsOn.Store(g.leader.name)
+		g.propose(g.leader, "notes", "too")
+		g.rotsOn.Store("")
+		g.isChecked.Store(true)
+		g.upgraded()
+		g.eventually("the states differ", func() bool { return g.status(g.leader).Digests.States.Standing(g.leader.id).Differs })
+		_, err := g.revert(false)
+		g.must(err)
+		g.allRun("builtin:notes", "saved too")
+	})
+}
+
 func TestRevertThatAMemberCannotLoadChangesNothing(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		g.upgraded()

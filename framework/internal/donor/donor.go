@@ -6,6 +6,7 @@
 package donor
 
 import (
+	"slices"
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -72,4 +73,18 @@ func DiesOfDamage(m *service.MachineStatus) bool {
 	}
 	return strings.Contains(cause, "file is not a database") || strings.Contains(cause, "database disk image is malformed") ||
 		strings.Contains(cause, "malformed database schema")
+}
+
+// SoundFirst moves the replicas to the end whose state is in doubt, although they serve. It keeps the order otherwise.
+func SoundFirst(nodes []engine.NodeID, d *service.DigestReport) {
+	if d == nil {
+		return
+	}
+	doubt := func(id engine.NodeID) int {
+		if s := d.States.Standing(id); s.Differs || s.Damaged {
+			return 1
+		}
+		return 0
+	}
+	slices.SortStableFunc(nodes, func(a, b engine.NodeID) int { return doubt(a) - doubt(b) })
 }
