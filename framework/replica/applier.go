@@ -214,6 +214,7 @@ func (s *shared) whileOpen(ctx context.Context) (context.Context, context.Cancel
 func newApplier(s *shared) *applier {
 	a := &applier{shared: s, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
 	s.loadUnsaved()
+	s.loadCopied()
 	a.openSkipped()
 	a.loadHalt()
 	if a.quarantinedAt != 0 {

@@ -9,7 +9,7 @@ import (
 )
 
 // home is the directory of a replica. Besides the engine's directory it has the staged payloads, the
-// machines' directories, and the records of a halt, of a quarantine, and of the builds that have run the log.
+// machines' directories, and the records of a halt, of a quarantine, of a copied state, and of the builds that have run the log.
 type home struct {
 	fs  storage.FS
 	dir string

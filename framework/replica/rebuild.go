@@ -139,7 +139,10 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 	if err := t.consensus.storeSnapshot(ctx, at, bufio.NewReaderSize(f, 32<<10)); err != nil {
 		return fmt.Errorf("keep the state fetched: %w", err)
 	}
-	return t.startAnew(ctx, func(a *applier) error { return a.closeForRebuild(a.isFoundFaulty(fetched)) })
+	return t.startAnew(ctx, func(a *applier) error {
+		a.noteCopied(at)
+		return a.closeForRebuild(a.isFoundFaulty(fetched))
+	})
 }
 
 // startAnew returns when the applier has called a function that closes its machine.

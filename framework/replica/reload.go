@@ -41,6 +41,7 @@ func (a *applier) reload() error {
 		// their callers must get an error. Otherwise they would wait for ever.
 		a.pending.failAll(engine.ErrMaybe.Because("a snapshot from another replica took the command's place here: it may have happened"))
 	}
+	a.noteSource(at, foreign)
 	a.retainFrom(at)
 	a.at, a.noSnapshots = at, false
 	a.clearHaltIfCovered()

@@ -8,6 +8,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -26,7 +27,8 @@ import (
 
 // A stateChecker knows what the present machine has found, and runs one check at a time. It is safe for concurrent use.
 type stateChecker struct {
-	enabled bool // set once, before the applier starts; a Playback checks nothing
+	enabled  bool          // set once, before the applier starts; a Playback checks nothing
+	copiedAt atomic.Uint64 // see copied.go
 
 	mu          sync.Mutex
 	job         *checkJob // nil once its goroutine has ended
@@ -103,7 +105,7 @@ func (c *stateChecker) noteDamage(text string) (lasted time.Duration, isNew bool
 func (c *stateChecker) status() service.StateStatus {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	s := service.StateStatus{Result: c.result, Damage: c.damage}
+	s := service.StateStatus{CopiedAt: engine.Position(c.copiedAt.Load()), Result: c.result, Damage: c.damage}
 	if c.job != nil && c.job.ctx.Err() == nil {
 		s.Checking = c.job.at
 	}

@@ -389,6 +389,42 @@ func TestOperatorsChoiceAmongStatesKeepsTheOtherFile(t *testing.T) {
 	})
 }
 
+func TestACopyOfAWrongStateDoesNotOutvoteTheTrueOne(t *testing.T) {
+	for name, copyState := range map[string]func(*testing.T, *checkedTrio){
+		"by the engine": func(t *testing.T, c *checkedTrio) {
+			leader, third := c.trio[0], c.trio[2]
+			leader.engine.Mu.Lock()
+			leader.engine.Followers = leader.engine.Followers[:1]
+			leader.engine.Mu.Unlock()
+			defer c.setLeader(0)
+			leader.mustAdd(1, service.Session{})
+			rep, err := leader.g.Snapshot(t.Context())
+			leader.must(err)
+			third.engine.Install(rep.Position, leader.engine.Snap)
+		},
+		"by a rebuild": func(t *testing.T, c *checkedTrio) {
+			leader := c.trio[0]
+			leader.mustAdd(1, service.Session{})
+			leader.must(leader.g.Rebuild(t.Context(), "c", func(ctx context.Context) error { return leader.cfg.SendState(ctx, "c") }))
+		},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				c := newCheckedTrio(t, nil)
+				c.disks[0].spoil(t, flippedRow)
+				copyState(t, c)
+				synctest.Wait()
+				c.trio[2].restart()
+				before := c.rebuilds.Load()
+				elapse(2 * time.Minute)
+				if got := c.trio[0].outcomes(); got != "differs differs differs" || c.rebuilds.Load() != before {
+					t.Errorf("%s, after %d rebuilds", got, c.rebuilds.Load()-before)
+				}
+			})
+		})
+	}
+}
+
 func TestReplicaThatHasNotAppliedTheVerdictKeepsItsFile(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCheckedTrio(t, nil)

@@ -11,8 +11,10 @@ import (
 // A check of the states begins at an entry of the log. There each replica hashes its machine's whole state, and then has
 // the machine check its file. The leader writes the results to the log, and every replica derives the same verdict.
 
-// StateStatus is one replica's own part in the checks. It begins anew with each machine.
+// StateStatus is one replica's own part in the checks. All but CopiedAt begins anew with each machine.
 type StateStatus struct {
+	// CopiedAt is the position at which the replica has last got its whole state from another, or 0.
+	CopiedAt engine.Position `json:"copied_at,omitempty"`
 	// Checkable is true if the replica would take part in a check now.
 	Checkable bool `json:"checkable,omitempty"`
 	// Checking is the position of the check that it works on, or 0.

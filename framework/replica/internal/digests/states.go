@@ -38,6 +38,7 @@ const (
 	hasPassed               // its file was checked, and is sound
 	isDamaged               // its file is not
 	hasReplayed             // the audit of a replay has a finding on it
+	isCopy                  // it has got its state from another replica since all states last agreed
 	resultFlagsEnd
 )
 
@@ -163,6 +164,11 @@ func (j *jury) holders(hash uint64) int {
 	return j.count(func(m *memberResult) bool { return m.hash == hash })
 }
 
+// witnesses counts the holders that have come by a hash on their own. A copy has whatever was wrong with its source.
+func (j *jury) witnesses(hash uint64) int {
+	return j.count(func(m *memberResult) bool { return m.hash == hash && !m.is(isCopy) })
+}
+
 func (j *jury) hashes() int { return len(j.members) - j.holders(0) }
 
 func (j *jury) isUnanimous() bool {
@@ -185,12 +191,13 @@ func (j *jury) amend(s *service.StateStanding, m *memberResult, check engine.Pos
 }
 
 // prevails reports whether a hash is that of the voters' majority, however many learners have another. If there is no such
-// majority, it must be that of most replicas.
+// majority, it must be that of all replicas, or of most witnesses.
 func (j *jury) prevails(hash uint64) bool {
 	if j.has(j.decides) {
 		return j.has(func(o *memberResult) bool { return o.hash == hash && j.decides(o) })
 	}
-	return 2*j.holders(hash) > j.hashes()
+	all := j.count(func(m *memberResult) bool { return m.hash != 0 && !m.is(isCopy) })
+	return j.isUnanimous() || j.holders(hash) > 1 && 2*j.witnesses(hash) > all
 }
 
 // isVouched reports whether a member is one of a majority of all voters that have one hash and one build, and no finding.
@@ -202,9 +209,9 @@ func (j *jury) isVouched(m *memberResult) bool {
 	return m.hash != 0 && backs(m) && 2*j.count(backs) > j.voters
 }
 
-// decides reports whether a member's hash counts against others. An only voter is a majority, but its own word does not show
-// that the fault is another's.
-func (j *jury) decides(m *memberResult) bool { return j.isVouched(m) && j.holders(m.hash) > 1 }
+// decides reports whether a member's hash counts against others. An only voter is a majority, and so is a voter with its copy.
+// But one replica's word does not show that the fault is another's.
+func (j *jury) decides(m *memberResult) bool { return j.isVouched(m) && j.witnesses(m.hash) > 1 }
 
 // isOutvoted reports whether more replicas have some other hash than this member's.
 func (j *jury) isOutvoted(m *memberResult) bool {

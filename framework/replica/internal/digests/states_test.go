@@ -15,7 +15,8 @@ import (
 var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // panelOf makes a member a, b, c… of each word, with a result of the open check. A word's digit is the hash. Its letters say: d the
-// file is damaged, x it is down, h it is halted by damage, b another build, i another interpreter, r a replay's finding, l a learner.
+// file is damaged, x it is down, h it is halted by damage, b another build, i another interpreter, r a replay's finding, l a learner,
+// c a copy.
 func panelOf(d *State, words string, now time.Time) *Panel {
 	p := &Panel{Report: &d.DigestReport, Now: now}
 	for i, word := range strings.Fields(words) {
@@ -24,6 +25,9 @@ func panelOf(d *State, words string, now time.Time) *Panel {
 		r.Machine = service.MachineStatus{State: "running", Build: &service.Build{SHA256: "one", Interpreter: "CPython 3.11"}}
 		r.States.Checkable = true
 		r.States.Result = service.StateResult{At: max(d.States.Open.At, d.States.Last.At), Took: time.Millisecond}
+		if has("c") {
+			r.States.CopiedAt = 5
+		}
 		if word[0] <= '9' {
 			r.States.Result.Hash = uint64(word[0] - '0')
 		}
@@ -96,6 +100,11 @@ func TestVerdictOnStates(t *testing.T) {
 		{"an only voter does not outvote its learner", "1 2l", "??"},
 		{"nor two that agree", "1 2l 2l", "?--"},
 		{"unless one agrees with it", "1 1l 2l", "V-Q"},
+		{"a copy is no second witness", "1 1c 2", "???"},
+		{"nor for an only voter", "1 1lc 2l 2l", "??--"},
+		{"but it counts for the majority", "1 1 1c 2 x", "VVVQ-"},
+		{"and can be outvoted", "1 1 2c", "VVQ"},
+		{"copies can agree", "1c 1c 1c", "VVV"},
 		{"its state may replace a damaged file", "1 dl", "VF"},
 		{"the loser has another build", "1 1 2b", "VV?"},
 		{"the loser has another interpreter", "1 1 2i", "VV?"},
@@ -117,6 +126,14 @@ func TestVerdictOnStates(t *testing.T) {
 		if judge(t, &d, c.results, noon, 0); verdictOf(&d) != c.want {
 			t.Errorf("%s: %q gives %s, expected %s", c.why, c.results, verdictOf(&d), c.want)
 		}
+	}
+}
+
+func TestACopyIsAWitnessOnceTheStatesHaveAgreed(t *testing.T) {
+	var d State
+	judge(t, &d, "1 1c 1", noon, 0)
+	if judge(t, &d, "1 1c 2", noon, 0); verdictOf(&d) != "VVQ" {
+		t.Error(verdictOf(&d))
 	}
 }
 

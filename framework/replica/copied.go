@@ -1,0 +1,43 @@
+package replica
+
+import (
+	"errors"
+	"io/fs"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/storage"
+)
+
+// A replica that has got its state from another has that one's faults too. So until the states have agreed again, a check
+// does not count it as a second witness (package digests). This file remembers that through a restart.
+
+const copiedFile = "copied.json"
+
+type copiedRecord struct {
+	Position engine.Position `json:"position"`
+}
+
+func (s *shared) loadCopied() {
+	var r copiedRecord
+	if err := storage.ReadJSON(s.home.fs, s.home.path(copiedFile), &r); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		s.log.Warn("cannot read whether this replica's state is a copy: it counts as its own", "err", err)
+	}
+	s.checker.copiedAt.Store(uint64(r.Position))
+}
+
+// noteSource is called when a machine has loaded the snapshot at a position. If that is before the copy, the copy is gone.
+func (a *applier) noteSource(at engine.Position, foreign bool) {
+	if foreign || uint64(at) < a.checker.copiedAt.Load() {
+		a.noteCopied(at)
+	}
+}
+
+func (a *applier) noteCopied(at engine.Position) {
+	if !a.checker.enabled || a.st.level < level.StateChecks || a.checker.copiedAt.Swap(uint64(at)) == uint64(at) {
+		return
+	}
+	if err := storage.WriteJSON(a.home.fs, a.home.path(copiedFile), copiedRecord{at}); err != nil {
+		a.log.Warn("cannot save that this replica's state is a copy: after a restart it counts as its own", "err", err)
+	}
+}
