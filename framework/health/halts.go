@@ -92,7 +92,8 @@ func (e *examination) checkHalted() {
 			"look for a difference between their nodes (memory, versions), not at the command", at.What())
 	case at.Restore && risk != "" && !mayPass:
 		e.addInstead(isSymptom, "halted", "the group executes nothing: its machine cannot load the backup of %s. The replicas try again "+
-			"by themselves. The restore may have been acknowledged, because %s: bring every member back, and look at the machine's error", at.What(), risk)
+			"by themselves. The restore may have been acknowledged, because %s: bring every member back, and look at the machine's error. "+
+			"If no member has the backup, as after a take-over, a restore of the same file supplies it", at.What(), risk)
 	case at.Restore:
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine cannot load the backup of %s. "+
 			"The replicas try again by themselves", at.What()),
