@@ -313,10 +313,11 @@ func (cc *catalogueClient) waitLimit() time.Duration {
 }
 
 // sources lists the nodes to ask for the catalogue. First come the members of the system group, and the
-// nodes that know of a recovery without this one.
+// nodes that know of a recovery without this one. A node that has left is not asked: it may have made a catalogue of its own.
 func (cc *catalogueClient) sources() []engine.NodeID {
 	var ids []engine.NodeID
-	if sys := cc.views.Get().ByID[cc.identity.systemID()]; sys != nil {
+	v := cc.views.Get()
+	if sys := v.ByID[cc.identity.systemID()]; sys != nil {
 		ids = append(ids, sys.Placed...)
 	} else {
 		ids = cc.identity.founders()
@@ -328,7 +329,7 @@ func (cc *catalogueClient) sources() []engine.NodeID {
 	}
 	first := len(ids)
 	for _, m := range cc.gossip.Members() {
-		if m.Cluster == cc.identity.cluster() && !slices.Contains(ids, m.ID) {
+		if m.Cluster == cc.identity.cluster() && !slices.Contains(ids, m.ID) && !v.IsPast(m.ID) {
 			ids = append(ids, m.ID)
 		}
 	}

@@ -24,7 +24,7 @@ func (n *Node) ClusterHealth(ctx context.Context) (service.ClusterHealth, error)
 	if s.Cluster == (engine.UUID{}) {
 		return service.ClusterHealth{}, errNotFormed
 	}
-	return health.Cluster(s, n.survey.askAbout(ctx, s, s.AllGroups())), nil
+	return health.WithRivals(health.Cluster(s, n.survey.askAbout(ctx, s, s.AllGroups())), n.rollCall.Rivals()), nil
 }
 
 // Unready implements service.Health.

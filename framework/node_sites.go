@@ -52,7 +52,7 @@ func (n *Node) awaitReturn(ctx context.Context, zones []string) error {
 				"they do not answer, so start them and repair the link, or drain those that are gone for good", strings.Join(silent, ", "))
 		default:
 			return engine.ErrConflict.Because(refusal+"still run their old replicas: %s; if that lasts, they have drained this side, "+
-				"and will never hear of it: stop them, drain them, and start them with new data directories", strings.Join(unaware, ", "))
+				"and do not listen to it: stop them, drain them, and start them with new data directories", strings.Join(unaware, ", "))
 		}
 	}
 }

@@ -73,6 +73,17 @@ func (s *twoSites) takeBack(through *rigNode, zones []string) {
 	eventually.NoError(s.t, "the old site becomes the standby", func() error { return through.SetStandby(s.ctx(time.Minute), zones, false) })
 }
 
+func (s *twoSites) drain(through *rigNode, names []string) {
+	s.t.Helper()
+	for _, name := range names {
+		s.eventually(name+" is drained", func() bool {
+			rep, _ := through.DrainNode(s.ctx(time.Hour), service.DrainRequest{Node: name})
+			return rep.Done
+		})
+	}
+	time.Sleep(time.Second) // the other nodes of that side hear of it
+}
+
 func (s *twoSites) takeOver(through *rigNode) map[string]service.TakenGroup {
 	s.t.Helper()
 	rep, err := through.TakeOver(s.ctx(time.Minute), true)
@@ -329,18 +340,51 @@ func TestASiteThatHasDrainedTheOtherDoesNotBecomeItsStandby(t *testing.T) {
 		through, ctx := s.west[0], s.ctx(time.Hour)
 		heal := s.cut()
 		s.takeOver(through)
-		for _, name := range westNames {
-			s.eventually("the old site drains the standby", func() bool {
-				rep, _ := s.east[0].DrainNode(ctx, service.DrainRequest{Node: name})
-				return rep.Done
-			})
-		}
+		s.drain(s.east[0], westNames)
 		heal()
 		s.expectError(through.SetStandby(ctx, eastZones, false), ErrConflict, "still run their old replicas: n1, n2, n3;")
 		if problems := s.problemNames(through); !slices.Contains(problems, "site-out") {
 			t.Errorf("the problems are %q", problems)
 		}
 	})
+}
+
+func TestASiteThatHasDrainedTheOtherReportsItsTakeOver(t *testing.T) {
+	for name, isMutual := range map[string]bool{"one side drains": false, "both do": true} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				s := newTwoSites(t, vsrengine.Driver(), nil)
+				heal := s.cut()
+				s.takeOver(s.west[0])
+				s.drain(s.east[0], westNames)
+				if isMutual {
+					s.drain(s.west[0], eastNames)
+				}
+				heal()
+				isSplit := func(n *rigNode) bool { return slices.Contains(s.problemNames(n), "cluster-split") }
+				for _, n := range s.east {
+					s.eventually(n.name+" reports it", func() bool { return isSplit(n) })
+				}
+
+				// A node without a leader of the catalogue asks the others for theirs. That must not choose the side.
+				for _, name := range eastNames {
+					s.stop(name)
+				}
+				s.east[0] = s.start("n1")
+				time.Sleep(time.Minute)
+				s.east[1] = s.start("n2")
+				s.propose(s.east[0], "notes", "east")
+				if got := s.read(s.west[0], "notes"); got != "one" || !isSplit(s.east[0]) {
+					t.Fatalf("the west has %q, and the east the problems %q", got, s.problemNames(s.east[0]))
+				}
+
+				for _, name := range westNames {
+					s.stop(name)
+				}
+				s.eventually("the problem ends with one side", func() bool { return !isSplit(s.east[0]) })
+			})
+		})
+	}
 }
 
 // Whoever takes the commands after the reported one for lost, and repeats them, must not execute one twice.

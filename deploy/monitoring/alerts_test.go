@@ -352,6 +352,27 @@ func TestNodeCopiedAlert_monitoring(t *testing.T) {
 	f.awaitAlert("NodeCopied")
 }
 
+// TestClusterSplitAlert_monitoring recovers the catalogue on a node that was drained while it was down.
+func TestClusterSplitAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	cl := start(t, func(int) string { return "" }, "system")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	c, n := f.connect(), cl.Nodes[2]
+	n.Process().Kill()
+	eventually.True(t, "the node is drained", func() bool {
+		rep, _ := c.DrainNode(t.Context(), &pb.DrainNodeRequest{Node: n.Name, Shrink: true})
+		return rep.GetDone()
+	})
+	args := []string{"group", "recover", "system", "--data-dir", n.DataDir, "--peers", n.Name, "--i-accept-loss"}
+	if out, err := exec.CommandContext(t.Context(), binary, args...).CombinedOutput(); err != nil {
+		t.Fatalf("%v: %s", err, out)
+	}
+	f.do(n.Start())
+	f.awaitAlert("ClusterSplit")
+}
+
 // TestNetworkAlerts_monitoring narrows the links of a leader, and then blocks its gossip.
 func TestNetworkAlerts_monitoring(t *testing.T) {
 	if !*long {

@@ -218,6 +218,15 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNodeCopied", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_cluster_split{job="diarchy",instance="n1"}', values: '1+0x10'}
+      - {series: 'diarchy_cluster_split{job="diarchy",instance="n2"}', values: '0+0x10'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 5m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyClusterSplit", alertstate="firing", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_link_narrow{job="diarchy",instance="n1",node="n2"}', values: '1+0x10'}
       - {series: 'diarchy_link_narrow{job="diarchy",instance="n1",node="n3"}', values: '0+0x10'}
       - {series: 'diarchy_probation_seconds{job="diarchy",instance="n2",node="n1"}', values: '30+0x10'}

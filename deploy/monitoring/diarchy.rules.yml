@@ -240,6 +240,14 @@ groups:
           summary: '{{ $labels.instance }} is a copy of a node, has met one, or cannot guard against one'
           description: 'Usually a virtual machine was cloned, or put back to an image. ''diarchy status'' says which.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#a-copy-of-a-node
+      - alert: DiarchyClusterSplit
+        expr: 'max by (job) (diarchy_cluster_split) > 0'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The cluster is split in two, and both parts may acknowledge writes'
+          description: 'Nodes that it has drained have taken over, or were recovered. ''diarchy status'' names them.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/troubleshooting.md#the-cluster-is-split
       - alert: DiarchyLinkNarrow
         expr: 'diarchy_link_narrow > 0'
         for: 2m

@@ -18,6 +18,7 @@ const (
 	takingOver        = "taking-over"
 	siteLost          = "site-lost"
 	siteOut           = "site-out"
+	clusterSplit      = "cluster-split"
 
 	// StandbyLagMax is the longest lag of a standby that is no problem.
 	StandbyLagMax = 10 * time.Second
@@ -175,4 +176,16 @@ func outProblems(s *catalogue.State) []service.Problem {
 		Text: "the nodes in " + zonesText(zones) + " are out since a take-over: keep clients away from them until they are reachable, " +
 			"then make them the standby; or drain them if they are gone for good",
 	}}
+}
+
+// WithRivals adds the problem of former nodes that have recovered the catalogue, which only the node that asks knows of.
+func WithRivals(h service.ClusterHealth, names []string) service.ClusterHealth {
+	if len(names) > 0 {
+		h.Well, h.Problems = false, slices.Insert(h.Problems, 0, service.Problem{
+			Name: clusterSplit, Severity: service.Critical, Command: "diarchy members",
+			Text: "a take-over or a recovery has made a second cluster on " + series(names, "and") + ", which this one has drained or " +
+				`replaced: both may acknowledge writes, so stop the nodes of one (see "The cluster is split" in docs/troubleshooting.md)`,
+		})
+	}
+	return h
 }

@@ -43,6 +43,7 @@ type Config struct {
 type Caller struct {
 	cfg       Config
 	recovered *recoveries
+	rivals    rivals
 
 	bearings atomic.Pointer[bearings] // nil until Run has begun
 	leapt    chan struct{}            // buffers one signal that a request has found the bearings outdated
@@ -53,8 +54,10 @@ type Caller struct {
 
 // New returns a caller that lets no replica acknowledge anything until it runs.
 func New(c Config) *Caller {
-	return &Caller{cfg: c, recovered: newRecoveries(), leapt: make(chan struct{}, 1)}
+	return &Caller{cfg: c, recovered: newRecoveries(), rivals: rivals{claims: map[engine.NodeID]claim{}}, leapt: make(chan struct{}, 1)}
 }
+
+func (rc *Caller) patience() time.Duration { return min(rc.cfg.Tick, time.Second) }
 
 // bearings are the result of a roll call so far. They are renewed every second, and never modified.
 type bearings struct {
@@ -110,7 +113,7 @@ func (rc *Caller) callUntilLeap(ctx context.Context) {
 	defer calls.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r, replies := newRoll(time.Now(), min(rc.cfg.Tick, time.Second)), make(chan reply)
+	r, replies := newRoll(time.Now(), rc.patience()), make(chan reply)
 	for now := rc.cfg.Now(); ; {
 		views, own, members := rc.cfg.Views.Changed(), rc.cfg.Changed.Wait(), rc.cfg.Gossip.Changed()
 		nodes := rc.otherNodes()
@@ -178,8 +181,12 @@ func (rc *Caller) otherNodes() map[engine.NodeID]presence {
 		}
 	}
 	for _, m := range rc.cfg.Gossip.Members() {
-		if m.Cluster == cluster && m.Status == "alive" && !v.IsPast(m.ID) {
+		switch _, listed := nodes[m.ID]; {
+		case m.Cluster != cluster || m.Status != "alive":
+		case !v.IsPast(m.ID):
 			nodes[m.ID] = presence{alive: true}
+		case !listed: // it may have drained this node too, and then never calls
+			nodes[m.ID] = presence{outsider: true, former: true}
 		}
 	}
 	for _, id := range rc.cfg.Gossip.Strangers() {
@@ -218,6 +225,7 @@ func (rc *Caller) greet(ctx context.Context, id engine.NodeID) reply {
 // hear notes the recoveries in a greeting, unless its sender has left the cluster or was replaced.
 func (rc *Caller) hear(from engine.NodeID, g *peerpb.Greeting) error {
 	if rc.cfg.Views.Get().IsPast(from) {
+		rc.hearRival(from, g)
 		return nil
 	}
 	return rc.recovered.put(from, g.Recoveries)

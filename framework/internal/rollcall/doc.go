@@ -14,5 +14,5 @@
 //   - what a node says of recoveries is in force before its answer counts.
 //
 // Read caller.go first. roll.go decides whom to greet and how long to wait, and recoveries.go keeps
-// what the others have said.
+// what the others have said. split.go is about those that have left the cluster.
 package rollcall

@@ -22,6 +22,8 @@ type presence struct {
 	// outsider: only a conflict of names has made the node known. It may have been started by mistake, so its
 	// clock does not count.
 	outsider bool
+	// former: the node has left the cluster. Nobody waits for its answer, and that does not count as one.
+	former bool
 }
 
 // called is another node in a roll call.
@@ -58,7 +60,7 @@ func (r *roll) advance(now time.Time, nodes map[engine.NodeID]presence) (greet [
 		if c.presence = s; s.alive && !c.answered { // it may be far away, or a packet was lost
 			patience = 2 * r.patience
 		}
-		if all = all && c.answered; !c.calling && !now.Before(c.next) {
+		if all = all && (c.answered || s.former); !c.calling && !now.Before(c.next) {
 			c.calling, greet = true, append(greet, id)
 		}
 	}
@@ -75,7 +77,7 @@ func (r *roll) note(now time.Time, a reply) {
 	if c.calling, c.next = false, now.Add(r.pause()); !a.answered {
 		return
 	}
-	if c.reply = a; r.firstAnswer.IsZero() {
+	if c.reply = a; r.firstAnswer.IsZero() && !c.former {
 		r.firstAnswer = now
 	}
 	if a.ahead == nil || a.ahead.Abs() <= health.ClockFar { // otherwise one of the two clocks may be set soon
