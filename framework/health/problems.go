@@ -370,7 +370,7 @@ func (e *examination) checkDigests(leader *Report) {
 }
 
 // willBeCompared reports whether a replica that has missed a comparison, as in a restart, takes part in
-// one of the next without any further command.
+// one of the next without any further command. A late digest that differs from an only voter's does not.
 func willBeCompared(own, leader *service.DigestReport) bool {
 	switch {
 	case own == nil:
@@ -381,6 +381,6 @@ func willBeCompared(own, leader *service.DigestReport) bool {
 		return true
 	}
 	return slices.ContainsFunc(own.Points, func(p service.DigestPoint) bool {
-		return p.Number > leader.Judged || p.Number == leader.Judged && leader.Right != 0
+		return p.Number > leader.Judged || p.Number == leader.Judged && leader.Right != 0 && p.Digest == leader.Right
 	})
 }

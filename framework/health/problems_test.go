@@ -240,11 +240,12 @@ func TestMissedComparisonCountsOnlyIfItLasts(t *testing.T) {
 		own  service.DigestReport
 		want int
 	}{
-		"it has the digest by now":  {service.DigestReport{Marked: 85, Points: []service.DigestPoint{{Number: 85}}}, 0},
-		"it has a later one":        {service.DigestReport{Marked: 90, Points: []service.DigestPoint{{Number: 90}}}, 0},
-		"it is not there yet":       {service.DigestReport{Marked: 80}, 0},
-		"all will begin anew":       {service.DigestReport{Marked: 85, Blind: true}, 0},
-		"it has passed without one": {service.DigestReport{Marked: 85, Points: []service.DigestPoint{{Number: 80}}}, 1},
+		"it has the digest by now":     {service.DigestReport{Marked: 85, Points: []service.DigestPoint{{Number: 85, Digest: 1}}}, 0},
+		"it has a later one":           {service.DigestReport{Marked: 90, Points: []service.DigestPoint{{Number: 90}}}, 0},
+		"it is not there yet":          {service.DigestReport{Marked: 80}, 0},
+		"all will begin anew":          {service.DigestReport{Marked: 85, Blind: true}, 0},
+		"it has a digest that differs": {service.DigestReport{Marked: 85, Points: []service.DigestPoint{{Number: 85, Digest: 2}}}, 1},
+		"it has passed without one":    {service.DigestReport{Marked: 85, Points: []service.DigestPoint{{Number: 80}}}, 1},
 	} {
 		s, rs := state(3), reports("Lff")
 		standing(service.Standing{Node: "c", Silent: 85})(s, rs)
