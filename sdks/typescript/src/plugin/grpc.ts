@@ -9,6 +9,12 @@ import { REQUEST_BYTES_MAX } from "./lane.js";
 
 type Handler = (request: Http2ServerRequest, response: Http2ServerResponse) => Promise<void>;
 
+/** Connect throws the error of a write into the method, which would report it as the machine's. This only ends the method. */
+function quietly(body: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+  const chunks = body[Symbol.asyncIterator]();
+  return { [Symbol.asyncIterator]: () => ({ next: () => chunks.next(), return: chunks.return?.bind(chunks) }) };
+}
+
 /** The handler never rejects. */
 export function grpcHandler(routes: (router: ConnectRouter) => void): Handler {
   const router = createConnectRouter({ readMaxBytes: REQUEST_BYTES_MAX });
@@ -20,7 +26,7 @@ export function grpcHandler(routes: (router: ConnectRouter) => void): Handler {
       if (!method) response.writeHead(404).end();
       else {
         const answer = await method(universalRequestFromNodeRequest(request, response, undefined, undefined));
-        await universalResponseToNodeResponse(answer, response);
+        await universalResponseToNodeResponse({ ...answer, body: answer.body && quietly(answer.body) }, response);
       }
     } catch (error) {
       // A node may cancel any call, such as a snapshot that an upgrade no longer needs.
