@@ -11,6 +11,7 @@ import (
 	"google.golang.org/grpc"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
@@ -33,7 +34,7 @@ func (n *Node) TryBackup(ctx context.Context, group engine.UUID, archive io.Read
 		return "", engine.ErrNoSuchGroup.Because("the group has no machine to try its backup on")
 	}
 	for _, p := range n.survey.statusOf(ctx, &g.GroupInfo).Health.Problems {
-		if p.Name == "file-damaged" || p.Name == "states-differ" {
+		if health.PutsStateInDoubt(p) {
 			return "its state may be wrong, because the group has had the problem " + p.Name, nil
 		}
 	}

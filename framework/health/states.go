@@ -11,6 +11,11 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
+const (
+	statesDiffer = "states-differ"
+	fileDamaged  = "file-damaged"
+)
+
 // missesWarnMin is how many checks of the states in a row must have failed. Their pauses add up to about four minutes.
 const missesWarnMin = 7
 
@@ -18,6 +23,9 @@ const renewAdvice = "; '%s' builds the file anew from the replica's snapshot and
 
 // staleIndex matches SQLite's findings for an index that does not fit its table.
 var staleIndex = regexp.MustCompile(`missing from index|wrong # of entries in index|stores an imprecise floating-point value`)
+
+// PutsStateInDoubt reports whether a problem means that a replica which serves may have a wrong state.
+func PutsStateInDoubt(p service.Problem) bool { return p.Name == statesDiffer || p.Name == fileDamaged }
 
 // damageOf returns what a replica says of damage in its machine's file, or "".
 func damageOf(r *service.ReplicaStatus) string {
@@ -49,7 +57,7 @@ func (e *examination) checkStates(leader *Report) {
 	}
 	e.addDamage(damaged, &leader.Status)
 	if len(differing) > 0 {
-		e.add(service.Critical, "states-differ", "", "the whole state of %s differs from other replicas', and no majority with the same "+
+		e.add(service.Critical, statesDiffer, "", "the whole state of %s differs from other replicas', and no majority with the same "+
 			"build and without a finding decides: none is quarantined; see 'diarchy group rebuild'%s",
 			namesOf(differing), service.DriftHint).Command = "diarchy group rebuild --help"
 	}
@@ -112,7 +120,7 @@ func (e *examination) addDamage(damaged []*service.ReplicaStatus, leader *servic
 	}
 	sound, _ := e.soundVoters(leader.Digests)
 	for _, r := range damaged {
-		p := e.add(service.Warning, "file-damaged", r.Name,
+		p := e.add(service.Warning, fileDamaged, r.Name,
 			"the machine's file on replica %s is damaged: %s", r.Name, cmp.Or(damageOf(r), unknown))
 		if len(e.Membership.Members) == 1 || sound == 0 && r.Node == leader.Node { // no other can pass
 			advise(p, renewAdvice, e.command("rebuild", r.Name))
