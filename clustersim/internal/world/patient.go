@@ -25,15 +25,13 @@ const (
 // A PatientFile is the data of a computer's PatientMachine, which lies beside the simulated disk. It is safe for concurrent use.
 type PatientFile struct {
 	mu         sync.Mutex
-	versions   [][]byte // of a patientData; a power cut can lose the newer ones
+	versions   []patientVersion // a power cut can lose the newer ones
 	dies       bool
 	diesInTick bool
 }
 
-type patientData struct {
-	patientState
-	Host []byte
-}
+// A patientVersion has a patientState as JSON, and the host's bytes.
+type patientVersion struct{ state, host []byte }
 
 type patientState struct {
 	Calls  map[int]uint64  // the index of the command with each number
@@ -84,7 +82,8 @@ type patient struct {
 	fsm.Typed[int, int]
 	process *Process
 	file    *PatientFile // its mutex guards the data too
-	data    patientData
+	data    patientState
+	encoded []byte // the data as last stored
 }
 
 func newPatient(p *Process) *patient {
@@ -158,11 +157,13 @@ func (m *patient) apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 func (m *patient) Open(context.Context) (_ fsm.Opened, err error) {
 	m.file.mu.Lock()
 	defer m.file.mu.Unlock()
+	var last patientVersion
 	if n := len(m.file.versions); n > 0 {
-		err = json.Unmarshal(m.file.versions[n-1], &m.data)
+		last = m.file.versions[n-1]
+		err = json.Unmarshal(last.state, &m.data)
 	}
 	o := fsm.Opened{
-		Name: "patient", Version: "1", Host: m.data.Host, Waiting: slices.Sorted(maps.Values(m.data.Calls)),
+		Name: "patient", Version: "1", Host: slices.Clone(last.host), Waiting: slices.Sorted(maps.Values(m.data.Calls)),
 		Capabilities: fsm.Capabilities{Durable: true, Callers: true, Waiting: true, Ticks: true, LateTimers: true},
 	}
 	if spoil := m.process.Computer.w.SpoilWaiting; spoil != nil {
@@ -176,7 +177,8 @@ func (m *patient) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 	m.file.mu.Lock()
 	defer m.file.mu.Unlock()
 	fired := len(m.data.Fired)
-	switch err := errors.Join(m.apply(ctx, b, results), m.store(b.Host)); {
+	err := m.apply(ctx, b, results)
+	switch err = errors.Join(err, m.store(b.Host, len(b.Entries) > 0 || len(m.data.Fired) > fired)); {
 	case err == nil && len(b.Entries) > 0 && m.file.dies:
 		m.file.dies, m.file.diesInTick = false, true
 	case err == nil && len(b.Entries) == 0 && len(m.data.Fired) > fired && m.file.diesInTick:
@@ -187,11 +189,13 @@ func (m *patient) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 	return errors.New("the machine dies after its commit")
 }
 
-func (m *patient) store(host []byte) error {
-	m.data.Host = slices.Clone(host)
-	b, err := json.Marshal(m.data)
+// store encodes the data only if it has changed: a machine whose late timers do not fire gets 200 ticks a second.
+func (m *patient) store(host []byte, changed bool) (err error) {
+	if changed || m.encoded == nil {
+		m.encoded, err = json.Marshal(m.data)
+	}
 	if m.process.Alive() {
-		m.file.versions = append(m.file.versions, b)
+		m.file.versions = append(m.file.versions, patientVersion{m.encoded, slices.Clone(host)})
 	}
 	return err
 }
@@ -208,7 +212,7 @@ func (m *patient) Query(_ context.Context, q fsm.Query) ([]byte, error) {
 
 // Snapshot implements fsm.Machine.
 func (m *patient) Snapshot(context.Context) (fsm.Snapshot, error) {
-	return fsm.SnapshotJSON(m.data.patientState)
+	return fsm.SnapshotJSON(m.data)
 }
 
 // Restore implements fsm.Machine.
@@ -219,6 +223,6 @@ func (m *patient) Restore(_ context.Context, info fsm.SnapshotInfo, r io.Reader)
 	}
 	m.file.mu.Lock()
 	defer m.file.mu.Unlock()
-	m.data.patientState = state
-	return m.store(info.Host)
+	m.data = state
+	return m.store(info.Host, true)
 }
