@@ -155,3 +155,33 @@ func TestALeaderThatItsTrialSlowsStays(t *testing.T) {
 		})
 	}
 }
+
+func TestAnUpgradeOutlivesAStopDuringItsTrial(t *testing.T) {
+	for _, role := range []string{"leader", "follower"} {
+		t.Run(role, func(t *testing.T) {
+			withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+				stopped := g.followers[1]
+				if role == "leader" {
+					stopped = g.leader
+				}
+				var tried atomic.Bool
+				g.on(func(ctx context.Context, c hookedCall) error {
+					if c.node == stopped.name && c.machine == "builtin:notes2" && c.method == "restore" {
+						tried.Store(true)
+						<-ctx.Done()
+					}
+					return ctx.Err()
+				})
+				ended := make(chan error, 1)
+				go func() {
+					_, err := g.upgrade(g.followers[0], "builtin:notes2")
+					ended <- err
+				}()
+				g.eventually("the trial has begun", tried.Load)
+				g.stop(stopped.name)
+				g.must(<-ended)
+				g.eventually("the group runs the new machine", func() bool { return g.status(g.followers[0]).Machine.Machine == "builtin:notes2" })
+			})
+		})
+	}
+}

@@ -67,6 +67,9 @@ func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialRepo
 	} else {
 		r, err = r.runOnPresent(ctx)
 	}
+	if err != nil && g.closing.Load() { // the others can go on without this replica
+		err = engine.ErrStopped.Because("the replica was stopped during the trial of %s; nothing was changed", t.Machine)
+	}
 	return r.next.Opened, r.rep, t.advise(err, to)
 }
 
