@@ -88,7 +88,7 @@ func (p sqlProject) importAndShrink(t *testing.T) {
 		t.Error("other rows have come out")
 	}
 
-	s.shell("out.db", "update items set count = 77 where item = 'item 1'")
+	s.shell("out.db", "update items set count = 77, changed = '2026-01-31T12:00:00Z' where item = 'item 1'") // the machine in Go parses it
 	if repaired := s.loadFile("out.db", dir); first == 0 || repaired <= first {
 		t.Errorf("fencing tokens go on after %d, and then after %d", first, repaired)
 	}

@@ -185,6 +185,7 @@ func TestBackToAnySecond_long(t *testing.T) {
 	if out := must(t, "plugin", "replay", "s3://backups/prod", s.dir+"/bank", "-c", s.firstNode, "-i", s.key, "--group", "bank", "--until", "2"); !strings.Contains(out, "1005") {
 		t.Error(out)
 	}
+	s.awaitCommands(map[string]uint64{"bank-before": 2}) // or the loss may come before the restored state is in the store
 
 	for _, l := range s.loads {
 		l.more(t, 300)
