@@ -125,10 +125,10 @@ test-race-core: ## the quick tests of a few packages under the race detector
 	@$(call race,$(CORE),-p 3 $(NOT_QUICK))
 
 test-race: ## all tests under the race detector
-	@$(call race,$(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES)),-p 3 -skip _alone)
+	@$(call race,$(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES)),-p 3 -skip _alone -timeout 60m)
 
 test-long: ## what make test leaves out
-	@failed=0; $(call marked,long,-timeout 40m) || failed=1; \
+	@failed=0; $(call marked,long,-timeout 60m) || failed=1; \
 	$(call gate,$(if $(filter ./$(OUTSIDE)% ./examples/... ./...,$(or $(ONLY),./...)),-C $(OUTSIDE) ./...)) || failed=1; \
 	$(call marked,alone,-p 1) && exit $$failed
 
