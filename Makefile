@@ -111,7 +111,7 @@ SQL_SKIP ?= _long
 test-typescript-sql: $(NPM_TOOLS) ## the part of that which needs Node 24.16; SQL_SKIP= adds the long tests
 	@$(NODE_HAS_SQL) || { echo "this needs Node 24.16 or later on the PATH"; exit 1; }
 	cd sdks/typescript && node --import tsx --test --test-reporter spec test/sql.test.ts
-	@$(call run-named,[A-Za-z0-9_]*SQL[A-Za-z0-9_]*_typescript,-count=1 -skip '$(SQL_SKIP)')
+	@$(call run-named,[A-Za-z0-9_]*SQL[A-Za-z0-9_]*_typescript,-count=1 $(if $(SQL_SKIP),-skip '$(SQL_SKIP)',-timeout 60m))
 
 nightly: ## all that .ci/run leaves out; goes on where it last stopped; ONLY='./server ./framework/...' picks packages
 	@ONLY='$(ONLY)' .ci/nightly
