@@ -219,10 +219,14 @@ func typeParameters(list *types.TypeParamList) string {
 	return "[" + strings.Join(all, ", ") + "]"
 }
 
-// text has one name for the empty interface. Which of the two package types prints depends on the
-// release of Go.
+// sameInEveryGo picks one name for each type whose printed name depends on the release of Go.
+var sameInEveryGo = strings.NewReplacer(
+	"interface{}", "any",
+	"encoding/json/jsontext.Value", "encoding/json.RawMessage", // an alias since Go 1.27
+)
+
 func text(t types.Type) string {
-	return strings.ReplaceAll(types.TypeString(nameless(t), directory), "interface{}", "any")
+	return sameInEveryGo.Replace(types.TypeString(nameless(t), directory))
 }
 
 // nameless removes the names of parameters from a type, because they may change.
