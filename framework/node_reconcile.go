@@ -182,6 +182,9 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 	case t == nil:
 	case slices.Contains(t.Nodes, rc.cfg.ID):
 		rc.log.Info("the group was destroyed: its replica is removed", "group", t.Name)
+		if g := r.live.Load(); g != nil {
+			g.MarkDestroyed()
+		}
 		rc.replicas.stop(ctx, r)
 		return
 	default:

@@ -193,6 +193,7 @@ type Group struct {
 	calledOff  atomic.Pointer[upgradeFailure] // the last upgrade that has failed under this leader
 	unregister func()
 	closing    atomic.Bool
+	destroyed  atomic.Bool
 	closed     chan struct{} // closed when Close has finished
 	ended      chan struct{} // closed when no goroutine of the machine runs any more
 	stop       context.CancelFunc

@@ -24,6 +24,10 @@ const (
 
 var errLeftBehind = errors.New("a call into the machine never returned; its goroutine is left behind")
 
+// MarkDestroyed says that the whole group ends. Close then waits neither for commands nor for another leader,
+// because the other replicas may be gone already.
+func (g *Group) MarkDestroyed() { g.destroyed.Store(true) }
+
 // Close hands leadership over, finishes the accepted commands and closes everything. If
 // ctx ends earlier, everything that still runs is stopped at once, and waiting callers
 // get ErrMaybe. If a call into the machine hangs, the goroutine of that call keeps
@@ -40,10 +44,12 @@ func (g *Group) Close(ctx context.Context) error {
 	defer close(g.closed)
 	g.stop()
 	g.loops.Wait()
-	g.drain(ctx)
-	g.logLastDigest(ctx)
-	defer g.consensus.leave(ctx)() // also without another voter: this replica may be the next leader
-	g.transferBeforeClose(ctx)
+	if !g.destroyed.Load() {
+		g.drain(ctx)
+		g.logLastDigest(ctx)
+		defer g.consensus.leave(ctx)() // also without another voter: this replica may be the next leader
+		g.transferBeforeClose(ctx)
+	}
 	err := g.consensus.close(ctx)
 	g.a.state.on(life.Closed)
 	g.a.cancel()
