@@ -6,12 +6,9 @@ import (
 	"slices"
 	"strings"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/raftengine"
-	"github.com/diarchy/diarchy/vsrengine"
 )
 
 // noHandOverFails fails its test at a log line about a leader that has waited in vain for a successor.
@@ -26,22 +23,18 @@ func (w noHandOverFails) Write(line []byte) (int, error) {
 
 // The node would start no other replica while it waits.
 func TestTheLeaderOfADestroyedGroupWaitsForNoSuccessor(t *testing.T) {
-	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				r := newRig(t, driver)
-				r.log = slog.New(slog.NewTextHandler(noHandOverFails{t}, nil))
-				nodes := r.form(3)
-				for i := range 10 { // in some, the followers learn of the end before the leader
-					group := fmt.Sprint("notes", i)
-					r.create(nodes[0], group, 3)
-					hosts(t, r, nodes, group)
-					r.must(nodes[0].DestroyGroup(r.ctx(time.Minute), group, group))
-					r.eventually("the replicas are gone", func() bool {
-						return !slices.ContainsFunc(nodes, func(n *rigNode) bool { return slices.Contains(n.Self().Groups, group) })
-					})
-				}
+	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+		r := newRig(t, driver)
+		r.log = slog.New(slog.NewTextHandler(noHandOverFails{t}, nil))
+		nodes := r.form(3)
+		for i := range 10 { // in some, the followers learn of the end before the leader
+			group := fmt.Sprint("notes", i)
+			r.create(nodes[0], group, 3)
+			hosts(t, r, nodes, group)
+			r.must(nodes[0].DestroyGroup(r.ctx(time.Minute), group, group))
+			r.eventually("the replicas are gone", func() bool {
+				return !slices.ContainsFunc(nodes, func(n *rigNode) bool { return slices.Contains(n.Self().Groups, group) })
 			})
-		})
-	}
+		}
+	})
 }
