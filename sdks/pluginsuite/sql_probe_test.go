@@ -107,7 +107,8 @@ func (path probeProgram) prepare(t testing.TB, dir string, migrations all, env .
 	p := &probe{t: t, dir: dir, index: 1, caller: 1, now: probeEpoch}
 	spec := plugins.Spec{Name: "m", Path: string(path), AllowUnpinned: true, Env: probeEnv(migrations, env...)}
 	spec.Launch = func(cmd *exec.Cmd) error {
-		if p.cmd == nil { // the later ones are its readers
+		// The later ones are its readers. The host repeats a start that has failed on a busy file.
+		if p.cmd == nil || p.cmd.Process == nil {
 			p.cmd = cmd
 		} else if p.hasNoReaders {
 			return errors.New("no further process may start")
