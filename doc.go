@@ -50,5 +50,5 @@
 //     [github.com/diarchy/diarchy/compare] compares engines under load and faults
 //   - [github.com/diarchy/diarchy/framework/replica] is the node's core, for those who work on Diarchy
 //
-// docs/architecture.md shows how the packages build on each other.
+// docs/internals/architecture.md shows how the packages build on each other.
 package diarchy

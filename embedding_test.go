@@ -61,16 +61,16 @@ func operated(c diarchy.Config, zone, forClients string) diarchy.Config {
 	return c
 }
 
-// The Go code in docs/embedding.md must be the two functions above.
+// The Go code in docs/developing/embedding.md must be the two functions above.
 func TestEmbeddingPageHasTheTestedCode(t *testing.T) {
-	blocks := strings.Split(textOf(t, "docs/embedding.md"), "```go\n")[1:]
+	blocks := strings.Split(textOf(t, "docs/developing/embedding.md"), "```go\n")[1:]
 	if len(blocks) != 2 {
-		t.Errorf("docs/embedding.md has %d blocks of Go", len(blocks))
+		t.Errorf("docs/developing/embedding.md has %d blocks of Go", len(blocks))
 	}
 	for _, code := range blocks {
 		code, _, _ = strings.Cut(code, "```")
 		if !strings.Contains(code, "\nfunc ") || !strings.HasSuffix(code, "\n}\n") || !strings.Contains(textOf(t, "embedding_test.go"), code) {
-			t.Errorf("docs/embedding.md has code that is not in embedding_test.go:\n%s", code)
+			t.Errorf("docs/developing/embedding.md has code that is not in embedding_test.go:\n%s", code)
 		}
 	}
 }

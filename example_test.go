@@ -94,7 +94,7 @@ func bank(ctx context.Context, dir string) error {
 	return nil
 }
 
-// This is a cluster of one node. docs/embedding.md has the code for three machines.
+// This is a cluster of one node. docs/developing/embedding.md has the code for three machines.
 func Example() {
 	dir, err := os.MkdirTemp("", "ledger")
 	if err == nil {

@@ -51,12 +51,12 @@ func textOf(t *testing.T, file string) string {
 }
 
 // Every program that embeds a node pays for a module that this package links. So a new one must
-// be a decision: it needs its place in the table of docs/dependencies.md.
+// be a decision: it needs its place in the table of docs/reference/dependencies.md.
 func TestLinkedModulesAreTheDocumentedOnes(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the table is for Linux")
 	}
-	_, table, _ := strings.Cut(textOf(t, "docs/dependencies.md"), "## What an embedding program links\n")
+	_, table, _ := strings.Cut(textOf(t, "docs/reference/dependencies.md"), "## What an embedding program links\n")
 	table, _, _ = strings.Cut(table, "\n## ")
 	for _, tag := range []string{"", "diarchy_nowal", "diarchy_nooldstores"} {
 		documented := []string{"diarchy/diarchy"}
@@ -70,22 +70,22 @@ func TestLinkedModulesAreTheDocumentedOnes(t *testing.T) {
 		slices.Sort(documented)
 		slices.Sort(linked)
 		if linked = slices.Compact(linked); !slices.Equal(linked, documented) {
-			t.Errorf("with the tag %q, a program links\n%v\nbut docs/dependencies.md says\n%v", tag, linked, documented)
+			t.Errorf("with the tag %q, a program links\n%v\nbut docs/reference/dependencies.md says\n%v", tag, linked, documented)
 		}
 	}
 }
 
-// The versions that docs/installing.md excludes must be newer than those in go.mod. Otherwise the
+// The versions that docs/getting-started/installing.md excludes must be newer than those in go.mod. Otherwise the
 // advice is outdated, and would even keep a program from using the version that Diarchy needs.
 func TestExcludedVersionsAreUpdates(t *testing.T) {
-	excluded := regexp.MustCompile(`-exclude (\S+)@(\S+)`).FindAllStringSubmatch(textOf(t, "docs/installing.md"), -1)
+	excluded := regexp.MustCompile(`-exclude (\S+)@(\S+)`).FindAllStringSubmatch(textOf(t, "docs/getting-started/installing.md"), -1)
 	if len(excluded) == 0 {
-		t.Fatal("docs/installing.md excludes nothing")
+		t.Fatal("docs/getting-started/installing.md excludes nothing")
 	}
 	for _, e := range excluded {
 		used := regexp.MustCompile(`\t` + regexp.QuoteMeta(e[1]) + ` (\S+)`).FindStringSubmatch(textOf(t, "go.mod"))
 		if used == nil || semver.Compare(e[2], used[1]) <= 0 {
-			t.Errorf("docs/installing.md excludes %s %s, and go.mod has %q", e[1], e[2], used)
+			t.Errorf("docs/getting-started/installing.md excludes %s %s, and go.mod has %q", e[1], e[2], used)
 		}
 	}
 }
@@ -110,6 +110,6 @@ func TestTheClientLinksFewModules(t *testing.T) {
 	const want = "connectrpc.com/connect github.com/cespare/xxhash/v2 github.com/diarchy/diarchy github.com/google/btree " +
 		"google.golang.org/protobuf"
 	if got := strings.Join(slices.Compact(linked), " "); got != want {
-		t.Errorf("the client links %s: see docs/dependencies.md", got)
+		t.Errorf("the client links %s: see docs/reference/dependencies.md", got)
 	}
 }

@@ -19,7 +19,7 @@ import (
 func NewKV(context.Context) (fsm.Machine, error) { return kv.New(), nil }
 
 // Locks are the fair locks of a group that runs the key-value machine, the same that package client takes.
-// They need feature level 4. docs/locks.md says what they guarantee.
+// They need feature level 4. docs/developing/locks.md says what they guarantee.
 //
 // An election is a lock whose value describes the leader: campaign with Lock, resign with Unlock, and find
 // the leader with Holder or Observe.

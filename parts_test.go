@@ -59,7 +59,7 @@ func get(t *testing.T, url string) (int, string) {
 	return r.StatusCode, string(body)
 }
 
-// openOperated opens four nodes as docs/embedding.md does, with the group "ledger" on the first three.
+// openOperated opens four nodes as docs/developing/embedding.md does, with the group "ledger" on the first three.
 func openOperated(t *testing.T) ([]*diarchy.Node, client.Config) {
 	t.Chdir(t.TempDir())
 	names, addrs, token := []string{"n1", "n2", "n3", "n4"}, freeAddresses(t, 4), discovery.Keygen()

@@ -21,7 +21,7 @@ import (
 // The data path is a connection that carries only commands and queries. It starts as an
 // HTTP/1.1 upgrade request on the client port. After that, the connection carries frames (package
 // frames). A node of an earlier release ignores the request's header frames.Header; then client
-// and node use gRPC on the connection instead. docs/adr/0003-client-stream.md explains why.
+// and node use gRPC on the connection instead. docs/internals/adr/0003-client-stream.md explains why.
 const (
 	directPath     = "/v1/stream"
 	directProtocol = "diarchy-grpc"

@@ -27,7 +27,7 @@ const (
 
 func (h Happened) String() string { return [...]string{"no", "maybe", "yes"}[h] }
 
-// Error is the error type of every method. docs/errors.md lists all codes.
+// Error is the error type of every method. docs/reference/errors.md lists all codes.
 type Error struct {
 	Code     string
 	Happened Happened
@@ -113,7 +113,7 @@ type CompactedError struct {
 func (e *CompactedError) Error() string { return e.err.Error() }
 
 // Sentinels for errors.Is: the errors that callers distinguish most often. Compare
-// Error.Code for the other codes in docs/errors.md.
+// Error.Code for the other codes in docs/reference/errors.md.
 var (
 	ErrNotLeader      = &Error{Code: pb.CodeNotLeader}
 	ErrNoQuorum       = &Error{Code: pb.CodeNoQuorum}

@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 )
 
-// The program in docs/go-client.md.
+// The program in docs/developing/go-client.md.
 func Example() {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()

@@ -8,7 +8,7 @@
 //
 // Audience: authors of engines, and those who work on Diarchy.
 //
-// docs/simulation.md says what is simulated, and how to read a failure.
+// docs/internals/simulation.md says what is simulated, and how to read a failure.
 package clustersim
 
 import (

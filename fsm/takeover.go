@@ -4,7 +4,7 @@ import "context"
 
 // TakeOver lets the next version of a durable machine go on with the files of this one, so that an upgrade copies
 // nothing. It is meant for libraries such as fsm/sqlite. The host uses it only if both versions have it, and
-// it promises that the files are those of a SQLite machine (docs/plugin-protocol.md).
+// it promises that the files are those of a SQLite machine (docs/reference/plugin-protocol.md).
 //
 // The host never calls it during Apply or Restore of the same machine. After an error the machine is lost.
 // Only for [PrepareTakeOver] does "migrated" mean anything.

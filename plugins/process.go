@@ -211,7 +211,7 @@ func (p *process) isScript() bool { return shebang.Of(p.child.staged.path).Inter
 // howItServes says what a plugin must do, in the terms of its language.
 func (p *process) howItServes() string {
 	if p.isScript() {
-		return "comes from 'diarchy plugin build' or follows docs/plugin-protocol.md"
+		return "comes from 'diarchy plugin build' or follows docs/reference/plugin-protocol.md"
 	}
 	return "calls sdk.Serve"
 }

@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/server/internal/budget"
 )
 
-// pools divide Config.BudgetBytes, the memory for all requests and answers (docs/limits.md). A
+// pools divide Config.BudgetBytes, the memory for all requests and answers (docs/reference/limits.md). A
 // request takes from them in the order of the fields. It waits for bytes only while it holds none of
 // that pool that depend on the wait, so requests cannot wait for each other in a circle.
 //

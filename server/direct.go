@@ -15,7 +15,7 @@ import (
 )
 
 // The Go client sends commands and queries over a separate connection, because that takes less
-// than half of the CPU time of net/http (docs/adr/0003-client-stream.md). It needs no port of its
+// than half of the CPU time of net/http (docs/internals/adr/0003-client-stream.md). It needs no port of its
 // own: it starts on the client port as an HTTP/1.1 request with "Upgrade: diarchy-grpc", which
 // goes through the same checks as any other request. Then the connection carries frames
 // (frames.go). If the client is older and does not know them, the connection goes back to the HTTP

@@ -12,10 +12,10 @@ import (
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
-// docs/http-api.md must list every route with its permission and parameters, and the
+// docs/reference/http-api.md must list every route with its permission and parameters, and the
 // calls that the read-only token allows.
 func TestDocsHaveEveryRoute(t *testing.T) {
-	b, err := os.ReadFile("../docs/http-api.md")
+	b, err := os.ReadFile("../docs/reference/http-api.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -30,7 +30,7 @@ func TestDocsHaveEveryRoute(t *testing.T) {
 			shown = "/debug/pprof/…"
 		}
 		if r.path == directPath {
-			continue // for the Go client only; see docs/adr/0003-client-stream.md
+			continue // for the Go client only; see docs/internals/adr/0003-client-stream.md
 		}
 		row := regexp.MustCompile(`(?m)^\| [^|]*` + r.method + `[^|]*` + regexp.QuoteMeta(shown) + "[`?][^|]*\\| " + rightWords[r.need.permission] + ` \|`)
 		if !row.MatchString(page) {

@@ -19,7 +19,7 @@ import (
 )
 
 // The response to any request must have a known status. The body of an error must be the
-// JSON described in docs/errors.md, unless the request is an RPC.
+// JSON described in docs/reference/errors.md, unless the request is an RPC.
 func FuzzRequest(f *testing.F) {
 	for _, s := range []string{
 		"GET /v1/groups/orders/kv/a?consistency=stale&timeout=1s HTTP/1.1\r\nHost: x\r\n\r\n",

@@ -12,7 +12,7 @@ import (
 // request in TestAnswersFitTheOpenAPI.
 
 const aboutAPI = "The plain HTTP routes of a node. Any node answers for any group of its cluster. Administration, such as creating " +
-	"groups, is in the gRPC service `diarchy.v1.Diarchy` on the same port. The manual is docs/http-api.md in Diarchy's source.\n\n" +
+	"groups, is in the gRPC service `diarchy.v1.Diarchy` on the same port. The manual is docs/reference/http-api.md in Diarchy's source.\n\n" +
 	"**Retries.** An error says in `happened` whether the request took effect. Send a command again only after `no`, or within a " +
 	"session: open one, and number its commands in `Diarchy-Seq`.\n\n" +
 	"**Numbers** are JSON numbers. Those of commands, and so revisions, stay below 2^53, and JavaScript reads them exactly. " +
@@ -208,7 +208,7 @@ var operations = map[string]operation{
 	},
 	"POST " + programsPath: {
 		tag: "groups", id: "sendProgram", summary: "Send a signed program to a group's nodes",
-		more: "The body is a bundle, as docs/deploying.md describes it. No group changes: create or upgrade it with the answer's `machine`.",
+		more: "The body is a bundle, as docs/developing/deploying.md describes it. No group changes: create or upgrade it with the answer's `machine`.",
 		body: asBytes, errors: []string{pb.CodeNoRoom}, answers: gives("The program is on the nodes, and in the catalogue.", asJSON(service.ProgramReport{})),
 	},
 	"GET " + programsPath + "/{machine}": {

@@ -49,7 +49,7 @@ type route struct {
 	serve  func(w http.ResponseWriter, r *request) error
 }
 
-// routeTable lists all plain HTTP endpoints; docs/http-api.md and openapi_routes.go describe them.
+// routeTable lists all plain HTTP endpoints; docs/reference/http-api.md and openapi_routes.go describe them.
 func (s *Server) routeTable() []route {
 	table := []route{
 		{"GET", "/", need{reader, clusterData}, "group filter page path from", s.getPage},
@@ -265,7 +265,7 @@ func (s *Server) find(r *http.Request) (*route, vars, error) {
 	if known {
 		return nil, vars{}, errMethod(r, s.allowed(r))
 	}
-	return nil, vars{}, &engine.Error{Code: pb.CodeNotFound, Message: "no such path: " + quote(r.URL.Path) + "; see docs/http-api.md"}
+	return nil, vars{}, &engine.Error{Code: pb.CodeNotFound, Message: "no such path: " + quote(r.URL.Path) + "; see docs/reference/http-api.md"}
 }
 
 func (s *Server) allowed(r *http.Request) string {

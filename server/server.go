@@ -310,7 +310,7 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string, who s
 			Message: "expected a content type of gRPC, gRPC-Web or application/json, got " + quote(r.Header.Get("Content-Type"))})
 		return
 	case !known:
-		err = engine.ErrUnsupported.Because("no method %s; see docs/http-api.md", quote(r.URL.Path))
+		err = engine.ErrUnsupported.Because("no method %s; see docs/reference/http-api.md", quote(r.URL.Path))
 	default:
 		if err = cmp.Or(s.checkCluster(r), s.guard.check(r)); err == nil {
 			err = who.known(need)

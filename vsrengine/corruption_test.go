@@ -24,7 +24,7 @@ type region struct {
 
 func (r region) String() string { return r.file + ": " + r.what }
 
-// Sizes in the disk format; see docs/vsr-formats.md.
+// Sizes in the disk format; see docs/internals/vsr-formats.md.
 const (
 	alignBytes  = 64
 	markBytes   = 64

@@ -3,8 +3,8 @@
 // Source: diarchy.proto
 
 // The service that a node offers its clients: gRPC, gRPC-Web and JSON (POST
-// /diarchy.v1.Diarchy/Method) on one port. docs/http-api.md describes the plain HTTP
-// routes on the same port, docs/errors.md all errors.
+// /diarchy.v1.Diarchy/Method) on one port. docs/reference/http-api.md describes the plain HTTP
+// routes on the same port, docs/reference/errors.md all errors.
 package clientpb
 
 import (

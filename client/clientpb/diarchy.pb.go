@@ -5,8 +5,8 @@
 // source: diarchy.proto
 
 // The service that a node offers its clients: gRPC, gRPC-Web and JSON (POST
-// /diarchy.v1.Diarchy/Method) on one port. docs/http-api.md describes the plain HTTP
-// routes on the same port, docs/errors.md all errors.
+// /diarchy.v1.Diarchy/Method) on one port. docs/reference/http-api.md describes the plain HTTP
+// routes on the same port, docs/reference/errors.md all errors.
 
 package clientpb
 
@@ -247,7 +247,7 @@ func (ChangeOp) EnumDescriptor() ([]byte, []int) {
 // stream.
 type Error struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of the codes in docs/errors.md.
+	// One of the codes in docs/reference/errors.md.
 	Code     string   `protobuf:"bytes,1,opt,name=code,proto3" json:"code,omitempty"`
 	Message  string   `protobuf:"bytes,2,opt,name=message,proto3" json:"message,omitempty"`
 	Happened Happened `protobuf:"varint,3,opt,name=happened,proto3,enum=diarchy.v1.Happened" json:"happened,omitempty"`

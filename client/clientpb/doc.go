@@ -1,6 +1,6 @@
 // Package clientpb is the protocol between a node and its clients. It contains the
 // service definition (diarchy.proto), the code generated from it, and the table of
-// errors (errors.go). Server, client, command line and docs/errors.md all use that one
+// errors (errors.go). Server, client, command line and docs/reference/errors.md all use that one
 // table.
 //
 // Audience: programs that use the administrative calls of package client, and authors of other clients.

@@ -37,7 +37,7 @@ func (r Retry) String() string {
 }
 
 // A Row of Table describes one error. Server and client both use Table, and a test
-// compares docs/errors.md with it.
+// compares docs/reference/errors.md with it.
 type Row struct {
 	Code     string
 	Happened Happened
@@ -46,7 +46,7 @@ type Row struct {
 	// Exit is the exit code of the command line program.
 	Exit  int
 	Retry Retry
-	// Meaning is the description in docs/errors.md.
+	// Meaning is the description in docs/reference/errors.md.
 	Meaning string
 }
 
@@ -108,7 +108,7 @@ const (
 	yes   = Happened_HAPPENED_YES
 )
 
-// Table lists every error that a client can get, in the order of docs/errors.md. The gRPC code
+// Table lists every error that a client can get, in the order of docs/reference/errors.md. The gRPC code
 // UNAVAILABLE is used only if the request did not take effect, because generic gRPC clients
 // retry a request that fails with this code.
 var Table = []Row{

@@ -11,10 +11,10 @@ import (
 	"connectrpc.com/connect"
 )
 
-var update = flag.Bool("update", false, "write the table into docs/errors.md")
+var update = flag.Bool("update", false, "write the table into docs/reference/errors.md")
 
 const (
-	docPath = "../../docs/errors.md"
+	docPath = "../../docs/reference/errors.md"
 	begin   = "<!-- table: begin -->\n"
 	end     = "<!-- table: end -->\n"
 )
@@ -30,7 +30,7 @@ func render() string {
 
 func grpcName(c connect.Code) string { return strings.ToUpper(c.String()) }
 
-// docs/errors.md must contain the current table. Run with -update to write the table.
+// docs/reference/errors.md must contain the current table. Run with -update to write the table.
 func TestDocsContainTheErrorTable(t *testing.T) {
 	page, err := os.ReadFile(docPath)
 	if err != nil {

@@ -18,7 +18,7 @@ import (
 )
 
 // TestLostClusterIsRestored follows the section "Restoring a lost cluster" of
-// docs/operations.md: the nodes save the cluster by their schedule, encrypted and under load.
+// docs/operating/operations.md: the nodes save the cluster by their schedule, encrypted and under load.
 // Then all nodes are lost, and three new nodes get the data.
 func TestLostClusterIsRestored(t *testing.T) {
 	t.Parallel()

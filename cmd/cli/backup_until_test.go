@@ -157,7 +157,7 @@ func (s *continuousSite) loseTheStore() {
 	s.loads["ledger"].more(s.t, 200)
 }
 
-// TestBackToAnySecond follows docs/continuous-backup.md, under load.
+// TestBackToAnySecond follows docs/operating/continuous-backup.md, under load.
 func TestBackToAnySecond_long(t *testing.T) {
 	t.Parallel()
 	s := &continuousSite{t: t, dir: tempHere(t), loads: map[string]*load{}}

@@ -59,7 +59,7 @@ func (f *buildFlags) make(ctx context.Context, path string, systems []string, sa
 	case statErr != nil:
 		err = statErr
 	case len(systems) == 0:
-		err = errors.New("no node takes deployed programs: set deploy.signers_file in their configuration (docs/deploying.md)")
+		err = errors.New("no node takes deployed programs: set deploy.signers_file in their configuration (docs/developing/deploying.md)")
 	case len(f.systems) > 0 && (isInterpreted || !info.IsDir()):
 		err = usagef("--system is for a project in Go, and %s is none", path)
 	case !info.IsDir():

@@ -41,7 +41,7 @@ const (
 	cutOff    = "no_quorum|not_leader|deadline"
 )
 
-// A followEvent is a column of the table in docs/http-api.md.
+// A followEvent is a column of the table in docs/reference/http-api.md.
 type followEvent struct {
 	name string
 	// groups are followed through the node n3. Each name has the engine, and then whether n3

@@ -46,7 +46,7 @@ const (
 	waits
 )
 
-// ways are the rows of the table in docs/http-api.md. "retries" is set for the Go client and the
+// ways are the rows of the table in docs/reference/http-api.md. "retries" is set for the Go client and the
 // command line.
 var ways = []struct {
 	name    string

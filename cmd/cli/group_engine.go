@@ -19,7 +19,7 @@ import (
 
 const groupEngineLong = `Move a group to another engine, another durability or other options of its engine, while
 clients write. What you leave out stays as it is, but another engine begins without options.
-Every member must be running, and have the engine. docs/switching.md has the steps and limits.
+Every member must be running, and have the engine. docs/engines/switching.md has the steps and limits.
 
 The command shows the progress until the switch is finished. That takes as long as a
 snapshot, so it waits without a limit unless you give --timeout. The cluster goes on by

@@ -29,7 +29,7 @@ func followPages(t *testing.T, language string) {
 			if name == "machines" && language == "go" {
 				r.beforeDevEnds = r.checkPluginCluster
 			}
-			r.follow(manual(t, name))
+			r.follow(manual(t, "developing/"+name))
 		})
 	}
 }
@@ -42,7 +42,7 @@ func TestReadmeMachine_python(t *testing.T) {
 func TestPythonClientPage_long_python(t *testing.T) {
 	r := newReader(t, "python")
 	r.newProject("orders") // for its copy of the package
-	r.follow(manual(t, "python-client"))
+	r.follow(manual(t, "developing/python-client"))
 }
 
 // checkPluginCluster checks some behaviour that the page does not describe.

@@ -19,7 +19,7 @@ func TestGuide_long_python(t *testing.T)     { followGuide(t, "python") }
 func TestGuide_long_typescript(t *testing.T) { followGuide(t, "typescript") }
 
 func followGuide(t *testing.T, language string) {
-	r, guide := newReader(t, language), manual(t, "guide")
+	r, guide := newReader(t, language), manual(t, "getting-started/guide")
 	if language == "typescript" && typescript.CheckSQL(t.Context()) != nil {
 		t.Log("left out: the step on SQLite, for which the nodes need a newer Node")
 		guide, _, _ = strings.Cut(guide, "\n## 9. Records in SQLite")
@@ -30,10 +30,10 @@ func followGuide(t *testing.T, language string) {
 // ownNetwork returns the first three parts of addresses on loopback, of which Linux has many.
 func ownNetwork() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)) }
 
-// TestClusterPage follows docs/cluster.md on three nodes. Each "computer" is a directory and an address.
+// TestClusterPage follows docs/operating/cluster.md on three nodes. Each "computer" is a directory and an address.
 func TestClusterPage(t *testing.T) {
 	t.Parallel()
-	section, _, _ := strings.Cut(strings.ReplaceAll(manual(t, "cluster"), "10.0.0.", ownNetwork()), "\n## From here")
+	section, _, _ := strings.Cut(strings.ReplaceAll(manual(t, "operating/cluster"), "10.0.0.", ownNetwork()), "\n## From here")
 	before, rest, _ := strings.Cut(section, "```hcl\n")
 	config, after, _ := strings.Cut(rest, "```")
 	commands := regexp.MustCompile(`(?m)(^    .*\n)+`)

@@ -26,8 +26,8 @@ func manual(t *testing.T, name string) string {
 // Every command line in the README and in the pages for operators must be valid.
 func TestReadmeCommands(t *testing.T) {
 	for page, least := range map[string]int{
-		"README.md": 5, "docs/cluster.md": 8, "docs/engines.md": 5, "docs/operations.md": 10, "docs/security.md": 5,
-		"docs/troubleshooting.md": 10, "docs/installing.md": 5,
+		"README.md": 5, "docs/operating/cluster.md": 8, "docs/engines/engines.md": 5, "docs/operating/operations.md": 10, "docs/operating/security.md": 5,
+		"docs/runbooks/troubleshooting.md": 10, "docs/getting-started/installing.md": 5,
 	} {
 		lines := regexp.MustCompile(`(?m)^ {4,}(diarchy .*?)(?: +#.*)?$`).FindAllStringSubmatch(readAll(t, "../../"+page), -1)
 		if len(lines) < least {
@@ -47,7 +47,7 @@ func TestReadmeCommands(t *testing.T) {
 // configuration names.
 func TestClusterPageConfiguration(t *testing.T) {
 	dir := tempHere(t)
-	_, text, _ := strings.Cut(manual(t, "cluster"), "```hcl\n")
+	_, text, _ := strings.Cut(manual(t, "operating/cluster"), "```hcl\n")
 	text, _, _ = strings.Cut(text, "```")
 	text = strings.ReplaceAll(text, "/etc/diarchy", dir)
 	text = strings.ReplaceAll(text, "/var/lib/diarchy", dir+"/data")

@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// TestZonesFromTheCommandLine takes the steps of docs/zones.md on four nodes in three zones.
+// TestZonesFromTheCommandLine takes the steps of docs/operating/zones.md on four nodes in three zones.
 func TestZonesFromTheCommandLine(t *testing.T) {
 	t.Parallel()
 	blocks := func(node int) string { return steady + fmt.Sprintf("zone = \"%c\"\n", "aabc"[node]) }

@@ -41,7 +41,7 @@ func TestReleasedCommands(t *testing.T) {
 	promises.Keep(t, "commands", append(lines, clientVariables...))
 }
 
-// Each engine must accept the options that docs/configuration.md had in a release. At
+// Each engine must accept the options that docs/reference/configuration.md had in a release. At
 // each release, add the new options here.
 func TestReleasedEngineOptions(t *testing.T) {
 	for engine, options := range map[string]string{

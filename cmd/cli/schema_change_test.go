@@ -12,11 +12,11 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
-// TestSchemaChange_long upgrades a cluster to the versions of docs/schema-change.md, and must see each line of output
+// TestSchemaChange_long upgrades a cluster to the versions of docs/developing/schema-change.md, and must see each line of output
 // that the page has for a cluster.
 func TestSchemaChange_long(t *testing.T) {
 	t.Parallel()
-	page, seen, blocks := manual(t, "schema-change"), "", ""
+	page, seen, blocks := manual(t, "developing/schema-change"), "", ""
 	r := newReader(t, "go")
 	r.newProject("orders")
 	build := func(version string, diffs ...[]string) string {

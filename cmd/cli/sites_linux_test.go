@@ -88,7 +88,7 @@ func (r *reader) await(command string) {
 	})
 }
 
-// TestSitesPage_long follows docs/sites.md on six nodes. It adds what the page says in words: waiting, and the loss.
+// TestSitesPage_long follows docs/operating/sites.md on six nodes. It adds what the page says in words: waiting, and the loss.
 func TestSitesPage_long(t *testing.T) {
 	t.Parallel()
 	r := newReader(t, "go")
@@ -97,7 +97,7 @@ func TestSitesPage_long(t *testing.T) {
 	page := strings.NewReplacer(
 		"w1.internal", west.hosts[0], "/var/lib/diarchy", "e1",
 		"$ diarchy status\n", "$ for i in $(seq 180); do diarchy status >/dev/null && break; sleep 1; done; diarchy status\n",
-	).Replace(manual(t, "sites"))
+	).Replace(manual(t, "operating/sites"))
 	before, rest, _ := strings.Cut(page, "\n## A take-over")
 	takeOver, rest, _ := strings.Cut(rest, "\n## The old site returns")
 	r.follow(before)

@@ -165,7 +165,7 @@ func testDashboard(t *testing.T, cl *dev.Cluster) {
 
 // TestRules runs the tests of the alert rules, and checks the example configuration. Each alert
 // needs a test, a fault in alerts_test.go that causes the alert, and a link to a section of
-// docs/troubleshooting.md.
+// docs/runbooks/troubleshooting.md.
 func TestRules(t *testing.T) {
 	t.Parallel()
 	promtool := tool(t, "promtool")
@@ -176,7 +176,7 @@ func TestRules(t *testing.T) {
 	}
 	rules, tests, faults := read(t, "diarchy.rules.yml"), read(t, "diarchy.rules.test.yml"), read(t, "alerts_test.go")
 	var sections []string
-	for _, m := range regexp.MustCompile(`(?m)^## (.*)$`).FindAllStringSubmatch(read(t, "../../docs/troubleshooting.md"), -1) {
+	for _, m := range regexp.MustCompile(`(?m)^## (.*)$`).FindAllStringSubmatch(read(t, "../../docs/runbooks/troubleshooting.md"), -1) {
 		name := regexp.MustCompile(`[^a-z0-9 -]`).ReplaceAllString(strings.ToLower(m[1]), "")
 		sections = append(sections, strings.ReplaceAll(name, " ", "-"))
 	}
@@ -188,9 +188,9 @@ func TestRules(t *testing.T) {
 		if !strings.Contains(faults, `awaitAlert("`+strings.TrimPrefix(name, "Diarchy")+`"`) {
 			t.Errorf("alerts_test.go does not cause the fault that %s reports", name)
 		}
-		link := regexp.MustCompile(`docs/troubleshooting\.md#(\S+)`).FindStringSubmatch(alert)
+		link := regexp.MustCompile(`docs/runbooks/troubleshooting\.md#(\S+)`).FindStringSubmatch(alert)
 		if link == nil || !slices.Contains(sections, link[1]) {
-			t.Errorf("%s links to no section of docs/troubleshooting.md: %v", name, link)
+			t.Errorf("%s links to no section of docs/runbooks/troubleshooting.md: %v", name, link)
 		}
 	}
 }

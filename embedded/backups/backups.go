@@ -3,7 +3,7 @@
 //	diarchy.Config{…, Parts: []diarchy.Part{backups.New(backups.Config{Schedule: "@daily", To: "s3://bucket/ledger"})}}
 //
 // Give every node the same settings, because the nodes that lead take the backups. 'diarchy backup restore' brings a
-// backup back, through the port of package clientport. See docs/embedding.md.
+// backup back, through the port of package clientport. See docs/developing/embedding.md.
 package backups
 
 import (

@@ -4,7 +4,7 @@
 //	diarchy.Config{…, Parts: []diarchy.Part{clientport.New(clientport.Config{Bind: "10.0.0.1:7960", TokenFile: "admin.token"})}}
 //
 // The port uses the node's certificate, and serves /metrics if diarchy.Config.Metrics is nil or a prometheus.Gatherer.
-// It refuses to stop the node, and has no plugins. See docs/embedding.md.
+// It refuses to stop the node, and has no plugins. See docs/developing/embedding.md.
 package clientport
 
 import (

@@ -1,6 +1,6 @@
 """Write a Diarchy state machine in Python: subclass Machine and pass it to serve().
 
-This file implements the plugin protocol (docs/plugin-protocol.md); counter.py is an
+This file implements the plugin protocol (docs/reference/plugin-protocol.md); counter.py is an
 example that uses it. It needs gRPC and protobuf (Debian: python3-grpcio and
 python3-protobuf). fsm_pb2.py is generated from plugins/fsmpb/fsm.proto.
 """

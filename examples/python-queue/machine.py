@@ -1,4 +1,4 @@
-"""The queue of examples/queue in Python, with the same commands, answers and events. docs/queue.md explains it."""
+"""The queue of examples/queue in Python, with the same commands, answers and events. docs/developing/queue.md explains it."""
 
 from collections import Counter, deque
 from dataclasses import dataclass, field, replace

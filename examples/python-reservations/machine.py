@@ -1,4 +1,4 @@
-"""Seats for shows: holds that expire, and a waiting list. docs/sql.md explains it."""
+"""Seats for shows: holds that expire, and a waiting list. docs/developing/sql.md explains it."""
 
 from dataclasses import dataclass
 from datetime import timedelta

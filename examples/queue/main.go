@@ -1,5 +1,5 @@
 // Queue is a Diarchy plugin: a queue of jobs, with workers that block, retries and dead letters.
-// The machine is package jobs; main only serves it. docs/queue.md builds it step by step.
+// The machine is package jobs; main only serves it. docs/developing/queue.md builds it step by step.
 package main
 
 import (

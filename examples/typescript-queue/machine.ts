@@ -1,4 +1,4 @@
-// The queue of examples/queue in TypeScript, with the same commands, answers and events. docs/queue.md explains it.
+// The queue of examples/queue in TypeScript, with the same commands, answers and events. docs/developing/queue.md explains it.
 
 import assert from "node:assert/strict";
 

@@ -44,7 +44,7 @@ func (s *State) CheckRoomFor(p service.Program) error {
 	for _, other := range own {
 		bytes += other.Bytes
 	}
-	const until = "old ones go within an hour, if all replicas answer and the log has moved on: see docs/deploying.md, \"At a limit\""
+	const until = "old ones go within an hour, if all replicas answer and the log has moved on: see docs/developing/deploying.md, \"At a limit\""
 	switch {
 	case s.Program(p.Group, p.Machine) != nil:
 	case len(own) >= service.GroupProgramsMax || bytes > service.GroupProgramBytesMax:

@@ -22,7 +22,7 @@ const (
 
 func (h Happened) String() string { return [...]string{"no", "maybe", "yes"}[h] }
 
-// Code identifies an error in every protocol; docs/errors.md has the table.
+// Code identifies an error in every protocol; docs/reference/errors.md has the table.
 type Code string
 
 // Codes.

@@ -41,7 +41,7 @@ func ParseCommand(text string) ([]byte, error) {
 }
 
 // ParseTxn reads a transaction given as text (see CommandUsage; the word txn may be missing)
-// or as JSON (see docs/http-api.md). Its errors wrap ErrInvalid and say what was expected.
+// or as JSON (see docs/reference/http-api.md). Its errors wrap ErrInvalid and say what was expected.
 //
 // The text may also have one guard or command on each line, and lines with a comment after #. Without
 // guards, it needs no "then". Errors in a text of several lines name the line.

@@ -57,7 +57,7 @@ func TestTheManualsExample(t *testing.T) {
 	_, err := r.Propose(`{"seats":[1,2,3]}`)
 	check(t, err)
 
-	manual, err := os.ReadFile("../../docs/sql.md")
+	manual, err := os.ReadFile("../../docs/developing/sql.md")
 	check(t, err)
 	source, err := os.ReadFile("example_test.go")
 	check(t, err)

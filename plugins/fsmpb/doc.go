@@ -1,5 +1,5 @@
 // Package fsmpb defines the plugin protocol: fsm.proto, the code generated from it, and
-// some constants. Read fsm.proto first. docs/plugin-protocol.md explains how to
+// some constants. Read fsm.proto first. docs/reference/plugin-protocol.md explains how to
 // implement the protocol in another language.
 //
 // Audience: authors of libraries for plugins. To write a plugin in Go, use plugins/sdk.

@@ -30,7 +30,7 @@ import (
 // to do nothing else. Serve does not return: the process ends when the node closes the
 // machine, and also when the node ends. If a person started the process, Serve explains
 // how to use a plugin and exits with status 2. But with DIARCHY_DEBUG_SOCKET it waits for
-// 'diarchy dev --attach': see docs/debugging.md.
+// 'diarchy dev --attach': see docs/developing/debugging.md.
 //
 // Print nothing to standard output before you call Serve. Afterwards the node logs each
 // line that the process prints to standard output or standard error. Lines in the JSON

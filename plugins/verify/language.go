@@ -56,7 +56,7 @@ var (
 		},
 	}
 	// inAnother is for scripts that speak the protocol themselves.
-	inAnother = &language{examples: "the call Examples of docs/plugin-protocol.md"}
+	inAnother = &language{examples: "the call Examples of docs/reference/plugin-protocol.md"}
 )
 
 // languageOf looks at a program's file.

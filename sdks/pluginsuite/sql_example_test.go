@@ -17,7 +17,7 @@ func TestReservations_python(t *testing.T) {
 	run(t, reservations, "PYTHONPATH=../../sdks/python/src", findPython(t), "-m", "unittest")
 
 	source := readFile(t, reservations+"/machine.py") + readFile(t, reservations+"/test_machine.py")
-	for _, block := range strings.Split(readFile(t, "../../docs/sql.md"), "```python\n")[1:] {
+	for _, block := range strings.Split(readFile(t, "../../docs/developing/sql.md"), "```python\n")[1:] {
 		if code, _, _ := strings.Cut(block, "```"); !strings.Contains(source, code) {
 			t.Errorf("the example lacks these lines of the manual:\n%s", code)
 		}

@@ -1,5 +1,5 @@
 // Package python carries the Python package "diarchy" (src/diarchy) inside the program, and packs
-// projects that use it. It is no client: see docs/python-client.md.
+// projects that use it. It is no client: see docs/developing/python-client.md.
 //
 // Audience: those who work on Diarchy. Others run 'diarchy plugin build'.
 package python

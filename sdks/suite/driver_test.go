@@ -70,7 +70,7 @@ type reply struct {
 	Kind, Key, Value, Position string
 	Number                     int64
 	OK                         bool
-	// An error, as in docs/errors.md.
+	// An error, as in docs/reference/errors.md.
 	Code, Happened, Message string
 	Index                   int64
 }

@@ -1,5 +1,5 @@
 // Package typescript carries the source of the npm package "diarchy" (src) inside the program, and packs
-// projects that use it. It is no client: see docs/typescript-plugins.md.
+// projects that use it. It is no client: see docs/developing/typescript-plugins.md.
 //
 // Audience: those who work on Diarchy. Others run 'diarchy plugin build'.
 package typescript

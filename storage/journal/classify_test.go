@@ -17,7 +17,7 @@ import (
 // seg0 is the name of the log's first segment.
 const seg0 = "r/log/0000000000000000.seg"
 
-// Sizes in the disk format; see docs/vsr-formats.md.
+// Sizes in the disk format; see docs/internals/vsr-formats.md.
 const (
 	blockSize  = 4096
 	markSize   = 64

@@ -15,7 +15,7 @@ import (
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
-// The encoding of the log. docs/vsr-formats.md describes the format of the log and of
+// The encoding of the log. docs/internals/vsr-formats.md describes the format of the log and of
 // all other files.
 
 var le = binary.LittleEndian

@@ -37,7 +37,7 @@ func (t *target) writePackage() error {
 				content(at("deploy/systemd/diarchy.service"), "/usr/lib/systemd/system/diarchy.service", files.TypeFile, 0o644),
 				content(at("deploy/debian/copyright"), doc+"copyright", files.TypeFile, 0o644),
 				content(at("README.md"), doc+"README.md", files.TypeFile, 0o644),
-				content(at("docs/cluster.md"), doc+"docs/cluster.md", files.TypeFile, 0o644), // node.hcl refers to it, by way of the README
+				content(at("docs/operating/cluster.md"), doc+"docs/operating/cluster.md", files.TypeFile, 0o644), // node.hcl refers to it, by way of the README
 				content(at("CHANGELOG.md"), doc+"CHANGELOG.md", files.TypeFile, 0o644),
 				content(notices, doc+"THIRD-PARTY-LICENSES", files.TypeFile, 0o644),
 			},

@@ -7,6 +7,6 @@
 // interpret messages: package vsr does. Bytes from outside never make package wire
 // panic, and it checks every length against a limit before it allocates memory.
 //
-// docs/vsr-formats.md describes every byte. Read encoder.go first, then reader.go.
+// docs/internals/vsr-formats.md describes every byte. Read encoder.go first, then reader.go.
 // header.go and parts.go have the encodings that the journal uses too.
 package wire

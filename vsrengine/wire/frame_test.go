@@ -404,7 +404,7 @@ func TestInvalidMessagesAreNotAdded(t *testing.T) {
 
 func TestKindsAreAllKnown(t *testing.T) {
 	if got := (vsr.ReadOp + 1).String(); got != fmt.Sprintf("Kind(%d)", vsr.ReadOp+1) {
-		t.Errorf("there is a new kind %s after EpochAhead: add it to message.go and docs/vsr-formats.md", got)
+		t.Errorf("there is a new kind %s after EpochAhead: add it to message.go and docs/internals/vsr-formats.md", got)
 	}
 }
 

@@ -67,7 +67,7 @@ func (o *Operator) replaceDisks() {
 	}
 }
 
-// loseCluster follows "Restoring a lost cluster" in docs/operations.md.
+// loseCluster follows "Restoring a lost cluster" in docs/operating/operations.md.
 func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
 	w := o.w
 	b, first := o.saveCluster(ctx, r), w.Computers[:w.Plan.Setup.Nodes]
@@ -114,7 +114,7 @@ const (
 )
 
 // loseQuorum loses half or more of a group's voters, and follows "The quorum is lost for
-// ever" in docs/troubleshooting.md for each group that has suffered.
+// ever" in docs/runbooks/troubleshooting.md for each group that has suffered.
 func (o *Operator) loseQuorum(how loss) func(context.Context, *rand.Rand) {
 	return o.afterwards(func(ctx context.Context, r *rand.Rand) { o.recoverQuorum(ctx, r, how) })
 }

@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 )
 
-// newShop is the queue with the further command that docs/queue.md gives it. It takes no snapshot, so the
+// newShop is the queue with the further command that docs/developing/queue.md gives it. It takes no snapshot, so the
 // orders can be beside the state.
 func newShop(orders map[string]string) *Queue {
 	q := New()

@@ -286,7 +286,7 @@ func (r *restorer) ensure(ctx context.Context, from string, spec service.GroupSp
 		spec.Nodes = nil                        // these nodes may not exist in this cluster
 		spec.ForRestore = !IsScratch(spec.Name) // no client knows such a group, and it is no problem
 		if _, err = r.CreateGroup(ctx, spec); err != nil && strings.HasPrefix(spec.Machine, "plugin:") {
-			err = fmt.Errorf("%w; if this node lacks the plugin, add it to the configuration of every node (docs/configuration.md, plugin) and restore again", err)
+			err = fmt.Errorf("%w; if this node lacks the plugin, add it to the configuration of every node (docs/reference/configuration.md, plugin) and restore again", err)
 		}
 		return err
 	})

@@ -1,6 +1,6 @@
 // Package frames carries protobuf messages over a connection. The Go client and the nodes use it
 // for commands and queries, because gRPC takes more CPU time and more hand-overs between
-// goroutines (docs/adr/0003-client-stream.md).
+// goroutines (docs/internals/adr/0003-client-stream.md).
 //
 // A frame is a length in four bytes, little-endian, and an encoded message. In the last frame of a
 // stream, the highest bit of the length is set, and the message is an error.

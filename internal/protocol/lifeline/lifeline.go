@@ -24,7 +24,7 @@ type Remote interface {
 	Remove(ctx context.Context) error
 }
 
-// A Failure is an error of docs/errors.md. Each user of this package converts it to its own type.
+// A Failure is an error of docs/reference/errors.md. Each user of this package converts it to its own type.
 type Failure struct {
 	Code, Message string
 	// Cause is the context's error, if that has ended a call.

@@ -6,14 +6,14 @@ import (
 	"testing"
 )
 
-// TestEveryDependencyHasAReason: docs/dependencies.md must explain every direct dependency
+// TestEveryDependencyHasAReason: docs/reference/dependencies.md must explain every direct dependency
 // in go.mod.
 func TestEveryDependencyHasAReason(t *testing.T) {
 	mod, err := os.ReadFile("../../../go.mod")
 	if err != nil {
 		t.Fatal(err)
 	}
-	page, err := os.ReadFile("../../../docs/dependencies.md")
+	page, err := os.ReadFile("../../../docs/reference/dependencies.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,7 +27,7 @@ func TestEveryDependencyHasAReason(t *testing.T) {
 		name := strings.TrimPrefix(f[0], "github.com/")
 		short := name[strings.LastIndex(name, "/")+1:]
 		if !strings.Contains(string(page), name) && !strings.Contains(string(page), short) {
-			t.Errorf("docs/dependencies.md does not say what %s is for", f[0])
+			t.Errorf("docs/reference/dependencies.md does not say what %s is for", f[0])
 		}
 	}
 	if seen < 10 {

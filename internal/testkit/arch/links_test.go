@@ -73,3 +73,49 @@ func TestLinksAreValid(t *testing.T) {
 		}
 	}
 }
+
+// resolves reports whether a link, which begins at the repository's root, leads to a page and to its heading.
+func resolves(all map[string]string, link string) bool {
+	path, anchor, _ := strings.Cut(link, "#")
+	page, ok := all[filepath.Join("../../..", path)]
+	return ok && (anchor == "" || anchors(page)[anchor])
+}
+
+// Installed binaries and alert rules keep printing their links after a page has moved.
+func TestReleasedLinksResolve(t *testing.T) {
+	list, err := os.ReadFile("testdata/released-links.txt")
+	if err != nil {
+		t.Fatal(err)
+	}
+	all := pages(t)
+	for link := range strings.FieldsSeq(string(list)) {
+		if !resolves(all, link) {
+			t.Errorf("a release prints %s: keep a page or heading there that links to the new location", link)
+		}
+	}
+}
+
+// Messages, alerts and comments name pages of the manual by their path.
+func TestPagesNamedInSourceExist(t *testing.T) {
+	source := regexp.MustCompile(`(\.(go|py|ts|proto|ya?ml|hcl)|Makefile|Dockerfile)$`)
+	named := regexp.MustCompile(`docs/[\w/-]+\.md(#[\w-]+)?`)
+	all := pages(t)
+	err := filepath.WalkDir("../../..", func(path string, d fs.DirEntry, err error) error {
+		if err != nil || program.Foreign(d) {
+			return filepath.SkipDir
+		}
+		if !source.MatchString(path) || strings.HasSuffix(path, ".d.ts") { // left by an earlier build
+			return nil
+		}
+		text, err := os.ReadFile(path)
+		for _, link := range named.FindAllString(string(text), -1) {
+			if !resolves(all, link) {
+				t.Errorf("%s: %s does not exist", path, link)
+			}
+		}
+		return err
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+}

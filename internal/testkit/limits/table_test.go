@@ -59,7 +59,7 @@ func readTable(t *testing.T) map[string]row {
 	if strconv.IntSize < 64 {
 		t.Skip("the figures need 64 bits")
 	}
-	page, err := os.ReadFile("../../../docs/limits.md")
+	page, err := os.ReadFile("../../../docs/reference/limits.md")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -98,7 +98,7 @@ func TestEveryRowHasACase(t *testing.T) {
 	rows, all := readTable(t), cases()
 	for what, r := range rows {
 		if _, ok := all[what]; !ok {
-			t.Errorf("the row %q of docs/limits.md has no case", what)
+			t.Errorf("the row %q of docs/reference/limits.md has no case", what)
 		}
 		if r.code != "" && pb.RowOf(r.code).Code != r.code {
 			t.Errorf("the row %q has the unknown error %q", what, r.code)
@@ -106,7 +106,7 @@ func TestEveryRowHasACase(t *testing.T) {
 	}
 	for what, c := range all {
 		if _, ok := rows[what]; !ok {
-			t.Errorf("the case %q has no row in docs/limits.md", what)
+			t.Errorf("the case %q has no row in docs/reference/limits.md", what)
 		}
 		if c.agent == nil && c.bubble == nil || (c.bubble == nil) != (c.why == "") {
 			t.Errorf("the case %q needs an agent, or a bubble and the reason for it", what)

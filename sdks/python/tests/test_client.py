@@ -24,7 +24,8 @@ NODE = os.environ.get("DIARCHY_TEST_NODE", "")
 
 class PureTest(unittest.TestCase):
     def test_retries_follow_the_table_of_errors(self):
-        rows = re.findall(r"(?m)^\| `(\w+)` \|(?:[^|]*\|){4} ([^|]*)", (Path(__file__).parents[3] / "docs/errors.md").read_text())
+        page = (Path(__file__).parents[3] / "docs/reference/errors.md").read_text()
+        rows = re.findall(r"(?m)^\| `(\w+)` \|(?:[^|]*\|){4} ([^|]*)", page)
         for rule, codes in (
             ("at the leader", _retry.ELSEWHERE),
             ("after a pause", _retry.AFTER_PAUSE),

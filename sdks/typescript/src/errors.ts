@@ -1,4 +1,4 @@
-// The errors of docs/errors.md.
+// The errors of docs/reference/errors.md.
 
 /** The refusal by which a machine says that it answers later. */
 export const LATER = "the answer comes later: wait for this call";
@@ -21,7 +21,7 @@ interface Details {
 /** A request has failed. */
 export class DiarchyError extends Error {
   override name = "DiarchyError";
-  /** One of the codes in docs/errors.md. */
+  /** One of the codes in docs/reference/errors.md. */
   readonly code: string;
   /** It covers all attempts. */
   readonly happened: Happened;

@@ -18,7 +18,7 @@ import { Limit, onAbort, Places, within } from "../src/client/waiting.js";
 import { Watch } from "../src/client/watch.js";
 
 test("retries follow the table of errors", () => {
-  const page = readFileSync(new URL("../../../docs/errors.md", import.meta.url), "utf8");
+  const page = readFileSync(new URL("../../../docs/reference/errors.md", import.meta.url), "utf8");
   const rows = [...page.matchAll(/^\| `(\w+)` \|(?:[^|]*\|){4} ([^|]*)/gm)];
   for (const [rule, codes] of Object.entries({ "at the leader": ELSEWHERE, "after a pause": AFTER_PAUSE, "for 2 s": BRIEFLY })) {
     assert.deepEqual(new Set(rows.filter((row) => row[2]!.includes(rule)).map((row) => row[1])), codes);

@@ -145,7 +145,7 @@ suite("on a node", { skip: !address && "needs a node", timeout: 120_000 }, () =>
   });
 
   test("the manual's first program runs", async () => {
-    const page = readFileSync(new URL("../../../docs/typescript-client.md", import.meta.url), "utf8");
+    const page = readFileSync(new URL("../../../docs/developing/typescript-client.md", import.meta.url), "utf8");
     assert.deepEqual(await run(/```ts\n(.*?)```/s.exec(page)![1]!), { stdout: "ten\n", stderr: "" });
   });
 });

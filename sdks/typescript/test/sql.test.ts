@@ -116,7 +116,7 @@ test("a row is read exactly, or not at all", () => {
 });
 
 test("the manual's machine holds all seats or none", needsSql, () => {
-  const [, code = "none"] = /```ts\n(.*?)```/s.exec(readFileSync("../../docs/sql.md", "utf8")) ?? [];
+  const [, code = "none"] = /```ts\n(.*?)```/s.exec(readFileSync("../../docs/developing/sql.md", "utf8")) ?? [];
   assert(readFileSync("test/seats/machine.ts", "utf8").endsWith(code), "the manual has other code");
   const replica = new Replica(Seats);
   replica.propose({ hold: { seats: [2], guest: "ann" } });

@@ -1,7 +1,7 @@
 //go:build linux
 
 // Command apps compares Diarchy with PostgreSQL as an application in Python or TypeScript sees them: one program
-// with many callers, and one command that adds to an item. 'make bench-apps' starts it, and docs/performance.md
+// with many callers, and one command that adds to an item. 'make bench-apps' starts it, and docs/performance/performance.md
 // has the method.
 //
 // Read rows.go first. postgres.go and diarchy.go start the stores, and driver.go the programs that use them.

@@ -1,4 +1,4 @@
-"""The errors of docs/errors.md."""
+"""The errors of docs/reference/errors.md."""
 
 import enum
 

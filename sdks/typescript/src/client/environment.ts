@@ -1,4 +1,4 @@
-// The variables by which the command line finds a cluster: see docs/clients.md.
+// The variables by which the command line finds a cluster: see docs/developing/clients.md.
 
 import { readFileSync } from "node:fs";
 

@@ -6,7 +6,7 @@ import { type Link, NodeError, type Start } from "./link.js";
 import type { Answer, Command, Query } from "./stream.js";
 import { Limit, sleep } from "./waiting.js";
 
-// The rules of docs/errors.md. A test compares them with the node's table.
+// The rules of docs/reference/errors.md. A test compares them with the node's table.
 export const ELSEWHERE = new Set([
   "machine_down",
   "no_quorum",

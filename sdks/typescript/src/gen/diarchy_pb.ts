@@ -3,8 +3,8 @@
 /* eslint-disable */
 
 // The service that a node offers its clients: gRPC, gRPC-Web and JSON (POST
-// /diarchy.v1.Diarchy/Method) on one port. docs/http-api.md describes the plain HTTP
-// routes on the same port, docs/errors.md all errors.
+// /diarchy.v1.Diarchy/Method) on one port. docs/reference/http-api.md describes the plain HTTP
+// routes on the same port, docs/reference/errors.md all errors.
 
 import type { GenEnum, GenFile, GenMessage, GenService } from "@bufbuild/protobuf/codegenv2";
 import { enumDesc, fileDesc, messageDesc, serviceDesc } from "@bufbuild/protobuf/codegenv2";
@@ -24,7 +24,7 @@ export const file_diarchy: GenFile = /*@__PURE__*/
  */
 export type Error = Message<"diarchy.v1.Error"> & {
   /**
-   * One of the codes in docs/errors.md.
+   * One of the codes in docs/reference/errors.md.
    *
    * @generated from field: string code = 1;
    */

@@ -1,5 +1,5 @@
 /**
- * Replicated state machines in TypeScript. Read machine.ts first; docs/typescript-plugins.md is the manual.
+ * Replicated state machines in TypeScript. Read machine.ts first; docs/developing/typescript-plugins.md is the manual.
  *
  *     export default class Counter extends Machine {
  *       readonly name = "counter";

@@ -1,4 +1,4 @@
-// The lane of docs/plugin-protocol.md: messages on a plain socket, each after its length.
+// The lane of docs/reference/plugin-protocol.md: messages on a plain socket, each after its length.
 
 import { once } from "node:events";
 import { createServer, type Server, type Socket } from "node:net";

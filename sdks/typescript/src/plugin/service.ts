@@ -1,4 +1,4 @@
-// The service Machine of docs/plugin-protocol.md: messages in, messages out.
+// The service Machine of docs/reference/plugin-protocol.md: messages in, messages out.
 
 import { create, type MessageInitShape } from "@bufbuild/protobuf";
 

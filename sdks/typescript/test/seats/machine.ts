@@ -1,4 +1,4 @@
-// The machine of docs/sql.md.
+// The machine of docs/developing/sql.md.
 
 import { command, Refused } from "diarchy/plugin";
 import { SqlMachine } from "diarchy/plugin/sql";

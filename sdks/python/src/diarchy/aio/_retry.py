@@ -16,7 +16,7 @@ from ._stream import offer_stream
 
 T = TypeVar("T")
 
-# The rules of docs/errors.md. A test compares them with the node's table.
+# The rules of docs/reference/errors.md. A test compares them with the node's table.
 ELSEWHERE = {"machine_down", "no_quorum", "not_leader", "not_ready", "other_cluster", "stopped", "unavailable"}
 AFTER_PAUSE = {"busy", "rate_limited", "session_order", "session_window"}
 BRIEFLY = {"no_room"}

@@ -1,4 +1,4 @@
-"""Replicated state machines in Python. Read _machine.py first; docs/python-plugins.md is the manual.
+"""Replicated state machines in Python. Read _machine.py first; docs/developing/python-plugins.md is the manual.
 
 @dataclass
 class Counter(Machine):

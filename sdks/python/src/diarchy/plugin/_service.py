@@ -1,4 +1,4 @@
-"""The service Machine of docs/plugin-protocol.md: messages in, messages out. Its methods have the protocol's names."""
+"""The service Machine of docs/reference/plugin-protocol.md: messages in, messages out. Its methods have the protocol's names."""
 
 import platform
 import tempfile

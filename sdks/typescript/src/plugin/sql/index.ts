@@ -1,5 +1,5 @@
 /**
- * Machines whose state is a SQLite database. Read machine.ts first; docs/sql.md is the manual.
+ * Machines whose state is a SQLite database. Read machine.ts first; docs/developing/sql.md is the manual.
  *
  *     export default class Notes extends SqlMachine {
  *       readonly name = "notes";

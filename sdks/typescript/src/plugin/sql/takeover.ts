@@ -1,4 +1,4 @@
-// The file of the old version, while this one takes it over in an upgrade. docs/plugin-protocol.md has the steps.
+// The file of the old version, while this one takes it over in an upgrade. docs/reference/plugin-protocol.md has the steps.
 
 import { Connection } from "./connection.js";
 import { areDone, finish, runMissing, type Migration } from "./migrations.js";

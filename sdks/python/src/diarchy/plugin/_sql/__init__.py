@@ -1,4 +1,6 @@
-"""Machines whose state is a SQLite database. docs/sql.md is the manual, and docs/sql-format.md has what all languages share.
+"""Machines whose state is a SQLite database. docs/developing/sql.md is the manual.
+
+docs/internals/sql-format.md has what all languages share.
 
 Read machine.py first, and then runner.py. Nothing imports this package until a program names SqlMachine.
 
