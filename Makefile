@@ -143,7 +143,7 @@ test-simulated: ## whole clusters in simulated time, always the same 30 seeds
 simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='time=2h workers=4' changes that
 	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(GO) test -vet=off $(SIMULATED) ./clustersim -timeout 0
 
-procedures: ## those of docs/operating/operations.md at full length, on real processes under load
+procedures: ## those of docs/operating/ at full length, on real processes under load
 	@$(call marked,procedure,-timeout 60m -long)
 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
@@ -245,7 +245,7 @@ IN_RELEASE = cd tools/release && GOFLAGS= CGO_ENABLED=0 $(GO)
 release: ## archives, packages, images, the wheel, the npm archive, checksums and bills of materials, into dist/; ONLY=linux/amd64 for one system
 	$(IN_RELEASE) run . -source $(CURDIR) -out $(CURDIR)/dist $(if $(ONLY),-only $(ONLY))
 
-release-test: ## follow docs/getting-started/installing.md with what make release built; as root, with debootstrap, docker.io and docker-compose
+release-test: ## follow docs/operating/packages.md and docker.md with what make release built; as root, with debootstrap, docker.io and docker-compose
 	$(IN_RELEASE) test -count=1 ./... -dist $(CURDIR)/dist
 	tools/release/test-debian.sh dist
 	tools/release/test-containers.sh dist

@@ -53,5 +53,5 @@ func failureText(group string, failure error) string {
 	}
 	return fmt.Sprintf("%v; "+health.LostCommands+", as after a disk was put back to an older image, and this replica keeps them; "+
 		"'diarchy group recover %s' with only its node as peer continues with them, but without the group's later commands "+
-		"(see \"A disk that was rolled back\" in docs/runbooks/troubleshooting.md)", failure, group)
+		"(see docs/runbooks/disk-rollback.md)", failure, group)
 }

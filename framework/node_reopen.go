@@ -326,5 +326,5 @@ func (r *hosted) leftBehindBy() engine.NodeID {
 }
 
 func leftBehindText(witness string) string {
-	return fmt.Sprintf("it acknowledges nothing, because node %s says that the group was recovered without it (see \"Former members return\" in docs/runbooks/troubleshooting.md)", witness)
+	return fmt.Sprintf("it acknowledges nothing, because node %s says that the group was recovered without it (see \"Former members return\" in docs/internals/recovery.md)", witness)
 }

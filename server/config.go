@@ -55,7 +55,7 @@ type Config struct {
 	// line.
 	AdminToken, ReadToken string
 	// AuditFile is the file that records who administered the cluster, see
-	// docs/operating/security.md. Without it nothing is recorded.
+	// docs/reference/audit-log.md. Without it nothing is recorded.
 	AuditFile string
 	// Hosts are this node's host names, in addition to localhost and IP addresses. If there are
 	// no tokens, the server refuses requests over loopback that are for any other host name. This

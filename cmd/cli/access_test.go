@@ -42,7 +42,7 @@ func agentsWithTokens(t *testing.T) (cl *dev.Cluster, dir string) {
 	return cl, dir
 }
 
-// TestAccess follows the section "Who may do what" of docs/operating/security.md.
+// TestAccess follows docs/operating/access-control.md.
 func TestAccess(t *testing.T) {
 	t.Parallel()
 	cl, dir := agentsWithTokens(t)

@@ -216,7 +216,7 @@ func TestTLSTokensAndReload(t *testing.T) {
 			t.Errorf("a write with token %q: exit code %d, expected 1 and %q:\n%s", token, code, want, out)
 		}
 	}
-	// These are the steps of "Replacing the administrator's token" in docs/operating/security.md.
+	// These are the steps of "Rotate the admin token" in docs/operating/rotate-secrets.md.
 	const old, next = "first-admin-of-the-cluster", "second-admin-of-the-cluster"
 	for _, step := range []struct{ file, valid string }{
 		{old, old}, {old + "\n" + next + "\n", next}, {old + "\n" + next + "\n", old}, {"# only the new one\n" + next, next},

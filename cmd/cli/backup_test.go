@@ -17,8 +17,8 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// TestLostClusterIsRestored follows the section "Restoring a lost cluster" of
-// docs/operating/operations.md: the nodes save the cluster by their schedule, encrypted and under load.
+// TestLostClusterIsRestored follows the steps of
+// docs/operating/restore-cluster.md: the nodes save the cluster by their schedule, encrypted and under load.
 // Then all nodes are lost, and three new nodes get the data.
 func TestLostClusterIsRestored(t *testing.T) {
 	t.Parallel()

@@ -20,7 +20,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// These are the measurements of docs/operating/continuous-backup.md.
+// These are the measurements of docs/performance/operations.md.
 
 var measure = flag.Bool("measure", false, "measure the continuous backup")
 

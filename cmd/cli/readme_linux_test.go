@@ -33,7 +33,7 @@ func ownNetwork() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), ra
 // TestClusterPage follows docs/operating/cluster.md on three nodes. Each "computer" is a directory and an address.
 func TestClusterPage(t *testing.T) {
 	t.Parallel()
-	section, _, _ := strings.Cut(strings.ReplaceAll(manual(t, "operating/cluster"), "10.0.0.", ownNetwork()), "\n## From here")
+	section, _, _ := strings.Cut(strings.ReplaceAll(manual(t, "operating/cluster"), "10.0.0.", ownNetwork()), "\n## Next steps")
 	before, rest, _ := strings.Cut(section, "```hcl\n")
 	config, after, _ := strings.Cut(rest, "```")
 	commands := regexp.MustCompile(`(?m)(^    .*\n)+`)

@@ -25,13 +25,21 @@ func manual(t *testing.T, name string) string {
 
 // Every command line in the README and in the pages for operators must be valid.
 func TestReadmeCommands(t *testing.T) {
-	for page, least := range map[string]int{
-		"README.md": 5, "docs/operating/cluster.md": 8, "docs/engines/engines.md": 5, "docs/operating/operations.md": 10, "docs/operating/security.md": 5,
-		"docs/runbooks/troubleshooting.md": 10, "docs/getting-started/installing.md": 5,
+	for pattern, least := range map[string]int{
+		"README.md": 5, "docs/operating/cluster.md": 8, "docs/engines/engines.md": 5, "docs/operating/*.md": 50,
+		"docs/runbooks/*.md": 30, "docs/getting-started/installing.md": 1,
 	} {
-		lines := regexp.MustCompile(`(?m)^ {4,}(diarchy .*?)(?: +#.*)?$`).FindAllStringSubmatch(readAll(t, "../../"+page), -1)
+		pages, err := filepath.Glob("../../" + pattern)
+		if err != nil {
+			t.Fatal(err)
+		}
+		var text strings.Builder
+		for _, page := range pages {
+			text.WriteString(readAll(t, page))
+		}
+		lines := regexp.MustCompile(`(?m)^ {4,}(diarchy .*?)(?: +#.*)?$`).FindAllStringSubmatch(text.String(), -1)
 		if len(lines) < least {
-			t.Errorf("only %d command lines were found in %s: their format may have changed", len(lines), page)
+			t.Errorf("only %d command lines were found in %s: their format may have changed", len(lines), pattern)
 		}
 		for _, l := range lines {
 			checkExample(t, l[1])

@@ -88,19 +88,18 @@ func (r *reader) await(command string) {
 	})
 }
 
-// TestSitesPage_long follows docs/operating/sites.md on six nodes. It adds what the page says in words: waiting, and the loss.
+// TestSitesPage_long follows the pages on standby sites, on six nodes. It adds what they say in words: waiting, and the loss.
 func TestSitesPage_long(t *testing.T) {
 	t.Parallel()
 	r := newReader(t, "go")
 	east, west := startSites(r, ownNetwork(), [2]string{}, "")
 	r.run("diarchy group create orders && diarchy kv put greeting hello --group orders", "")
-	page := strings.NewReplacer(
+	local := strings.NewReplacer(
 		"w1.internal", west.hosts[0], "/var/lib/diarchy", "e1",
 		"$ diarchy status\n", "$ for i in $(seq 180); do diarchy status >/dev/null && break; sleep 1; done; diarchy status\n",
-	).Replace(manual(t, "operating/sites"))
-	before, rest, _ := strings.Cut(page, "\n## A take-over")
-	takeOver, rest, _ := strings.Cut(rest, "\n## The old site returns")
-	r.follow(before)
+	)
+	takeOver, rest, _ := strings.Cut(local.Replace(manual(t, "operating/failover")), "\n## The old site returns")
+	r.follow(local.Replace(manual(t, "operating/standby")))
 	east.kill(t)
 	r.follow(takeOver)
 	west.kill(t) // so the east returns before its link does
@@ -109,7 +108,7 @@ func TestSitesPage_long(t *testing.T) {
 	west.start(r)
 	r.await("diarchy status | grep 'are out since a take-over'")
 	r.follow(rest)
-	for line := range strings.Lines(rest) {
+	for line := range strings.Lines(manual(t, "operating/disaster-recovery")) {
 		if command, ok := strings.CutPrefix(line, "    diarchy "); ok {
 			r.run("diarchy "+strings.NewReplacer("east", "east-a", "west", "west-a").Replace(command), "")
 		}

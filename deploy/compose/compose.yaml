@@ -1,4 +1,4 @@
-# Three nodes on one machine. docs/getting-started/installing.md says how to start them.
+# Three nodes on one machine. docs/operating/docker.md says how to start them.
 x-node: &node
   image: diarchy:${DIARCHY_VERSION:?the version of the image, as 'docker images diarchy' prints it}
   command: [agent, -c, /etc/diarchy/node.hcl]

@@ -1,4 +1,4 @@
-# The image with Python and Node, for machines in these languages. See docs/getting-started/installing.md.
+# The image with Python and Node, for machines in these languages. See docs/operating/docker.md.
 ARG DIARCHY_VERSION
 FROM diarchy:${DIARCHY_VERSION} AS diarchy
 

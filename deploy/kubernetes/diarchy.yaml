@@ -82,7 +82,7 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             - name: NAMESPACE
               valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
-            # Empty unless Kubernetes copies this label from the node to the pod: see docs/getting-started/installing.md.
+            # Empty unless Kubernetes copies this label from the node to the pod: see docs/operating/kubernetes.md.
             - name: DIARCHY_ZONE
               valueFrom: {fieldRef: {fieldPath: "metadata.labels['topology.kubernetes.io/zone']"}}
             - {name: DIARCHY_CLIENT_ADVERTISE, value: "$(POD).diarchy-nodes.$(NAMESPACE).svc:7960"}

@@ -1,4 +1,4 @@
-# docs/getting-started/installing.md says how to make the files in secrets/ and apply this directory.
+# docs/operating/kubernetes.md says how to make the files in secrets/ and apply this directory.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources: [diarchy.yaml]

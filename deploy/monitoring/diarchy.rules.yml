@@ -9,7 +9,7 @@ groups:
         annotations:
           summary: 'Node {{ $labels.instance }} is down'
           description: 'Prometheus cannot read the metrics of {{ $labels.instance }}.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-node-is-down
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/node-down.md
       - alert: DiarchyGroupWithoutLeader
         expr: 'max by (job, group) (diarchy_group_has_leader) == 0'
         for: 1m
@@ -17,7 +17,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} has no leader'
           description: 'No node knows a leader of group {{ $labels.group }}: it takes no commands.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-group-has-no-leader
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/no-leader.md
       - alert: DiarchyQuorumAtRisk
         expr: 'max by (job, group) (diarchy_group_survives_losses) == 0 and max by (job, group) (diarchy_group_voters) >= 3'
         for: 15m
@@ -25,7 +25,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} survives no further loss'
           description: 'If one more voter fails, the group takes no commands. Stop no node that ''diarchy status'' says is needed.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-replica-is-down-or-behind
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/quorum-at-risk.md
       - alert: DiarchyTooFewVoters
         expr: 'max by (job, group) (diarchy_group_voters_wanted - diarchy_group_voters) > 0'
         for: 15m
@@ -33,7 +33,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} has too few voters'
           description: 'It has {{ $value }} fewer than it should. ''diarchy status'' names the command that helps.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-replica-is-down-or-behind
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/too-few-voters.md
       - alert: DiarchyBadlyPlaced
         expr: 'max by (job, group, problem) (diarchy_group_problem{problem=~"needs-zone|system-too-small|zone-without-catalogue",severity="warning"}) == 1'
         for: 30m
@@ -41,7 +41,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} would survive more on other nodes'
           description: 'It has the problem {{ $labels.problem }}. ''diarchy rebalance --dry-run'' shows the moves that help.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-group-is-badly-placed
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/placement.md
       - alert: DiarchyStandbyBehind
         expr: 'max by (job, group) (diarchy_standby_lag_seconds > 10 or diarchy_group_problem{problem="standby-incomplete"} == 1)'
         for: 15m
@@ -49,7 +49,7 @@ groups:
         annotations:
           summary: 'The standby of group {{ $labels.group }} is behind'
           description: 'It lags, or lacks learners, so a take-over would lose more than it should. ''diarchy status'' says which.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#the-standby-is-behind
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/standby-behind.md
       - alert: DiarchyReplicaDown
         expr: 'min by (job, group, member) (diarchy_member_up) == 0 or min by (job, group, instance) (diarchy_replica_running) == 0'
         for: 5m
@@ -57,7 +57,7 @@ groups:
         annotations:
           summary: 'A replica of group {{ $labels.group }} is down'
           description: 'The replica on {{ $labels.member }}{{ $labels.instance }} has stopped or does not answer. If more fail, the group loses its quorum.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-replica-is-down-or-behind
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/replica-behind.md
       - alert: DiarchyReplicaBehind
         expr: 'max by (job, group, member) (diarchy_member_condition{condition=~"behind|cut off|disk full|disk hangs"}) == 1'
         for: 10m
@@ -65,7 +65,7 @@ groups:
         annotations:
           summary: 'The replica of group {{ $labels.group }} on {{ $labels.member }} is behind'
           description: 'It does not store in time what the group commits, so the group cannot rely on it. ''diarchy group status {{ $labels.group }}'' says why.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-replica-is-down-or-behind
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/replica-behind.md
       - alert: DiarchyReplicaStuck
         expr: 'max by (job, group, member) (diarchy_member_stuck) == 1'
         for: 2m
@@ -73,7 +73,7 @@ groups:
         annotations:
           summary: 'The replica of group {{ $labels.group }} on {{ $labels.member }} makes no progress'
           description: 'It answers, but is behind and does not get closer. ''diarchy group status {{ $labels.group }}'' says more.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-replica-is-down-or-behind
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/replica-behind.md
       - alert: DiarchyReplicaProblem
         expr: 'diarchy_replica_problem == 1'
         for: 5m
@@ -81,7 +81,7 @@ groups:
         annotations:
           summary: 'A replica of group {{ $labels.group }} reports a problem'
           description: '''diarchy group status {{ $labels.group }}'' describes the problem of the replica on {{ $labels.instance }}.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-replica-is-down-or-behind
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/replica-behind.md
       - alert: DiarchyLeaderChangesOften
         expr: 'increase(diarchy_leader_changes_total[30m]) > 6'
         for: 5m
@@ -89,7 +89,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} changes its leader often'
           description: '{{ $labels.instance }} has seen {{ $value | humanize }} changes of leader in half an hour.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-group-has-no-leader
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/no-leader.md
       - alert: DiarchyMachineHalted
         expr: 'diarchy_machine_halted == 1'
         for: 1m
@@ -97,7 +97,7 @@ groups:
         annotations:
           summary: 'The machine of group {{ $labels.group }} is halted'
           description: 'A command crashes the state machine on {{ $labels.instance }}. diarchy status says whether the node is to blame, or an operator has to decide.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-command-crashes-the-machine
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/group-halted.md
       - alert: DiarchyCommandsSkipped
         expr: 'sum by (job, group) (increase(diarchy_commands_skipped_total[15m])) > 0'
         for: 1m
@@ -105,7 +105,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} skips commands that crash its machine'
           description: 'Their senders get an error, and all others wait for a restart of the machine. Its author has a fault to mend.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-command-crashes-the-machine
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/group-halted.md
       - alert: DiarchyMachineDown
         expr: 'diarchy_machine_running == 0 unless on (instance, group) (diarchy_machine_halted == 1 or diarchy_quarantined == 1)'
         for: 5m
@@ -113,7 +113,7 @@ groups:
         annotations:
           summary: 'The machine of group {{ $labels.group }} does not run'
           description: 'The state machine on {{ $labels.instance }} is down, slow or still replaying.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-machine-that-is-slow-hangs-or-crashes
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/state-machine-down.md
       - alert: DiarchyLogGrows
         expr: 'diarchy_entries_since_snapshot and on (instance, group) diarchy_snapshots_failing == 1'
         for: 5m
@@ -121,7 +121,7 @@ groups:
         annotations:
           summary: 'The log of group {{ $labels.group }} grows, because its snapshots fail'
           description: 'The state machine on {{ $labels.instance }} cannot write its state. {{ $value | humanize }} entries are in no snapshot, and backups fail.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#snapshots-fail
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/snapshots-fail.md
       - alert: DiarchyTimersFail
         expr: 'max by (job, group) (diarchy_timers_failing and on (instance, group) diarchy_is_leader == 1) > 0'
         for: 5m
@@ -129,7 +129,7 @@ groups:
         annotations:
           summary: 'Timers of group {{ $labels.group }} fail'
           description: '{{ $value | humanize }} timers throw or refuse, and have had no effect. diarchy status has the exception.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#timers-fail
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/timers.md
       - alert: DiarchyTimersLag
         expr: 'max by (job, group) (diarchy_timers_lag_seconds and on (instance, group) diarchy_is_leader == 1) > 60'
         for: 5m
@@ -137,7 +137,7 @@ groups:
         annotations:
           summary: 'Timers of group {{ $labels.group }} lag'
           description: 'The earliest timer has been overdue for {{ $value | humanizeDuration }}.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#timers-lag
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/timers.md
       - alert: DiarchyReplicaQuarantined
         expr: 'diarchy_quarantined == 1 or diarchy_replicas_disputed > 0'
         for: 1m
@@ -145,14 +145,14 @@ groups:
         annotations:
           summary: 'Replicas of group {{ $labels.group }} compute different results'
           description: 'The replica on {{ $labels.instance }} is quarantined, or no majority agrees on the right result.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-machine-computes-different-results-on-one-replica
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/replicas-diverged.md
       - alert: DiarchyStateFaulty
         expr: 'max by (job, group, problem, severity) (diarchy_group_problem{problem=~"states-differ|file-damaged|data-inconsistent|states-unchecked"}) == 1'
         for: 5m
         annotations:
           summary: 'The checks of the states of group {{ $labels.group }} report {{ $labels.problem }}'
           description: 'The group does not mend this by itself. ''diarchy group status {{ $labels.group }}'' names the replica and the next step.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-state-differs-or-a-file-is-damaged
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/state-check-failed.md
       - alert: DiarchyReplicaMended
         expr: 'time() - (diarchy_state_mended_timestamp_seconds > 0) < 3600'
         for: 1m
@@ -160,14 +160,14 @@ groups:
         annotations:
           summary: 'The replica of group {{ $labels.group }} on {{ $labels.instance }} had a faulty state, and was rebuilt'
           description: 'It may have given wrong answers before. Test the disk and the memory of its node.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-state-differs-or-a-file-is-damaged
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/state-check-failed.md
       - alert: DiarchyPastRewritten
         expr: 'max by (job, group, severity) (diarchy_group_problem{problem=~"past-rewritten|replay-differs"}) == 1'
         for: 1m
         annotations:
           summary: 'A replay of group {{ $labels.group }} has other results than its commands first had'
           description: 'Another build or library has executed the log again. ''diarchy group status {{ $labels.group }}'' says what has changed, and the ways out.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#another-build-has-executed-the-log
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/build-changed.md
       - alert: DiarchyQuotaNearlyUsed
         expr: 'max by (job, group) (diarchy_state_bytes / (diarchy_quota_bytes > 0)) >= 0.8'
         for: 5m
@@ -175,7 +175,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} is near its quota'
           description: 'Its state has {{ $value | humanizePercentage }} of its quota. Commands that would exceed the quota are refused.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-group-is-near-its-quota
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/quota.md
       - alert: DiarchyOverQuota
         expr: 'sum by (job, group) (rate(diarchy_quota_refusals_total[5m])) > 0'
         for: 1m
@@ -183,7 +183,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} refuses commands because of its quota'
           description: '{{ $value | humanize }} commands a second would grow its state beyond its quota.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-group-is-near-its-quota
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/quota.md
       - alert: DiarchyDiskNearlyFull
         expr: 'diarchy_disk_free_bytes / diarchy_disk_size_bytes < 0.1'
         for: 5m
@@ -191,7 +191,7 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.instance }} is nearly full'
           description: '{{ $value | humanizePercentage }} of the data directory''s disk are free.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-full-disk
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/disk-full.md
       - alert: DiarchyRoomLow
         expr: 'diarchy_room_bytes < diarchy_room_reserve_bytes / 2'
         for: 5m
@@ -199,7 +199,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} has little {{ $labels.resource }} left'
           description: 'Its groups may use {{ $value | humanize1024 }}B more. Below 0, they take writes only while other nodes with room are a majority.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-node-is-short-of-memory-or-disk
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/low-memory-or-disk.md
       - alert: DiarchyNoRoom
         expr: 'max by (job, group) (diarchy_group_no_room) == 1 or max by (job, group) (diarchy_group_has_leader) == 0 and on (job, group) (diarchy_group_has_leader and on (job, instance) diarchy_room_bytes < 0)'
         for: 1m
@@ -207,7 +207,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} has no room'
           description: 'It takes only commands that free room, or has no leader while one of its nodes is short. ''diarchy status'' names the nodes that are short of memory or disk.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-node-is-short-of-memory-or-disk
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/low-memory-or-disk.md
       - alert: DiarchyDiskHangs
         expr: 'diarchy_disk_hangs > 0'
         for: 1m
@@ -215,7 +215,7 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.instance }} hangs'
           description: 'A write to the data directory does not return. The node answers, but its groups cannot rely on it.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-disk-that-fails
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/disk-failing.md
       - alert: DiarchyDiskSlow
         expr: 'histogram_quantile(0.99, sum by (job, instance, le) (rate(diarchy_log_sync_duration_seconds_bucket[5m]))) > 0.1'
         for: 10m
@@ -223,7 +223,7 @@ groups:
         annotations:
           summary: 'The disk of {{ $labels.instance }} is slow'
           description: 'One in a hundred writes of the log takes longer than {{ $value | humanizeDuration }}.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-disk-that-fails
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/disk-failing.md
       - alert: DiarchyCertificateExpires
         expr: 'min by (job, instance) ({__name__=~"diarchy_certificate(_authority)?_expiry_timestamp_seconds"}) - time() < 14 * 86400'
         for: 1h
@@ -231,7 +231,7 @@ groups:
         annotations:
           summary: 'A certificate of {{ $labels.instance }} expires soon'
           description: 'The node''s certificate or its authority is valid for another {{ $value | humanizeDuration }}.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-certificate-expires
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/certificate-expiry.md
       - alert: DiarchyNodeCopied
         expr: 'diarchy_copy_conflict > 0'
         for: 1m
@@ -239,7 +239,7 @@ groups:
         annotations:
           summary: '{{ $labels.instance }} is a copy of a node, has met one, or cannot guard against one'
           description: 'Usually a virtual machine was cloned, or put back to an image. ''diarchy status'' says which.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-copy-of-a-node
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/cloned-node.md
       - alert: DiarchyClusterSplit
         expr: 'max by (job) (diarchy_cluster_split) > 0'
         for: 1m
@@ -247,7 +247,7 @@ groups:
         annotations:
           summary: 'The cluster is split in two, and both parts may acknowledge writes'
           description: 'Nodes that it has drained have taken over, or were recovered. ''diarchy status'' names them.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#the-cluster-is-split
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/split-brain.md
       - alert: DiarchyLinkNarrow
         expr: 'diarchy_link_narrow > 0'
         for: 2m
@@ -255,7 +255,7 @@ groups:
         annotations:
           summary: 'The link from {{ $labels.instance }} to {{ $labels.node }} is narrow'
           description: 'Another link carries ten times as much. ''diarchy status'' has the rates.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-link-is-narrow
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/network.md
       - alert: DiarchyNodeOnProbation
         expr: 'max by (job, node) (diarchy_probation_seconds) > 0'
         for: 5m
@@ -263,7 +263,7 @@ groups:
         annotations:
           summary: '{{ $labels.node }} keeps failing, or has a narrow link'
           description: 'It is offered no leadership meanwhile.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-node-is-on-probation
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/network.md
       - alert: DiarchyGossipBlocked
         expr: 'max by (job, node) (diarchy_gossip_blocked) > 0'
         for: 2m
@@ -271,7 +271,7 @@ groups:
         annotations:
           summary: 'Gossip counts {{ $labels.node }} as failed, although its replicas work'
           description: 'Usually a firewall blocks a gossip port. replace_after would move its replicas away.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#gossip-is-blocked
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/gossip.md
       - alert: DiarchyClocksApart
         expr: 'max by (job, node) (abs(diarchy_clock_ahead_seconds)) > 0.25'
         for: 5m
@@ -279,7 +279,7 @@ groups:
         annotations:
           summary: 'The clock of {{ $labels.node }} differs from other nodes'' clocks'
           description: 'The difference is {{ $value | humanizeDuration }}.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#clocks-differ
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/clock-skew.md
       - alert: DiarchyBackupTooOld
         expr: 'time() - max by (job) (diarchy_backup_last_success_timestamp_seconds) > 26 * 3600'
         for: 30m
@@ -287,7 +287,7 @@ groups:
         annotations:
           summary: 'The newest backup is too old'
           description: 'The newest complete backup is {{ $value | humanizeDuration }} old. Set the limit to your backups'' interval and a little more.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-backup-is-missing
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/backup-missing.md
       - alert: DiarchyNoBackup
         expr: 'count by (job) (diarchy_backup_failures_total) unless count by (job) (diarchy_backup_last_success_timestamp_seconds)'
         for: 26h
@@ -295,7 +295,7 @@ groups:
         annotations:
           summary: 'The cluster has no backup'
           description: 'For 26 hours no node has known of a complete backup. The nodes have no schedule, no backup has succeeded, or no group has data.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-backup-is-missing
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/backup-missing.md
       - alert: DiarchyBackupFails
         expr: 'sum by (job) (increase(diarchy_backup_failures_total[6h])) > 2'
         for: 5m
@@ -303,7 +303,7 @@ groups:
         annotations:
           summary: 'Backups fail'
           description: '{{ $value | humanize }} scheduled backups have failed within 6 hours, or lack a group.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-backup-is-missing
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/backup-missing.md
       - alert: DiarchyBackupUnloadable
         expr: 'max by (job, group) (diarchy_backup_unloadable) > 0'
         for: 1m
@@ -311,7 +311,7 @@ groups:
         annotations:
           summary: 'The backup of group {{ $labels.group }} cannot be loaded'
           description: 'The scheduled backup has failed to load, or its state is in doubt. No backup is deleted until a new one is loaded.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#a-backup-cannot-be-loaded
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/backup-unloadable.md
       - alert: DiarchyArchiveLags
         expr: 'max by (job, group) (diarchy_archive_lag_seconds) > 60'
         for: 5m
@@ -319,7 +319,7 @@ groups:
         annotations:
           summary: 'The continuous backup of {{ $labels.group }} lags'
           description: 'The store lacks the commands of the last {{ $value | humanizeDuration }}. If the cluster is lost, they are too.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#the-continuous-backup-lags
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/continuous-backup-failing.md
       - alert: DiarchyArchiveFaulty
         expr: 'max by (job, group) (diarchy_archive_faulty) > 0'
         for: 5m
@@ -327,7 +327,7 @@ groups:
         annotations:
           summary: 'The continuous backup of {{ $labels.group }} is faulty'
           description: 'Objects have vanished from the store, or states or the progress cannot be written.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#the-continuous-backup-is-faulty
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/continuous-backup-failing.md
       - alert: DiarchyArchiveForked
         expr: 'max by (job, group) (diarchy_archive_forked) > 0'
         for: 5m
@@ -335,7 +335,7 @@ groups:
         annotations:
           summary: 'The continuous backup of {{ $labels.group }} has forked'
           description: 'The store has two pasts of the group. No backup is deleted until one is chosen.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#the-continuous-backup-has-forked
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/continuous-backup-forked.md
       - alert: DiarchyQueueFull
         expr: 'rate(diarchy_proposals_refused_total[5m]) > 0'
         for: 10m
@@ -343,7 +343,7 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} refuses commands'
           description: 'More commands arrive on {{ $labels.instance }} than the group can execute.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#commands-are-slow-or-refused
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/slow-commands.md
       - alert: DiarchyCommandsSlow
         expr: 'histogram_quantile(0.99, sum by (job, group, le) (rate(diarchy_commit_latency_seconds_bucket[5m]))) > 1'
         for: 10m
@@ -351,4 +351,4 @@ groups:
         annotations:
           summary: 'Commands of group {{ $labels.group }} are slow'
           description: 'One in a hundred commands takes longer than {{ $value | humanizeDuration }}.'
-          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/troubleshooting.md#commands-are-slow-or-refused
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/slow-commands.md

@@ -7,7 +7,6 @@ import (
 	"maps"
 	"os/exec"
 	"regexp"
-	"slices"
 	"strings"
 	"testing"
 
@@ -164,8 +163,8 @@ func testDashboard(t *testing.T, cl *dev.Cluster) {
 }
 
 // TestRules runs the tests of the alert rules, and checks the example configuration. Each alert
-// needs a test, a fault in alerts_test.go that causes the alert, and a link to a section of
-// docs/runbooks/troubleshooting.md.
+// needs a test, a fault in alerts_test.go that causes the alert, and a link to a runbook that
+// names it.
 func TestRules(t *testing.T) {
 	t.Parallel()
 	promtool := tool(t, "promtool")
@@ -175,11 +174,6 @@ func TestRules(t *testing.T) {
 		}
 	}
 	rules, tests, faults := read(t, "diarchy.rules.yml"), read(t, "diarchy.rules.test.yml"), read(t, "alerts_test.go")
-	var sections []string
-	for _, m := range regexp.MustCompile(`(?m)^## (.*)$`).FindAllStringSubmatch(read(t, "../../docs/runbooks/troubleshooting.md"), -1) {
-		name := regexp.MustCompile(`[^a-z0-9 -]`).ReplaceAllString(strings.ToLower(m[1]), "")
-		sections = append(sections, strings.ReplaceAll(name, " ", "-"))
-	}
 	for _, alert := range strings.Split(rules, "- alert: ")[1:] {
 		name, _, _ := strings.Cut(alert, "\n")
 		if !strings.Contains(tests, `alertname="`+name+`"`) {
@@ -188,9 +182,9 @@ func TestRules(t *testing.T) {
 		if !strings.Contains(faults, `awaitAlert("`+strings.TrimPrefix(name, "Diarchy")+`"`) {
 			t.Errorf("alerts_test.go does not cause the fault that %s reports", name)
 		}
-		link := regexp.MustCompile(`docs/runbooks/troubleshooting\.md#(\S+)`).FindStringSubmatch(alert)
-		if link == nil || !slices.Contains(sections, link[1]) {
-			t.Errorf("%s links to no section of docs/runbooks/troubleshooting.md: %v", name, link)
+		link := regexp.MustCompile(`docs/runbooks/\S+\.md`).FindString(alert)
+		if link == "" || !strings.Contains(read(t, "../../"+link), "`"+name+"`") {
+			t.Errorf("%s links to no runbook that names it: %q", name, link)
 		}
 	}
 }

@@ -2,7 +2,7 @@ package health
 
 import "github.com/diarchy/diarchy/framework/service"
 
-const seeCopies = ` (see "A copy of a node" in docs/runbooks/troubleshooting.md)`
+const seeCopies = ` (see docs/runbooks/cloned-node.md)`
 
 // copyProblems advises no command: each way out gives up the other directory with this node's id, or commands.
 func copyProblems(node string, info *service.NodeInfo) (found []service.Problem) {

@@ -184,7 +184,7 @@ func WithRivals(h service.ClusterHealth, names []string) service.ClusterHealth {
 		h.Well, h.Problems = false, slices.Insert(h.Problems, 0, service.Problem{
 			Name: clusterSplit, Severity: service.Critical, Command: "diarchy members",
 			Text: "a take-over or a recovery has made a second cluster on " + series(names, "and") + ", which this one has drained or " +
-				`replaced: both may acknowledge writes, so stop the nodes of one (see "The cluster is split" in docs/runbooks/troubleshooting.md)`,
+				`replaced: both may acknowledge writes, so stop the nodes of one (see docs/runbooks/split-brain.md)`,
 		})
 	}
 	return h

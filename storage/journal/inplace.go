@@ -32,7 +32,7 @@ func (c *Config) warnOfCopies() {
 	switch a.Overwrites(filepath.Join(c.Dir, recordName)) {
 	case optional.CopiesTheFile:
 		c.Logger.Warn("journal: btrfs copies this replica's files on write, so the replica will stop if the disk becomes full; "+
-			"\"A full disk\" in docs/runbooks/troubleshooting.md says how to change that", "dir", c.Dir)
+			"docs/runbooks/disk-full.md says how to change that", "dir", c.Dir)
 	case optional.CopiesAlways:
 		warnedOfFileSystem.Do(func() {
 			c.Logger.Warn("journal: the file system copies on write, so replicas will stop if the disk becomes full; keep space free", "dir", c.Dir)

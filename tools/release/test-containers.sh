@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows docs/getting-started/installing.md with the image of DIST: one container with nothing but the
+# Follows docs/operating/docker.md with the image of DIST: one container with nothing but the
 # program, then three nodes with Docker Compose, which restart one after the other under
 # load. Starts a Docker daemon of its own. Needs root, docker.io and docker-compose.
 set -euo pipefail

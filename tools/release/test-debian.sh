@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Follows docs/getting-started/installing.md on a fresh Debian: installs the package of DIST, runs the
+# Follows docs/operating/packages.md on a fresh Debian: installs the package of DIST, runs the
 # service's command as its user, upgrades, removes and purges. Needs root and debootstrap.
 set -euo pipefail
 dist=$(realpath "$1")

@@ -67,7 +67,7 @@ func (o *Operator) replaceDisks() {
 	}
 }
 
-// loseCluster follows "Restoring a lost cluster" in docs/operating/operations.md.
+// loseCluster follows docs/operating/restore-cluster.md.
 func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
 	w := o.w
 	b, first := o.saveCluster(ctx, r), w.Computers[:w.Plan.Setup.Nodes]
@@ -113,8 +113,8 @@ const (
 	afterASwitch      // a group's only survivor has missed the end of a switch
 )
 
-// loseQuorum loses half or more of a group's voters, and follows "The quorum is lost for
-// ever" in docs/runbooks/troubleshooting.md for each group that has suffered.
+// loseQuorum loses half or more of a group's voters, and follows the steps of
+// docs/runbooks/quorum-lost.md for each group that has suffered.
 func (o *Operator) loseQuorum(how loss) func(context.Context, *rand.Rand) {
 	return o.afterwards(func(ctx context.Context, r *rand.Rand) { o.recoverQuorum(ctx, r, how) })
 }

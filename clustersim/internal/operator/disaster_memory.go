@@ -38,7 +38,7 @@ func (o *Operator) createCache(ctx context.Context, cl *client.Client, replicas 
 	return err
 }
 
-// renewInMemory follows "Memory mode with too many replicas lost" in docs/runbooks/troubleshooting.md.
+// renewInMemory follows docs/runbooks/memory-group-lost.md.
 func (m *mending) renewInMemory() {
 	for _, s := range m.seen {
 		if leaderOf(s) != nil || time.Since(m.began) < outage || !strings.Contains(strings.Join(s.GetProblems(), " "), "group snapshot save --stale") {

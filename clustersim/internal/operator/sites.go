@@ -19,7 +19,7 @@ import (
 )
 
 const (
-	// SiteKind is the disaster that follows docs/operating/sites.md, and StandbyTakesOver its check.
+	// SiteKind is the disaster that follows docs/operating/failover.md, and StandbyTakesOver its check.
 	SiteKind         = "lost site"
 	StandbyTakesOver = "a standby takes over once, with what it had"
 

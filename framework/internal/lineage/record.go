@@ -65,7 +65,7 @@ func (r Record) CheckStart() error {
 		return nil
 	}
 	return engine.ErrConflict.Because("this data directory is a copy: %s. To add a node, give it another, empty directory and a name of its own. "+
-		"If this is the one that should run, see \"A copy of a node\" in docs/runbooks/troubleshooting.md", r.Refusal.Proof)
+		"If this is the one that should run, see docs/runbooks/cloned-node.md", r.Refusal.Proof)
 }
 
 // Accepted returns the record of a directory that an operator has chosen with all its replicas.

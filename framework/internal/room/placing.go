@@ -12,7 +12,7 @@ import (
 )
 
 // This file keeps new replicas from nodes that lack the file descriptors or the memory for them.
-// docs/getting-started/installing.md has the measurements.
+// docs/performance/operations.md has the measurements.
 
 // FilesOf is how many descriptors an idle replica needs at most: the files of its log, a connection
 // to each other replica, and the pipes and sockets of a plugin.

@@ -80,7 +80,7 @@ func onVSRFirst(t *testing.T, scenario func(t *testing.T, engine string)) {
 }
 
 // onlyLong skips a test unless the flag -long is set. `make procedures` runs these tests,
-// which follow the procedures in docs/operating/operations.md.
+// which follow the procedures in docs/operating.
 func onlyLong(t *testing.T) {
 	if !*long {
 		t.Skip("at full length only (-long)")

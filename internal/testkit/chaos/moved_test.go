@@ -12,7 +12,7 @@ import (
 )
 
 // TestMovedToNewMachines_procedure starts a new node for each old node, and then drains the old
-// nodes, as docs/operating/operations.md describes. Clients write and read all the time.
+// nodes, as docs/operating/decommission.md describes. Clients write and read all the time.
 func TestMovedToNewMachines_procedure(t *testing.T) {
 	onlyLong(t)
 	onEngines(t, func(t *testing.T, engine string) {

@@ -27,7 +27,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// TestSecretsChange_long_procedure follows the procedures of docs/operating/security.md: it turns on the encryption
+// TestSecretsChange_long_procedure follows the procedures of docs/operating/rotate-secrets.md: it turns on the encryption
 // of gossip, changes the gossip key, and replaces the certificate authority. Meanwhile nodes
 // stop and start, and clients write. No client may see an error.
 func TestSecretsChange_long_procedure(t *testing.T) {
