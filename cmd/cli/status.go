@@ -231,7 +231,7 @@ func survivesText(h service.GroupHealth) string {
 	case !h.Serves:
 		return "does not serve"
 	case h.Survives == 0:
-		return "no loss"
+		return "no further failure"
 	}
 	text := fmt.Sprintf("%d losses", h.Survives)
 	if h.Survives == 1 {

@@ -97,7 +97,7 @@ func TestClusterFitsOnOneScreen(t *testing.T) {
 		{2, 0, []string{"All is well: 1 node, 2 groups", "yes", "g000", "3 of 3", "1 loss", "g001"}},
 		{2, 1, []string{"1 problem:", "critical  g001: it hurts", "$ diarchy mend g001", "no: needed by g001", "g001", "does not serve", "n2 disk hangs", "g000"}},
 		{1000, 0, []string{"All is well", "1000 groups without a problem"}},
-		{1000, 900, []string{"900 problems", "and 894 more", "g102 and 897 more", "g999", "g100", "no loss", "and 890 more with problems", "100 groups without a problem"}},
+		{1000, 900, []string{"900 problems", "and 894 more", "g102 and 897 more", "g999", "g100", "no further failure", "and 890 more with problems", "100 groups without a problem"}},
 	} {
 		var out bytes.Buffer
 		if err := printCluster(&out, clusterOf(c.groups, c.ill)); err != nil || strings.Count(out.String(), "\n") > 35 {
