@@ -75,7 +75,7 @@ type Work struct {
 	Commands int `json:"commands,omitempty"`
 	// RTTus is added to the round trip between any two nodes, and LossPercent of the packets
 	// between them are lost and sent again. SyncUS is added to each sync of a node's disk.
-	// All three are models: docs/engines/comparing.md describes them.
+	// All three are models: docs/performance/compare-method.md describes them.
 	RTTus       float64 `json:"rtt_us,omitempty"`
 	LossPercent float64 `json:"loss_percent,omitempty"`
 	SyncUS      float64 `json:"sync_us,omitempty"`

@@ -1,7 +1,7 @@
 // Package raftengine implements engine.Engine with hashicorp/raft. The library is not patched,
 // but the package is much more than an adapter. It mends faults of the library, has its own log
 // store and repairs it from other replicas, lets the leader send entries that it has not synced yet,
-// answers heartbeats for idle followers and steers the library's timers. docs/engines/raft.md lists every
+// answers heartbeats for idle followers and steers the library's timers. docs/internals/raft-additions.md lists every
 // addition with its reason. Option stock turns off all that are not mends (stock.go). The package
 // runs no state machine, keeps no sessions and does not interpret commands.
 //

@@ -8,7 +8,7 @@ import (
 )
 
 // With option stock, a group runs hashicorp/raft as it ships, on raft-boltdb. Of this package's
-// additions it keeps only the mends, without which the engine would be wrong. docs/engines/raft.md lists
+// additions it keeps only the mends, without which the engine would be wrong. docs/internals/raft-additions.md lists
 // all additions. Package idle is not used at all. Each of the others asks settings.stock, or
 // transport.stock, before it acts.
 

@@ -208,7 +208,7 @@ var operations = map[string]operation{
 	},
 	"POST " + programsPath: {
 		tag: "groups", id: "sendProgram", summary: "Send a signed program to a group's nodes",
-		more: "The body is a bundle, as docs/developing/deploying.md describes it. No group changes: create or upgrade it with the answer's `machine`.",
+		more: "The body is a bundle, as docs/reference/builds.md describes it. No group changes: create or upgrade it with the answer's `machine`.",
 		body: asBytes, errors: []string{pb.CodeNoRoom}, answers: gives("The program is on the nodes, and in the catalogue.", asJSON(service.ProgramReport{})),
 	},
 	"GET " + programsPath + "/{machine}": {

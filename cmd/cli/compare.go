@@ -30,7 +30,7 @@ vsr:memory) and options of its group, joined by +: raft:boltdb+heartbeat=200ms+e
 raft:stock is hashicorp/raft as it ships, without Diarchy's additions for speed.
 
 Ctrl-C stops the comparison and reports the finished rounds; a second Ctrl-C stops at once.
-docs/engines/comparing.md explains how to compare fairly and what the figures mean.`
+docs/engines/comparing.md explains how to compare fairly and how to read the result.`
 
 const compareExamples = `  diarchy compare
   diarchy compare --engines raft,vsr --clients 1,64,512 --fault kill-leader --out report

@@ -13,10 +13,10 @@ import (
 )
 
 // TestSchemaChange_long upgrades a cluster to the versions of docs/developing/schema-change.md, and must see each line of output
-// that the page has for a cluster.
+// that docs/developing/upgrades.md has for a cluster.
 func TestSchemaChange_long(t *testing.T) {
 	t.Parallel()
-	page, seen, blocks := manual(t, "developing/schema-change"), "", ""
+	page, seen, blocks := manual(t, "developing/schema-change")+manual(t, "developing/upgrades"), "", ""
 	r := newReader(t, "go")
 	r.newProject("orders")
 	build := func(version string, diffs ...[]string) string {

@@ -25,7 +25,7 @@ func TestTenantsPage_long_python(t *testing.T) {
 	newReader(t, "python").follow(manual(t, "developing/tenants"))
 }
 
-// BenchmarkTenants has the figures of docs/developing/tenants.md. It creates groups of the projects of 'plugin new' on three
+// BenchmarkTenants has the figures of docs/performance/state-machines.md. It creates groups of the projects of 'plugin new' on three
 // nodes, and reports what one more replica takes. It needs the interpreters, and Node 24.16 for SQLite.
 func BenchmarkTenants(b *testing.B) {
 	for _, language := range []string{"go", "python", "typescript"} {

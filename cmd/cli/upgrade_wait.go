@@ -167,7 +167,7 @@ func (t *target) awaitKept(ctx context.Context, group, machine string) (kept, wh
 			return "", "the state from before the upgrade is NOT kept: " + whyNot
 		}
 		if !saving || !notify.Sleep(ctx, progressEvery) {
-			return "", "no replica has saved the state from before the upgrade, or not yet: see docs/developing/schema-change.md"
+			return "", "no replica has saved the state from before the upgrade, or not yet: see docs/developing/rollback.md"
 		}
 	}
 }

@@ -1,5 +1,5 @@
 // Package eras joins the logs of several engines into one, so that a running group can switch its engine.
-// A [Log] is an engine.Engine itself, and its host notices nothing but a new term. docs/engines/switching.md has
+// A [Log] is an engine.Engine itself, and its host notices nothing but a new term. docs/internals/engine-switch.md has
 // the whole protocol and its reasons.
 //
 // Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.

@@ -1,4 +1,4 @@
-// Package model has only tests. They run the switch of engines, as docs/engines/switching.md describes it, on an
+// Package model has only tests. They run the switch of engines, as docs/internals/engine-switch.md describes it, on an
 // abstract group, and show that each of its rules is needed. The model shares no code with the product.
 //
 // Audience: those who work on Diarchy. There is nothing to import.

@@ -11,7 +11,7 @@ import (
 
 var runs = flag.Int("runs", 4000, "how many seeds are tried with all rules")
 
-// A rule is one that the model can do without. docs/engines/switching.md explains them.
+// A rule is one that the model can do without. docs/internals/engine-switch.md explains them.
 type rule string
 
 const (

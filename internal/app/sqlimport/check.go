@@ -10,7 +10,7 @@ import (
 	"strings"
 )
 
-// The libraries keep these rules for the rows that commands write. docs/developing/sql.md has them.
+// The libraries keep these rules for the rows that commands write. docs/reference/sql-api.md has them.
 const (
 	counterMax  = "9223372036000000000"
 	rowBytes    = 16

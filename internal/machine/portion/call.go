@@ -38,7 +38,7 @@ func crashOf(p any, m fsm.Machine, b fsm.Batch) *fsm.Crash {
 	return c
 }
 
-// CauseOf judges the value of a panic, by the rule that all languages share (docs/developing/crashes.md). Only
+// CauseOf judges the value of a panic, by the rule that all languages share (docs/internals/crash-handling.md). Only
 // fsm.ByException is the command's own.
 func CauseOf(p any) fsm.CrashCause {
 	switch err, _ := p.(error); {

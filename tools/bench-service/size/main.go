@@ -1,7 +1,7 @@
 //go:build linux
 
 // Command size measures what a large state costs, in memory or in SQLite, with the project of 'diarchy plugin new' in
-// each language. 'make bench-size' starts it, and docs/developing/large-state.md has the method and the table.
+// each language. 'make bench-size' starts it, and docs/performance/state-machines.md has the method and the table.
 package main
 
 import (

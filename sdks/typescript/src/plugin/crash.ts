@@ -1,4 +1,4 @@
-// Says whose fault an error is, by the rule that all languages share (docs/developing/crashes.md).
+// Says whose fault an error is, by the rule that all languages share (docs/internals/crash-handling.md).
 
 import { constants } from "node:os";
 

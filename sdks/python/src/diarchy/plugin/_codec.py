@@ -242,7 +242,7 @@ def converter(hint: Any, records: dict[type, Converter]) -> Converter:
         raise TypeError("Timers fire only as a field of the machine itself, with the type of their values: Timers[int]")
     if hint is None:
         return _scalar(types.NoneType)
-    raise TypeError(f"{hint} has no form in JSON: see the types in docs/developing/python-plugins.md")
+    raise TypeError(f"{hint} has no form in JSON: see the types in docs/reference/state-types.md")
 
 
 def argument(hint: Any) -> Converter:
