@@ -56,6 +56,7 @@ func simCommand(stdio) *cobra.Command {
 	fs.BoolVar(&f.heartbeats, "heartbeats", false, "show heartbeats in the diagram")
 	fs.StringVar(&f.done, "done", "", "file that lists finished seeds: they are skipped, and new ones are added")
 	fs.IntVar(&f.workers, "workers", runtime.GOMAXPROCS(0), "number of runs in parallel")
+	fs.Lookup("workers").DefValue = "one per CPU" // the same help on every host
 	complete(cmd, "lane", append(names, "all")...)
 	return cmd
 }

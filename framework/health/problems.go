@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// This file puts the judgement of a group into words. The runbooks in docs/runbooks use the names.
+// This file puts the judgement of a group into words. testdata/problems.txt lists the names.
 
 // NotCovered is part of the error of a machine whose state its replica cannot build again, because
 // its snapshots are damaged. The engine has delivered those entries, so it asks nobody for them.
