@@ -63,6 +63,8 @@ until curl -sf "http://$DIARCHY_ADDR/readyz"; do sleep 0.2; done
 
 session=000102030405060708090a0b0c0d0e0f
 for group in raft-wal raft-boltdb raft-packed vsr; do
+  # With so short a log, the continuous backup would have a gap if it started after the writes.
+  until "$work/diarchy" backup list -c groups.hcl | grep -q "^$group  *its creation"; do sleep 0.2; done
   of="http://$DIARCHY_ADDR/v1/groups/$group"
   curl -sfX PUT "$of/sessions/$session"
   curl -sfX PUT -H "Diarchy-Session: $session" -H 'Diarchy-Seq: 1' -d once "$of/kv/retried"
