@@ -178,7 +178,7 @@ var Table = []Row{
 	{CodeOverQuota, yes, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Return,
 		"Like `refused`, because the command would grow the group's state beyond its quota. Nothing was changed. Delete data or run `diarchy group quota`, then send it as a new command. Over gRPC the field `error` begins with `over the group's quota:`."},
 	{CodeSkipped, no, connect.CodeFailedPrecondition, http.StatusUnprocessableEntity, 1, Return,
-		"The command crashed the state machine, and its group has skipped it, as number `index`. It had no effect. The message has the exception's text. Do not send it again before the machine is mended. Clients report it as a kind of `refused`. Over gRPC the field `error` begins with `the command was skipped:`."},
+		"The command crashed the state machine, and its group has skipped it, as number `index`. It had no effect. The message has the exception's text. Do not send it again until the state machine is fixed. Clients report it as a kind of `refused`. Over gRPC the field `error` begins with `the command was skipped:`."},
 	{CodeWaiting, yes, connect.CodeDeadlineExceeded, http.StatusRequestTimeout, 1, Return,
 		"Over HTTP: the command was executed, as number `index`, and its machine has not answered it yet. `GET` the path in `Location` to wait on, or `DELETE` it to give the call up."},
 	{CodeGivenUp, yes, connect.CodeCanceled, http.StatusGone, 1, Return,
