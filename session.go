@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/pacing"
 	"github.com/diarchy/diarchy/internal/protocol/window"
 )
 
@@ -191,7 +192,8 @@ const (
 // may have executed it.
 func (n *Node) persist(ctx context.Context, executes bool, call func() error) (inDoubt bool, err error) {
 	var short time.Duration // the pauses after ErrNoRoom
-	for pause := pauseMin; ; pause = min(2*pause, pauseMax) {
+	deadline, _ := ctx.Deadline()
+	for backoff := pauseMin; ; backoff = min(2*backoff, pauseMax) {
 		err := call()
 		if err == nil {
 			return inDoubt, nil
@@ -200,10 +202,14 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 		if !executes {
 			e.Happened = engine.No
 		}
+		pause, worthwhile := pacing.Jitter(backoff), true
+		if e.RetryAfter > 0 {
+			pause, worthwhile = pacing.AfterRejection(e.RetryAfter, deadline)
+		}
 		if e.Code == engine.CodeNoRoom && !inDoubt {
 			short += pause
 		}
-		if isFinal(e.Code) || short > shortageWithin || !notify.SleepWhile(ctx, n.retrying, pause) {
+		if isFinal(e.Code) || !worthwhile || short > shortageWithin || !notify.SleepWhile(ctx, n.retrying, pause) {
 			return inDoubt, verdict(ctx, &e, inDoubt)
 		}
 		inDoubt = inDoubt || e.Happened == engine.Maybe

@@ -6,6 +6,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
+	"github.com/diarchy/diarchy/internal/protocol/pacing"
 )
 
 var errSilent = errors.New("the node is silent")
@@ -42,21 +43,23 @@ func broken(why *Error) *Error {
 // answers "outcome unknown". Then the client retries, if that is safe.
 const noDeadlineTimeout = time.Minute
 
-// encode makes one message. Adjacent requests of the same group and session share one pb.Run.
+// encode makes one message. Adjacent requests of the same group and session share one pb.Run, if their deadlines
+// are close.
 func encode(batch []request) *pb.StreamRequest {
 	m := &pb.StreamRequest{}
 	if len(batch) == 0 {
 		return m // a ping
 	}
 	now := time.Now()
-	longest := time.Millisecond
 	proposals := make([]pb.Proposal, countProposals(batch))
 	var run *pb.Run
 	var last *request
+	var first time.Duration // the timeout of the run's first request
 	for i := range batch {
 		r := &batch[i]
-		if last == nil || r.group != last.group || r.session != last.session || r.noForward != last.noForward {
-			run = &pb.Run{Group: r.group, NoForward: r.noForward}
+		timeout := r.timeout(now)
+		if last == nil || r.group != last.group || r.session != last.session || r.noForward != last.noForward || !pacing.MayShare(first, timeout) {
+			run, first = &pb.Run{Group: r.group, NoForward: r.noForward}, timeout
 			if r.session != (SessionID{}) {
 				run.Session = append([]byte(nil), r.session[:]...)
 			}
@@ -72,14 +75,18 @@ func encode(batch []request) *pb.StreamRequest {
 			p.Id, p.Seq, p.Data = r.id, r.seq, r.data
 			run.Proposals = append(run.Proposals, p)
 		}
-		left := noDeadlineTimeout
-		if !r.deadline.IsZero() {
-			left = r.deadline.Sub(now)
-		}
-		longest = max(longest, left)
+		run.TimeoutMs = max(run.TimeoutMs, uint32(timeout.Milliseconds()))
+		m.TimeoutMs = max(m.TimeoutMs, run.TimeoutMs)
 	}
-	m.TimeoutMs = uint32(min(longest, time.Hour) / time.Millisecond)
 	return m
+}
+
+// timeout returns how long a node may work on the request.
+func (r *request) timeout(now time.Time) time.Duration {
+	if r.deadline.IsZero() {
+		return noDeadlineTimeout
+	}
+	return min(max(r.deadline.Sub(now), time.Millisecond), time.Hour)
 }
 
 func countProposals(batch []request) int {

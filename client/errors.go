@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"time"
 
 	"connectrpc.com/connect"
 
@@ -37,6 +38,8 @@ type Error struct {
 	// Index depends on the code: the command's number (result_gone, refused, given_up), the
 	// oldest command kept (compacted), or the key's current revision (conflict).
 	Index uint64
+	// RetryAfter is set if an overloaded group has rejected the request (busy). It is the least pause before another.
+	RetryAfter time.Duration
 
 	cause       error
 	permanent   bool // only a changed setting helps: see reason.go
@@ -182,7 +185,8 @@ func errorFrom(m *pb.Error) *Error {
 	case pb.Happened_HAPPENED_YES:
 		h = Yes
 	}
-	return &Error{Code: m.Code, Happened: h, Message: m.Message, Leader: m.Leader, LeaderAddr: m.LeaderAddr, Index: m.Index}
+	return &Error{Code: m.Code, Happened: h, Message: m.Message, Leader: m.Leader, LeaderAddr: m.LeaderAddr, Index: m.Index,
+		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond}
 }
 
 // fromConnect converts the error of a call, or that which has ended a stream.

@@ -9,6 +9,7 @@ import (
 	"google.golang.org/protobuf/proto"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/pacing"
 )
 
 // try is the state of one call and its retries.
@@ -153,7 +154,15 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		t.tryAnother(n)
 	}
 	c.probeSilent()
-	if !notify.SleepWhile(ctx, c.ctx, backoff(c.cfg.PauseMin, c.cfg.PauseMax, min(t.tries, 16))) {
+	pause := backoff(c.cfg.PauseMin, c.cfg.PauseMax, min(t.tries, 16))
+	if e.RetryAfter > 0 {
+		deadline, _ := ctx.Deadline()
+		var worthwhile bool
+		if pause, worthwhile = pacing.AfterRejection(e.RetryAfter, deadline); !worthwhile {
+			return t.finalError(e)
+		}
+	}
+	if !notify.SleepWhile(ctx, c.ctx, pause) {
 		return t.giveUp(ctx)
 	}
 	return nil
@@ -275,7 +284,7 @@ func (t *try) finalError(e *Error) *Error {
 	}
 	if t.maybe && e.Happened == No {
 		e = &Error{Code: e.Code, Happened: Maybe, Message: e.Error() + " (an earlier attempt may have taken effect)",
-			Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, cause: e.cause}
+			Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, cause: e.cause}
 	}
 	return e
 }
@@ -287,7 +296,7 @@ func (t *try) giveUp(ctx context.Context) *Error {
 	if ctx.Err() != nil {
 		cause = ctx.Err()
 	}
-	out := &Error{Code: e.Code, Happened: e.Happened, Message: e.Error(), Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, cause: cause}
+	out := &Error{Code: e.Code, Happened: e.Happened, Message: e.Error(), Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, cause: cause}
 	if cause != nil && e.cause == nil {
 		out.Message = cause.Error() + ", last: " + e.Error()
 		if errors.Is(cause, context.DeadlineExceeded) {

@@ -334,3 +334,23 @@ func TestCommandThatWaitsForAnEarlierOne(t *testing.T) {
 		})
 	}
 }
+
+// A call ends with a rejection whose pause does not fit into its time. That does not remove the doubt about an earlier attempt.
+func TestRejectionByAnOverloadedGroup(t *testing.T) {
+	c := start(t, 1, nil)
+	g, ctx := c.group(nil), within(t, time.Minute)
+	if _, err := g.Propose(ctx, kv.Add("n", 1)); err != nil {
+		t.Fatal(err)
+	}
+	busy := func(pause time.Duration) error { return &engine.Error{Code: engine.CodeBusy, RetryAfter: pause} }
+	for want, first := range map[client.Happened]error{client.No: busy(time.Millisecond), client.Maybe: engine.ErrMaybe} {
+		c.FailNext(first, busy(time.Hour))
+		_, err := g.Propose(ctx, kv.Add("n", 1))
+		if e, ok := errors.AsType[*client.Error](err); !ok || e.RetryAfter != time.Hour || ctx.Err() != nil {
+			t.Fatalf("after %v: %v", first, err)
+		}
+		if got := client.HappenedOf(err); got != want {
+			t.Errorf(mark.Unsafe+"after %v, happened is %s", first, got)
+		}
+	}
+}

@@ -1,12 +1,16 @@
 package framework
 
 import (
+	"bytes"
+	"context"
 	"iter"
 	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/pacing"
 	"google.golang.org/grpc"
 )
 
@@ -62,6 +66,87 @@ func runs[T any](list []T, together func(first, next T) bool) iter.Seq[[]T] {
 			rest = rest[n:]
 		}
 	}
+}
+
+// request is one forwarded command or read.
+type request interface {
+	GetRef() uint64
+	GetGroup() []byte
+	GetClient() uint64
+	GetTimeoutNs() int64
+}
+
+// mayShareRun reports whether two requests can go to a replica as one batch. That has one deadline and keeps its
+// order, so under overload one sender's request would wait for another's.
+func mayShareRun(a, b request) bool {
+	return bytes.Equal(a.GetGroup(), b.GetGroup()) && a.GetClient() == b.GetClient() &&
+		pacing.MayShare(time.Duration(a.GetTimeoutNs()), time.Duration(b.GetTimeoutNs()))
+}
+
+// forwarded has the requests of one stream for which somebody waits.
+type forwarded[Q request, A answer] struct {
+	ctx context.Context
+	out *outbox[A]
+
+	mu      sync.Mutex
+	running map[uint64]*forwardedRun // by ref
+}
+
+// forwardedRun is the requests of one batch. Their context ends when nobody waits for any of them.
+type forwardedRun struct {
+	waiting int // under forwarded.mu
+	cancel  context.CancelFunc
+}
+
+func newForwarded[Q request, A answer](ctx context.Context) *forwarded[Q, A] {
+	return &forwarded[Q, A]{ctx: ctx, out: newOutbox[A](), running: map[uint64]*forwardedRun{}}
+}
+
+// begin waits for room for a run, and returns its context. It returns false once the stream has ended.
+func (f *forwarded[Q, A]) begin(requests []Q) (ctx context.Context, ok bool) {
+	if !f.out.accept(len(requests)) {
+		return nil, false
+	}
+	run, longest := &forwardedRun{waiting: len(requests)}, int64(0)
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	for _, q := range requests {
+		f.running[q.GetRef()], longest = run, max(longest, q.GetTimeoutNs())
+	}
+	if longest > 0 {
+		ctx, run.cancel = context.WithTimeout(f.ctx, time.Duration(longest))
+	} else {
+		ctx, run.cancel = context.WithCancel(f.ctx)
+	}
+	return ctx, true
+}
+
+// answer sends an answer, unless its request was abandoned.
+func (f *forwarded[Q, A]) answer(ref uint64, a A) {
+	if f.end(ref) {
+		f.out.put(a)
+	}
+}
+
+func (f *forwarded[Q, A]) abandon(ref uint64) {
+	if f.end(ref) {
+		f.out.withdraw()
+	}
+}
+
+// end removes a request. It returns false if the request was removed before.
+func (f *forwarded[Q, A]) end(ref uint64) bool {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	run := f.running[ref]
+	if run == nil {
+		return false
+	}
+	delete(f.running, ref)
+	if run.waiting--; run.waiting == 0 {
+		run.cancel()
+	}
+	return true
 }
 
 // answer is the answer to one forwarded command or read.

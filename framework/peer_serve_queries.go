@@ -1,9 +1,7 @@
 package framework
 
 import (
-	"bytes"
 	"context"
-	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
@@ -29,6 +27,7 @@ func (s *peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done 
 		}
 		queries[i] = service.ReadQuery{
 			Data: q.Data, Consistency: service.Consistency(q.Consistency), After: service.Token{Number: q.AfterNumber}, AnswerBytes: int(q.AnswerBytes),
+			Client: q.Client,
 		}
 		copy(queries[i].After.History[:], q.AfterHistory)
 	}
@@ -50,78 +49,33 @@ func (s *peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done 
 
 // Queries implements peerpb.PeerServer.
 func (s *peerService) Queries(stream grpc.BidiStreamingServer[peerpb.QueryBatch, peerpb.QueryReplies]) error {
-	r := &forwardedReads{s: s, ctx: stream.Context(), out: newOutbox[*peerpb.QueryReply](), running: map[uint64]*readRun{}}
-	return serveBatches(s, stream, r.out, r.start,
+	f := newForwarded[*peerpb.QueryRequest, *peerpb.QueryReply](stream.Context())
+	return serveBatches(s, stream, f.out, func(m *peerpb.QueryBatch) bool { return s.readAll(f, m) },
 		func(batch []*peerpb.QueryReply) *peerpb.QueryReplies { return &peerpb.QueryReplies{Replies: batch} })
 }
 
-// forwardedReads runs the reads of one stream.
-type forwardedReads struct {
-	s   *peerService
-	ctx context.Context
-	out *outbox[*peerpb.QueryReply]
+type forwardedReads = forwarded[*peerpb.QueryRequest, *peerpb.QueryReply]
 
-	mu      sync.Mutex
-	running map[uint64]*readRun // by ref
-}
-
-// readRun is the reads of one batch. Their context ends when nobody waits for any of them.
-type readRun struct {
-	waiting int // under forwardedReads.mu
-	cancel  context.CancelFunc
-}
-
-// start starts the reads of one message. It returns false once the stream has ended.
-func (r *forwardedReads) start(m *peerpb.QueryBatch) bool {
+// readAll starts the reads of one message. It returns false once the stream has ended.
+func (s *peerService) readAll(f *forwardedReads, m *peerpb.QueryBatch) bool {
 	for qs := range runs(m.Queries, func(a, b *peerpb.QueryRequest) bool {
-		return !a.Cancel && !b.Cancel && a.Consistency == b.Consistency && bytes.Equal(a.Group, b.Group)
+		return !a.Cancel && !b.Cancel && a.Consistency == b.Consistency && mayShareRun(a, b)
 	}) {
-		switch {
-		case qs[0].Cancel:
-			if r.end(qs[0].Ref) {
-				r.out.withdraw()
-			}
-		case r.out.accept(len(qs)):
-			r.startRun(qs)
-		default:
+		if qs[0].Cancel {
+			f.abandon(qs[0].Ref)
+			continue
+		}
+		ctx, ok := f.begin(qs)
+		if !ok {
 			return false
 		}
-	}
-	return true
-}
-
-func (r *forwardedReads) startRun(qs []*peerpb.QueryRequest) {
-	ctx, cancel := context.WithCancel(r.ctx)
-	run := &readRun{waiting: len(qs), cancel: cancel}
-	r.mu.Lock()
-	for _, q := range qs {
-		r.running[q.Ref] = run
-	}
-	r.mu.Unlock()
-	r.s.read(ctx, qs, func(i int, reply *peerpb.QueryReply, err error) { r.answer(qs[i].Ref, reply, err) })
-}
-
-func (r *forwardedReads) answer(ref uint64, reply *peerpb.QueryReply, err error) {
-	if err != nil {
-		reply = &peerpb.QueryReply{Error: peer.ErrorToWire(err)}
-	}
-	reply.Ref = ref
-	if r.end(ref) { // else nobody waits for the reply
-		r.out.put(reply)
-	}
-}
-
-// end removes a read that is running. It returns false if the read was removed before.
-func (r *forwardedReads) end(ref uint64) bool {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	run := r.running[ref]
-	if run == nil {
-		return false
-	}
-	delete(r.running, ref)
-	if run.waiting--; run.waiting == 0 {
-		run.cancel()
+		s.read(ctx, qs, func(i int, reply *peerpb.QueryReply, err error) {
+			if err != nil {
+				reply = &peerpb.QueryReply{Error: peer.ErrorToWire(err)}
+			}
+			reply.Ref = qs[i].Ref
+			f.answer(reply.Ref, reply)
+		})
 	}
 	return true
 }

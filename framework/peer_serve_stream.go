@@ -4,8 +4,6 @@ import (
 	"bytes"
 	"context"
 	"io"
-	"sync/atomic"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
@@ -17,29 +15,32 @@ import (
 
 // Propose implements peerpb.PeerServer.
 func (s *peerService) Propose(stream grpc.BidiStreamingServer[peerpb.Ops, peerpb.Outcomes]) error {
-	o := newOutbox[*peerpb.Outcome]()
-	return serveBatches(s, stream, o,
-		func(m *peerpb.Ops) bool {
-			if !o.accept(len(m.Ops)) {
-				return false
-			}
-			s.proposeAll(stream.Context(), m.Ops, o)
-			return true
-		},
+	f := newForwarded[*peerpb.Op, *peerpb.Outcome](stream.Context())
+	return serveBatches(s, stream, f.out, func(m *peerpb.Ops) bool { return s.proposeAll(f, m) },
 		func(batch []*peerpb.Outcome) *peerpb.Outcomes { return &peerpb.Outcomes{Outcomes: batch} })
 }
 
-// proposeAll proposes consecutive commands of the same group as one batch.
-func (s *peerService) proposeAll(ctx context.Context, ops []*peerpb.Op, o *outbox[*peerpb.Outcome]) {
-	for run := range runs(ops, func(a, b *peerpb.Op) bool { return bytes.Equal(a.Group, b.Group) }) {
-		s.proposeRun(ctx, run, o)
+type forwardedCommands = forwarded[*peerpb.Op, *peerpb.Outcome]
+
+// proposeAll proposes the commands of one message. It returns false once the stream has ended.
+func (s *peerService) proposeAll(f *forwardedCommands, m *peerpb.Ops) bool {
+	for _, ref := range m.Abandoned {
+		f.abandon(ref)
 	}
+	for ops := range runs(m.Ops, func(a, b *peerpb.Op) bool { return mayShareRun(a, b) && bytes.Equal(a.Session, b.Session) }) {
+		ctx, ok := f.begin(ops)
+		if !ok {
+			return false
+		}
+		s.proposeRun(ctx, f, ops)
+	}
+	return true
 }
 
-func (s *peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbox[*peerpb.Outcome]) {
+func (s *peerService) proposeRun(ctx context.Context, f *forwardedCommands, ops []*peerpb.Op) {
 	fail := func(err error) {
 		for _, op := range ops {
-			o.put(&peerpb.Outcome{Ref: op.Ref, Error: peer.ErrorToWire(err)})
+			f.answer(op.Ref, &peerpb.Outcome{Ref: op.Ref, Error: peer.ErrorToWire(err)})
 		}
 	}
 	g, err := s.group(ops[0].Group)
@@ -51,27 +52,15 @@ func (s *peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbo
 		return
 	}
 	cs := make([]service.Command, len(ops))
-	var longest int64
 	for i, op := range ops {
-		cs[i].Data, cs[i].Measure = op.Data, op.Measure
+		cs[i].Data, cs[i].Measure, cs[i].Client = op.Data, op.Measure, op.Client
 		if len(op.Session) == len(service.SessionID{}) {
 			cs[i].Session = service.Session{ID: service.SessionID(op.Session), Seq: op.Seq, AckedBelow: op.AckedBelow, Owner: service.Owner(op.Owner)}
 		} else if len(op.Session) != 0 {
 			fail(engine.ErrInvalid.Because("a session id has 16 bytes, not %d", len(op.Session)))
 			return
 		}
-		if op.TimeoutNs <= 0 || longest < 0 {
-			longest = -1 // at least one caller has no timeout
-		} else {
-			longest = max(longest, op.TimeoutNs)
-		}
 	}
-	cancel := func() {}
-	if longest > 0 {
-		ctx, cancel = context.WithTimeout(ctx, time.Duration(longest))
-	}
-	var open atomic.Int64
-	open.Store(int64(len(ops)))
 	g.ProposeAsync(ctx, cs, func(i int, r service.Receipt, err error) {
 		out := &peerpb.Outcome{Ref: ops[i].Ref}
 		if err != nil {
@@ -83,10 +72,7 @@ func (s *peerService) proposeRun(ctx context.Context, ops []*peerpb.Op, o *outbo
 				out.StagesNs = []int64{int64(r.Stages.Replicating), int64(r.Stages.Waiting), int64(r.Stages.Executing)}
 			}
 		}
-		o.put(out)
-		if open.Add(-1) == 0 {
-			cancel()
-		}
+		f.answer(out.Ref, out)
 	})
 }
 

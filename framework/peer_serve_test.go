@@ -55,9 +55,9 @@ func TestPeerServiceRefusesWhatItCannotRead(t *testing.T) {
 	if _, err := s.Status(ctx, &peerpb.StatusRequest{Groups: [][]byte{{1}}}); err == nil {
 		t.Error("a status request with a truncated group id was accepted")
 	}
-	o := newOutbox[*peerpb.Outcome]()
-	s.proposeAll(ctx, []*peerpb.Op{{Ref: 1, Group: nowhere}, {Ref: 2, Group: []byte("x")}, {Ref: 3, Group: here, Session: []byte("short")}}, o)
-	out := o.take()
+	f := newForwarded[*peerpb.Op, *peerpb.Outcome](ctx)
+	s.proposeAll(f, &peerpb.Ops{Ops: []*peerpb.Op{{Ref: 1, Group: nowhere}, {Ref: 2, Group: []byte("x")}, {Ref: 3, Group: here, Session: []byte("short")}}})
+	out := f.out.take()
 	if len(out) != 3 {
 		t.Fatalf("%d outcomes for three operations", len(out))
 	}
@@ -71,19 +71,15 @@ func TestPeerServiceRefusesWhatItCannotRead(t *testing.T) {
 // A cancelled read may hang for ever. It must not count as in flight: many such reads would block
 // the reads of all groups.
 func TestCancelledForwardedRead(t *testing.T) {
-	n := unopenedNode(t)
-	hung, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	run := &readRun{waiting: 2, cancel: cancel}
-	r := &forwardedReads{s: &peerService{nodeEnv: n.nodeEnv, replicas: n.replicas}, out: newOutbox[*peerpb.QueryReply](), running: map[uint64]*readRun{7: run, 8: run}}
-	r.out.accept(2)
-	if !r.start(&peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 7, Cancel: true}, {Ref: 7, Cancel: true}}}) || hung.Err() != nil {
+	s, r := new(peerService), newForwarded[*peerpb.QueryRequest, *peerpb.QueryReply](t.Context())
+	hung, _ := r.begin([]*peerpb.QueryRequest{{Ref: 7}, {Ref: 8}})
+	if !s.readAll(r, &peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 7, Cancel: true}, {Ref: 7, Cancel: true}}}) || hung.Err() != nil {
 		t.Error("one read has cancelled the other read of its batch")
 	}
-	if !r.start(&peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 8, Cancel: true}}}) || hung.Err() == nil {
+	if !s.readAll(r, &peerpb.QueryBatch{Queries: []*peerpb.QueryRequest{{Ref: 8, Cancel: true}}}) || hung.Err() == nil {
 		t.Error("the reads were not cancelled")
 	}
-	r.answer(7, &peerpb.QueryReply{}, nil)
+	r.answer(7, &peerpb.QueryReply{})
 	if out := r.out.take(); len(out) != 0 || r.out.open != 0 {
 		t.Errorf("%d answers, %d reads in flight, want none", len(out), r.out.open)
 	}

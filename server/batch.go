@@ -50,7 +50,7 @@ type batches struct {
 	bytes    int
 	again    []repeat          // reads that wait to be made again; a goroutine runs while there are any
 	running  [callKinds]int    // calls that the framework executes
-	reading  map[*run]struct{} // the runs with reads, until all their calls are answered
+	runs     map[*run]struct{} // until all their calls are answered
 	ended    bool
 	wake     chan struct{} // capacity 1: done or pings has changed
 	room     chan struct{} // capacity 1: inFlight or bytes decreased
@@ -103,7 +103,7 @@ const responseBytes = 1 << 20
 func (s *Server) serveBatches(ctx context.Context, who sender, out pipe) error {
 	ctx, cancel := context.WithCancel(ctx)
 	b := &batches{
-		s: s, who: who, out: out, ctx: ctx, tab: tabOf(ctx), reading: map[*run]struct{}{},
+		s: s, who: who, out: out, ctx: ctx, tab: tabOf(ctx), runs: map[*run]struct{}{},
 		wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
 	}
 	b.tab.ping = b.ping

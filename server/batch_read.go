@@ -54,7 +54,7 @@ func (r *run) ask(queries []service.ReadQuery, index []int, sure bool) {
 		}
 		asked, started := queries[:n:n], index[:n]
 		for i := range asked {
-			asked[i].AnswerBytes = each
+			asked[i].AnswerBytes, asked[i].Client = each, r.b.tab.client
 		}
 		r.b.s.opt.reader.QueryAsync(r.ctx, r.group, asked, func(i int, a service.Answer, err error) {
 			if !sure && r.b.s.needsMoreRoom(r.group, each, err) {
@@ -67,16 +67,16 @@ func (r *run) ask(queries []service.ReadQuery, index []int, sure bool) {
 	}
 }
 
-// abandon ends reads for which the client no longer waits, so that slow ones keep no others waiting. The calls of a run
+// abandon ends calls for which the client no longer waits, so that they keep no others waiting. The calls of a run
 // share its context, so that ends only when no other call needs it.
 func (b *batches) abandon(ids []uint64) {
 	slices.Sort(ids)
 	var unwanted []*run
 	b.mu.Lock()
-	for r := range b.reading {
+	for r := range b.runs {
 		for i := range r.calls {
 			c := &r.calls[i]
-			if _, found := slices.BinarySearch(ids, c.id); found && c.isRead && !c.answered && !c.isAbandoned {
+			if _, found := slices.BinarySearch(ids, c.id); found && !c.answered && !c.isAbandoned {
 				c.isAbandoned = true
 				r.abandoned++
 			}

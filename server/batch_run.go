@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"time"
 
@@ -49,19 +50,18 @@ type run struct {
 	group        string
 	calls        []call // under b.mu
 	left         int    // under b.mu
-	abandoned    int    // under b.mu: the reads among them for which nobody waits
+	abandoned    int    // under b.mu: the calls among them for which nobody waits
 	ctx          context.Context
 	cancel       context.CancelFunc
 	cancelExpiry func() bool
 }
 
 type call struct {
-	id       uint64
-	size     int
-	part     *part // nil unless the framework executes the call
-	answered bool
-	// isRead and isAbandoned are for batches.abandon.
-	isRead, isAbandoned bool
+	id          uint64
+	size        int
+	part        *part // nil unless the framework executes the call
+	answered    bool
+	isAbandoned bool // see batches.abandon
 }
 
 // part holds the room for the answers of some calls until they are sent. It is under batches.mu.
@@ -94,10 +94,10 @@ func (b *batches) take(in *pb.StreamRequest) {
 	if len(in.Abandoned) > 0 {
 		b.abandon(in.Abandoned)
 	}
-	timeout := b.s.timeoutFor(time.Duration(in.TimeoutMs) * time.Millisecond)
-	deadline := time.Now().Add(leaveTimeToAnswer(timeout))
+	now := time.Now()
 	for _, r := range in.Runs {
-		b.takeRun(m, r, deadline)
+		timeout := b.s.timeoutFor(time.Duration(cmp.Or(r.TimeoutMs, in.TimeoutMs)) * time.Millisecond)
+		b.takeRun(m, r, now.Add(leaveTimeToAnswer(timeout)))
 	}
 	b.mu.Lock()
 	m.end()
@@ -134,7 +134,7 @@ func (b *batches) takeRun(from *message, m *pb.Run, deadline time.Time) {
 		size += len(p.Data)
 	}
 	for _, q := range m.Reads {
-		r.calls = append(r.calls, call{id: q.Id, size: len(q.Data), isRead: true})
+		r.calls = append(r.calls, call{id: q.Id, size: len(q.Data)})
 		size += len(q.Data)
 	}
 	r.ctx, r.cancel = context.WithDeadline(b.ctx, deadline)
@@ -142,9 +142,7 @@ func (b *batches) takeRun(from *message, m *pb.Run, deadline time.Time) {
 	b.inFlight += n
 	b.bytes += size
 	from.open++
-	if len(m.Reads) > 0 {
-		b.reading[r] = struct{}{}
-	}
+	b.runs[r] = struct{}{}
 	b.mu.Unlock()
 	r.cancelExpiry = context.AfterFunc(r.ctx, func() { time.AfterFunc(expiryGrace, r.expire) })
 	if len(m.Proposals) > 0 {
@@ -205,7 +203,7 @@ func (r *run) propose(m *pb.Run) {
 			r.finish(i, outcome{err: err})
 			continue
 		}
-		commands = append(commands, service.Command{Data: p.Data, Session: session, NoForward: m.NoForward})
+		commands = append(commands, service.Command{Data: p.Data, Session: session, NoForward: m.NoForward, Client: b.tab.client})
 		index, kind = append(index, i), max(kind, kindOf(p.Data))
 	}
 	for len(index) > 0 {
@@ -329,7 +327,7 @@ func (r *run) finishLocked(i int, o outcome) (last bool) {
 	if r.left--; r.left > 0 {
 		return false
 	}
-	delete(b.reading, r)
+	delete(b.runs, r)
 	r.message.end()
 	return true
 }

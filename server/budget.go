@@ -9,6 +9,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"github.com/diarchy/diarchy/server/internal/budget"
 )
@@ -102,9 +103,10 @@ func connectionOf(ctx context.Context) *connection {
 
 // A tab has the leases of one HTTP request or one stream.
 type tab struct {
-	s     *Server
-	conn  *connection
-	owner string
+	s      *Server
+	conn   *connection
+	owner  string
+	client uint64 // the owner, as service.Command.Client
 	// upkeep is set by the method "begin".
 	upkeep upkeep
 	// ping, if set, is called now and then during a wait, to show the client that the node is alive.
@@ -122,7 +124,7 @@ func (s *Server) newTab(conn *connection, owner string) *tab {
 	if conn == nil { // the tab has the connection to itself, or the server is used as an http.Handler
 		conn = newConnection()
 	}
-	return &tab{s: s, conn: conn, owner: owner}
+	return &tab{s: s, conn: conn, owner: owner, client: uint64(service.OwnerOf(owner))}
 }
 
 func (t *tab) in(ctx context.Context) context.Context { return context.WithValue(ctx, tabKey{}, t) }

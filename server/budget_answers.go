@@ -107,6 +107,7 @@ func (s *Server) propose(ctx context.Context, group string, c service.Command) (
 	if err != nil {
 		return service.Receipt{}, err
 	}
+	c.Client = t.client
 	rec, err := s.svc.Propose(ctx, group, c)
 	bytes := len(rec.Value) + len(rec.Err)
 	t.answered(kind, bytes)
@@ -121,6 +122,7 @@ func (s *Server) propose(ctx context.Context, group string, c service.Command) (
 // query is like propose, for a read.
 func (s *Server) query(ctx context.Context, group string, q service.ReadQuery) (a service.Answer, err error) {
 	t := tabOf(ctx)
+	q.Client = t.client
 	for _, sure := range []bool{false, true} {
 		if q.AnswerBytes, err = t.reserve(ctx, group, readCall, sure); err != nil {
 			return a, err

@@ -4,6 +4,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math"
 	"net/http"
 	"strconv"
 	"strings"
@@ -21,6 +22,8 @@ type errorBody struct {
 	// Leader is the client address of the group's leader.
 	Leader string `json:"leader,omitempty"`
 	Index  uint64 `json:"index,omitempty"`
+	// RetryAfterMs is more exact than the header Retry-After.
+	RetryAfterMs int64 `json:"retry_after_ms,omitempty"`
 }
 
 func happenedOf(e *engine.Error) pb.Happened { return pb.Happened(e.Happened) }
@@ -28,7 +31,7 @@ func happenedOf(e *engine.Error) pb.Happened { return pb.Happened(e.Happened) }
 func bodyOf(e *engine.Error) errorBody {
 	return errorBody{
 		Code: string(e.Code), Message: e.Error(), Happened: happenedOf(e).Word(),
-		Leader: e.LeaderAddr, Index: e.Index,
+		Leader: e.LeaderAddr, Index: e.Index, RetryAfterMs: e.RetryAfter.Milliseconds(),
 	}
 }
 
@@ -39,7 +42,7 @@ func writeError(w http.ResponseWriter, err error) {
 	h := w.Header()
 	h.Del("Content-Length")
 	if row.Retry == pb.Later || e.Code == pb.CodeNoQuorum || e.Code == pb.CodeMachineDown {
-		h.Set("Retry-After", "1")
+		h.Set("Retry-After", strconv.Itoa(max(1, int(math.Ceil(e.RetryAfter.Seconds())))))
 	}
 	if e.Code == pb.CodeUnauthenticated {
 		h.Set("WWW-Authenticate", "Bearer")
@@ -106,7 +109,7 @@ func shortened(text string, bytesMax int) string {
 func errorPB(e *engine.Error) *pb.Error {
 	return &pb.Error{
 		Code: string(e.Code), Message: service.ValidText(e.Error()), Happened: happenedOf(e),
-		Leader: string(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index,
+		Leader: string(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfterMs: uint32(e.RetryAfter.Milliseconds()),
 	}
 }
 

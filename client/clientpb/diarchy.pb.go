@@ -256,7 +256,10 @@ type Error struct {
 	LeaderAddr string `protobuf:"bytes,5,opt,name=leader_addr,json=leaderAddr,proto3" json:"leader_addr,omitempty"`
 	// Depends on the code: the command's number (result_gone), the oldest command kept
 	// (compacted), or the next command to read (busy, from a tail that was too slow).
-	Index         uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	Index uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	// Set if an overloaded group has rejected the request (busy): the least pause before a
+	// retry, in milliseconds.
+	RetryAfterMs  uint32 `protobuf:"varint,7,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -329,6 +332,13 @@ func (x *Error) GetLeaderAddr() string {
 func (x *Error) GetIndex() uint64 {
 	if x != nil {
 		return x.Index
+	}
+	return 0
+}
+
+func (x *Error) GetRetryAfterMs() uint32 {
+	if x != nil {
+		return x.RetryAfterMs
 	}
 	return 0
 }
@@ -824,13 +834,16 @@ func (x *Read) GetAfter() *Token {
 
 // Run is the part of a batch that belongs to one group and one session.
 type Run struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	Session       []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
-	AckedBelow    uint64                 `protobuf:"varint,3,opt,name=acked_below,json=ackedBelow,proto3" json:"acked_below,omitempty"`
-	NoForward     bool                   `protobuf:"varint,4,opt,name=no_forward,json=noForward,proto3" json:"no_forward,omitempty"`
-	Proposals     []*Proposal            `protobuf:"bytes,5,rep,name=proposals,proto3" json:"proposals,omitempty"`
-	Reads         []*Read                `protobuf:"bytes,6,rep,name=reads,proto3" json:"reads,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Group      string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Session    []byte                 `protobuf:"bytes,2,opt,name=session,proto3" json:"session,omitempty"`
+	AckedBelow uint64                 `protobuf:"varint,3,opt,name=acked_below,json=ackedBelow,proto3" json:"acked_below,omitempty"`
+	NoForward  bool                   `protobuf:"varint,4,opt,name=no_forward,json=noForward,proto3" json:"no_forward,omitempty"`
+	Proposals  []*Proposal            `protobuf:"bytes,5,rep,name=proposals,proto3" json:"proposals,omitempty"`
+	Reads      []*Read                `protobuf:"bytes,6,rep,name=reads,proto3" json:"reads,omitempty"`
+	// Unless 0, it replaces the message's timeout for these requests. Nodes of earlier releases
+	// ignore it.
+	TimeoutMs     uint32 `protobuf:"varint,7,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -907,15 +920,22 @@ func (x *Run) GetReads() []*Read {
 	return nil
 }
 
+func (x *Run) GetTimeoutMs() uint32 {
+	if x != nil {
+		return x.TimeoutMs
+	}
+	return 0
+}
+
 type StreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Runs  []*Run                 `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
 	// How long the client waits for the last of these requests, in milliseconds; 0 means
 	// the server's default.
 	TimeoutMs uint32 `protobuf:"varint,2,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	// The ids of earlier reads for which the client no longer waits. The node ends them once
+	// The ids of earlier calls for which the client no longer waits. The node ends them once
 	// their run has no other open call, and still answers each. It ignores other ids, and nodes
-	// of earlier releases ignore all.
+	// of earlier releases ignore all, or those of commands. A command may still be executed.
 	Abandoned     []uint64 `protobuf:"fixed64,3,rep,packed,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10492,7 +10512,7 @@ var File_diarchy_proto protoreflect.FileDescriptor
 const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"\rdiarchy.proto\x12\n" +
-	"diarchy.v1\"\xb6\x01\n" +
+	"diarchy.v1\"\xdc\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x120\n" +
@@ -10500,7 +10520,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x1f\n" +
 	"\vleader_addr\x18\x05 \x01(\tR\n" +
 	"leaderAddr\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\"9\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\x12$\n" +
+	"\x0eretry_after_ms\x18\a \x01(\rR\fretryAfterMs\"9\n" +
 	"\x05Token\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\fR\ahistory\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"@\n" +
@@ -10538,7 +10559,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x129\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x17.diarchy.v1.ConsistencyR\vconsistency\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12'\n" +
-	"\x05after\x18\x04 \x01(\v2\x11.diarchy.v1.TokenR\x05after\"\xd1\x01\n" +
+	"\x05after\x18\x04 \x01(\v2\x11.diarchy.v1.TokenR\x05after\"\xf0\x01\n" +
 	"\x03Run\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12\x1f\n" +
@@ -10547,7 +10568,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"no_forward\x18\x04 \x01(\bR\tnoForward\x122\n" +
 	"\tproposals\x18\x05 \x03(\v2\x14.diarchy.v1.ProposalR\tproposals\x12&\n" +
-	"\x05reads\x18\x06 \x03(\v2\x10.diarchy.v1.ReadR\x05reads\"q\n" +
+	"\x05reads\x18\x06 \x03(\v2\x10.diarchy.v1.ReadR\x05reads\x12\x1d\n" +
+	"\n" +
+	"timeout_ms\x18\a \x01(\rR\ttimeoutMs\"q\n" +
 	"\rStreamRequest\x12#\n" +
 	"\x04runs\x18\x01 \x03(\v2\x0f.diarchy.v1.RunR\x04runs\x12\x1d\n" +
 	"\n" +

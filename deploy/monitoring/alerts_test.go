@@ -91,6 +91,25 @@ func TestTimerAlerts_monitoring(t *testing.T) {
 	s.awaitAlert("TimersLag", `group="overdue"`)
 }
 
+func TestOverloadAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	t.Parallel()
+	block := plantedGroups(t)("slow", planted.Slow)
+	cl := start(t, func(int) string { return block }, "slow")
+	f := &faults{server: prometheus(t, configFor(cl), soon(t)), cl: cl}
+	g := f.connect().Group("slow")
+	for range 20 {
+		f.repeat(func(ctx context.Context) {
+			ctx, cancel := context.WithTimeout(ctx, time.Second)
+			defer cancel()
+			_, _ = g.Propose(ctx, []byte("100ms"))
+		})
+	}
+	f.awaitAlert("Overloaded", `group="slow"`)
+}
+
 func TestUnloadableBackupAlert_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")

@@ -100,6 +100,15 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyTimersFail", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - {series: 'diarchy_overloaded{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
+      - {series: 'diarchy_overloaded{job="diarchy",group="other",instance="n1"}', values: '0+0x9 1'} # a short spike
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyOverloaded", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'diarchy_timers_lag_seconds{job="diarchy",group="orders",instance="n1"}', values: '90+0x10'}
       - {series: 'diarchy_is_leader{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_timers_lag_seconds{job="diarchy",group="other",instance="n1"}', values: '90+0x10'} # a follower may be behind

@@ -122,6 +122,14 @@ groups:
           summary: 'The log of group {{ $labels.group }} grows, because its snapshots fail'
           description: 'The state machine on {{ $labels.instance }} cannot write its state. {{ $value | humanize }} entries are in no snapshot, and backups fail.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/snapshots-fail.md
+      - alert: DiarchyOverloaded
+        expr: 'max by (job, group) (diarchy_overloaded) == 1'
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Group {{ $labels.group }} is overloaded'
+          description: 'It gets more requests than its state machine can execute, and rejects the excess. diarchy status has the rates.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/overloaded.md
       - alert: DiarchyTimersFail
         expr: 'max by (job, group) (diarchy_timers_failing and on (instance, group) diarchy_is_leader == 1) > 0'
         for: 5m

@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"time"
 )
 
 // Happened says whether a request took effect.
@@ -73,6 +74,8 @@ type Error struct {
 	// Index is a command's number. With CodeResultGone, that is the command that was
 	// executed. With CodeCompacted, it is the oldest command that the log still has.
 	Index uint64
+	// RetryAfter is set if an overloaded group has rejected the request with CodeBusy. It is the least pause before a retry.
+	RetryAfter time.Duration
 }
 
 func (e *Error) Error() string {

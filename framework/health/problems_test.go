@@ -64,6 +64,14 @@ func leaderTimers(timers service.TimerStatus) edit {
 	}
 }
 
+func overloaded(node engine.NodeID, o service.Overload) edit {
+	return func(_ *catalogue.State, rs Reports) {
+		r := rs[node]
+		r.Status.Overload = o
+		rs[node] = r
+	}
+}
+
 func founded(_ *catalogue.State, rs Reports) {
 	r := rs["a"]
 	r.New = true
@@ -138,6 +146,8 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.SnapshotFailure = &service.SnapshotFailure{} }), "snapshots-fail", status},
 		{"Lff", 3, leaderTimers(service.TimerStatus{Failing: 2}), "timers-fail", status},
 		{"Lff", 3, leaderTimers(service.TimerStatus{Lag: timerLagMax}), "timers-lag", status},
+		{"Lff", 3, overloaded("a", service.Overload{Commands: service.Rates{Offered: 150, Served: 50}}), "overloaded", status},
+		{"Lff", 3, overloaded("b", service.Overload{Queries: service.Rates{Offered: 150, Served: 50}}), "overloaded", status},
 		{"Lff", 3, leaderTimers(service.TimerStatus{Lag: timerLagMax - 1}), "", ""},
 		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.Timers = service.TimerStatus{Failing: 2, Lag: timerLagMax} }), "", ""},
 		{"Lff", 3, halted, "halted(machine-down)", status},

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"io"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peerpb"
@@ -17,7 +18,7 @@ func ErrorToWire(err error) *peerpb.Error {
 	e := engine.AsError(err)
 	return &peerpb.Error{
 		Code: string(e.Code), Happened: uint32(e.Happened), Message: service.ValidText(e.Message),
-		Leader: string(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index,
+		Leader: string(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfterNs: int64(e.RetryAfter),
 	}
 }
 
@@ -25,7 +26,7 @@ func ErrorToWire(err error) *peerpb.Error {
 func errorFromWire(e *peerpb.Error) *engine.Error {
 	out := &engine.Error{
 		Code: engine.Code(e.Code), Happened: engine.Maybe, Message: e.Message,
-		Leader: engine.NodeID(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index,
+		Leader: engine.NodeID(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: time.Duration(max(0, e.RetryAfterNs)),
 	}
 	if e.Happened <= uint32(engine.Yes) {
 		out.Happened = engine.Happened(e.Happened)

@@ -28,7 +28,8 @@ const (
 // happen" if it was never sent, or "may have happened" if it was sent and no answer came.
 type lane struct {
 	link[laneOp, service.Receipt, peerpb.Ops, peerpb.Outcomes]
-	watched atomic.Bool // a timer will call failStale; true while there are commands
+	watched   atomic.Bool // a timer will call failStale; true while there are commands
+	abandoned []uint64    // for the message that pack fills
 }
 
 // laneOp is one forwarded command.
@@ -48,7 +49,8 @@ func newLane(ps *Pool, p *Peer) *lane {
 	}
 	l.start(pipeline.Config[laneOp]{
 		RequestsMax: ps.limits.Ops, BytesMax: ps.limits.Bytes,
-		Size: func(c *laneOp) int { return len(c.Data) },
+		Size:   func(c *laneOp) int { return len(c.Data) },
+		Cancel: func(ref uint64) { l.abandoned = append(l.abandoned, ref) },
 		Expired: func(error) pipeline.Errors {
 			return pipeline.Errors{
 				Sent:   engine.ErrMaybe.Because("no answer from node %s in time: the command may have happened, or may yet", p.Name()),
@@ -101,10 +103,12 @@ func (l *lane) pack() *peerpb.Ops {
 		ops = append(ops, c.wire(ref))
 		return true
 	})
-	if len(ops) == 0 {
+	if len(ops)+len(l.abandoned) == 0 {
 		return nil
 	}
-	return &peerpb.Ops{Ops: ops}
+	m := &peerpb.Ops{Ops: ops, Abandoned: l.abandoned}
+	l.abandoned = nil
+	return m
 }
 
 // wire returns a message that shares no memory with the command. It is encoded later, and by then the
@@ -120,6 +124,8 @@ func (c *laneOp) wire(ref uint64) *peerpb.Op {
 	if w.session != (service.SessionID{}) {
 		op.Session, op.Seq, op.AckedBelow = w.session[:], c.Session.Seq, c.Session.AckedBelow
 		op.Owner = uint64(c.Session.Owner)
+	} else {
+		op.Client = c.Client
 	}
 	if !c.deadline.IsZero() {
 		op.TimeoutNs = max(1, int64(time.Until(c.deadline)))

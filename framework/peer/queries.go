@@ -115,8 +115,11 @@ func (s *readStream) lost(why error) error {
 // QueryGroup forwards a read. A failed read has changed nothing.
 func (p *Peer) QueryGroup(ctx context.Context, group engine.UUID, q service.ReadQuery) (service.Answer, error) {
 	m := &peerpb.QueryRequest{
-		Group: group[:], Data: q.Data, Consistency: uint32(q.Consistency),
+		Group: group[:], Data: q.Data, Consistency: uint32(q.Consistency), Client: q.Client,
 		AfterHistory: q.After.History[:], AfterNumber: q.After.Number, AnswerBytes: uint32(min(max(q.AnswerBytes, 0), service.CommandBytesMax)),
+	}
+	if deadline, ok := ctx.Deadline(); ok {
+		m.TimeoutNs = max(1, int64(time.Until(deadline)))
 	}
 	reply, err := p.reads.ask(ctx, m)
 	if errors.Is(err, errOwnCall) {

@@ -702,6 +702,7 @@ type Error struct {
 	Leader        string                 `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	LeaderAddr    string                 `protobuf:"bytes,5,opt,name=leader_addr,json=leaderAddr,proto3" json:"leader_addr,omitempty"`
 	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
+	RetryAfterNs  int64                  `protobuf:"varint,7,opt,name=retry_after_ns,json=retryAfterNs,proto3" json:"retry_after_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -778,9 +779,18 @@ func (x *Error) GetIndex() uint64 {
 	return 0
 }
 
+func (x *Error) GetRetryAfterNs() int64 {
+	if x != nil {
+		return x.RetryAfterNs
+	}
+	return 0
+}
+
 type Ops struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Ops           []*Op                  `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Ops   []*Op                  `protobuf:"bytes,1,rep,name=ops,proto3" json:"ops,omitempty"`
+	// The refs of earlier ops for which nobody waits any more. Earlier releases ignore them.
+	Abandoned     []uint64 `protobuf:"varint,2,rep,packed,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -822,6 +832,13 @@ func (x *Ops) GetOps() []*Op {
 	return nil
 }
 
+func (x *Ops) GetAbandoned() []uint64 {
+	if x != nil {
+		return x.Abandoned
+	}
+	return nil
+}
+
 type Op struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Ref        uint64                 `protobuf:"varint,1,opt,name=ref,proto3" json:"ref,omitempty"`
@@ -835,7 +852,9 @@ type Op struct {
 	// Asks for the outcome's stages.
 	Measure bool `protobuf:"varint,8,opt,name=measure,proto3" json:"measure,omitempty"`
 	// Who sends the command in its session (service.Owner).
-	Owner         uint64 `protobuf:"fixed64,9,opt,name=owner,proto3" json:"owner,omitempty"`
+	Owner uint64 `protobuf:"fixed64,9,opt,name=owner,proto3" json:"owner,omitempty"`
+	// As service.Command.Client.
+	Client        uint64 `protobuf:"fixed64,10,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -929,6 +948,13 @@ func (x *Op) GetMeasure() bool {
 func (x *Op) GetOwner() uint64 {
 	if x != nil {
 		return x.Owner
+	}
+	return 0
+}
+
+func (x *Op) GetClient() uint64 {
+	if x != nil {
+		return x.Client
 	}
 	return 0
 }
@@ -1091,7 +1117,10 @@ type QueryRequest struct {
 	// field is set.
 	Cancel bool `protobuf:"varint,7,opt,name=cancel,proto3" json:"cancel,omitempty"`
 	// The longest answer that the sender has room for; 0 for any. Earlier releases ignore it.
-	AnswerBytes   uint32 `protobuf:"varint,8,opt,name=answer_bytes,json=answerBytes,proto3" json:"answer_bytes,omitempty"`
+	AnswerBytes uint32 `protobuf:"varint,8,opt,name=answer_bytes,json=answerBytes,proto3" json:"answer_bytes,omitempty"`
+	// As in Op. Earlier releases ignore both.
+	TimeoutNs     int64  `protobuf:"varint,9,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
+	Client        uint64 `protobuf:"fixed64,10,opt,name=client,proto3" json:"client,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1178,6 +1207,20 @@ func (x *QueryRequest) GetCancel() bool {
 func (x *QueryRequest) GetAnswerBytes() uint32 {
 	if x != nil {
 		return x.AnswerBytes
+	}
+	return 0
+}
+
+func (x *QueryRequest) GetTimeoutNs() int64 {
+	if x != nil {
+		return x.TimeoutNs
+	}
+	return 0
+}
+
+func (x *QueryRequest) GetClient() uint64 {
+	if x != nil {
+		return x.Client
 	}
 	return 0
 }
@@ -3454,7 +3497,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\"+\n" +
 	"\x13PrepareLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\"\a\n" +
-	"\x05Empty\"\xa0\x01\n" +
+	"\x05Empty\"\xc6\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1a\n" +
 	"\bhappened\x18\x02 \x01(\rR\bhappened\x12\x18\n" +
@@ -3462,9 +3505,11 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x06leader\x18\x04 \x01(\tR\x06leader\x12\x1f\n" +
 	"\vleader_addr\x18\x05 \x01(\tR\n" +
 	"leaderAddr\x12\x14\n" +
-	"\x05index\x18\x06 \x01(\x04R\x05index\",\n" +
+	"\x05index\x18\x06 \x01(\x04R\x05index\x12$\n" +
+	"\x0eretry_after_ns\x18\a \x01(\x03R\fretryAfterNs\"J\n" +
 	"\x03Ops\x12%\n" +
-	"\x03ops\x18\x01 \x03(\v2\x13.diarchy.peer.v1.OpR\x03ops\"\xdc\x01\n" +
+	"\x03ops\x18\x01 \x03(\v2\x13.diarchy.peer.v1.OpR\x03ops\x12\x1c\n" +
+	"\tabandoned\x18\x02 \x03(\x04R\tabandoned\"\xf4\x01\n" +
 	"\x02Op\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\x04R\x03ref\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\fR\x05group\x12\x12\n" +
@@ -3476,7 +3521,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ns\x18\a \x01(\x03R\ttimeoutNs\x12\x18\n" +
 	"\ameasure\x18\b \x01(\bR\ameasure\x12\x14\n" +
-	"\x05owner\x18\t \x01(\x06R\x05owner\"@\n" +
+	"\x05owner\x18\t \x01(\x06R\x05owner\x12\x16\n" +
+	"\x06client\x18\n" +
+	" \x01(\x06R\x06client\"@\n" +
 	"\bOutcomes\x124\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x18.diarchy.peer.v1.OutcomeR\boutcomes\"\xe9\x01\n" +
 	"\aOutcome\x12\x10\n" +
@@ -3487,7 +3534,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x1b\n" +
 	"\tapp_error\x18\x06 \x01(\tR\bappError\x12\x1c\n" +
 	"\tduplicate\x18\a \x01(\bR\tduplicate\x12\x1b\n" +
-	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\"\xef\x01\n" +
+	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\"\xa6\x02\n" +
 	"\fQueryRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12 \n" +
@@ -3496,7 +3543,11 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\fafter_number\x18\x05 \x01(\x04R\vafterNumber\x12\x10\n" +
 	"\x03ref\x18\x06 \x01(\x04R\x03ref\x12\x16\n" +
 	"\x06cancel\x18\a \x01(\bR\x06cancel\x12!\n" +
-	"\fanswer_bytes\x18\b \x01(\rR\vanswerBytes\"E\n" +
+	"\fanswer_bytes\x18\b \x01(\rR\vanswerBytes\x12\x1d\n" +
+	"\n" +
+	"timeout_ns\x18\t \x01(\x03R\ttimeoutNs\x12\x16\n" +
+	"\x06client\x18\n" +
+	" \x01(\x06R\x06client\"E\n" +
 	"\n" +
 	"QueryBatch\x127\n" +
 	"\aqueries\x18\x01 \x03(\v2\x1d.diarchy.peer.v1.QueryRequestR\aqueries\"E\n" +

@@ -109,6 +109,7 @@ type shared struct {
 	source   logSource // set once, before the applier starts
 	ring     *ring
 	pending  *pending
+	valves   valves
 	home     home
 	staged   *staging.Store
 	ctx      context.Context
@@ -182,7 +183,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), retained: newRetained(c.Queues),
 		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
 		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
-		selectSlots: make(chan struct{}, selectsMax),
+		selectSlots: make(chan struct{}, selectsMax), valves: newValves(c),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.captures.replica, s.captures.slot = s, slot.New()

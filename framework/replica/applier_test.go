@@ -170,7 +170,7 @@ func TestSessionResultsOverTheLimitAreDropped(t *testing.T) {
 }
 
 func TestApplierReadsTheLogWhenItsQueueIsFull(t *testing.T) {
-	r := newRig(t, func(r *rig) { r.cfg.Queues.RingBytes = 300 })
+	r := newRig(t, func(r *rig) { r.cfg.Queues.RingBytes = 300; admitAll(r) })
 	entered, unblock := r.shared.block("apply", false)
 	const n = 200 // more than the queue holds
 	var wg sync.WaitGroup

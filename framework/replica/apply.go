@@ -204,7 +204,9 @@ func (a *applier) callApply(to engine.Position) error {
 	b.began = start
 	a.showcase.outdate(to)
 	a.recorder.Begin(to)
+	a.valves.commands.BeginBatch(len(b.entries))
 	err := a.applyInPortions(fb)
+	a.valves.commands.EndBatch(to, err == nil)
 	a.recorder.End()
 	if err != nil {
 		err = a.noteCrash(to, err) // before the answers that wait for the end of the call go on
@@ -262,6 +264,7 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 		r, err := a.answer(s, known)
 		if s.waiter.times != nil {
 			r.Stages = s.waiter.times.stages(&a.batch)
+			r.Stages.Waiting += s.waiter.caller.waited
 		}
 		if err == nil {
 			a.metrics.latency.observe(now - s.waiter.began)
@@ -331,6 +334,7 @@ func (a *applier) publish() {
 	a.publishUsage()
 	a.reach(a.at, a.st.number)
 	a.progress.set(a.at, a.st.number, a.st.time, a.history)
+	a.valves.commands.Applied(a.at)
 	a.audit.Advance(a.at, a.st.number)
 	a.endHoldUp()
 	if a.at < a.replayTo || a.audit.Holds() || a.life().Phase() != life.Replaying {

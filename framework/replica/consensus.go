@@ -35,7 +35,7 @@ func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 	c, cfg := &consensus{shared: s, ring: s.ring, pending: s.pending}, s.cfg
 	c.turns = turns.New(s.ctx, turns.Config{
 		Node: cmp.Or(cfg.Neighbours, turns.NewNeighbours()), Engine: func(batch []engine.Proposal) { c.log.Propose(batch) },
-		KeepAwaited: s.pending.keepAwaited, AwaitedMax: cfg.Queues.Proposals, AwaitedBytesMax: cfg.Queues.ProposalBytes,
+		KeepAwaited: c.keepAwaited, AwaitedMax: cfg.Queues.Proposals, AwaitedBytesMax: cfg.Queues.ProposalBytes,
 	})
 	var err error
 	first := c.era(EraConfig{Era: cfg.Era, Driver: cfg.Engine, Durability: cfg.Durability, Options: cfg.EngineOptions, Bootstrap: cfg.Bootstrap})
@@ -75,6 +75,7 @@ var errNoState = eras.ErrNoState
 // Announce implements engine.Host.
 func (c *consensus) Announce(entries []engine.Entry, through engine.Position) {
 	c.shared.leases.NoteCommitted(entries)
+	c.shared.valves.commands.Committed(entries)
 	if c.ring.announce(entries, through) && c.pending.waiting() > 0 {
 		c.ring.endGathering()
 	}
@@ -88,6 +89,7 @@ func (c *consensus) Install(at engine.Position) { c.ring.announceInstall(at) }
 func (c *consensus) Resolve(outcomes []engine.Outcome) {
 	c.pending.committed(outcomes)
 	c.turns.Resolved(len(outcomes))
+	c.shared.valves.commands.Resolved(len(outcomes), len(outcomes) > 0 && outcomes[0].Err == nil)
 	for i := range outcomes {
 		if o := &outcomes[i]; o.Err != nil { // otherwise the caller is answered when the entry is applied
 			c.pending.answer(o.Ref, service.Receipt{}, o.Err)
@@ -95,7 +97,17 @@ func (c *consensus) Resolve(outcomes []engine.Outcome) {
 	}
 }
 
-func (c *consensus) propose(batch []engine.Proposal) { c.turns.Propose(batch) }
+func (c *consensus) propose(batch []engine.Proposal) {
+	c.shared.valves.commands.Proposed(len(batch))
+	c.turns.Propose(batch)
+}
+
+// keepAwaited drops the proposals whose callers have gone. They will have no outcome.
+func (c *consensus) keepAwaited(batch []engine.Proposal) []engine.Proposal {
+	kept := c.pending.keepAwaited(batch)
+	c.shared.valves.commands.Resolved(len(batch)-len(kept), false)
+	return kept
+}
 
 // readIndex asks a quorum for the position of a linearizable read, and returns at once. It calls the
 // given function once, at the latest when ctx ends. The function must not block.

@@ -301,6 +301,8 @@ func (g *Group) relayChanges(ctx context.Context) {
 		s := g.consensus.status()
 		g.leaders.observe(&s, g.Eras().Now.TermBase(), time.Now())
 		g.consensus.turns.SetLeads(s.Role == engine.RoleLeader)
+		g.proposer.follows.Store(s.Role != engine.RoleLeader)
+		g.a.valves.wake()
 		g.following.pays.Store(g.consensus.readsAtFollowers() && oneQuestionIsEnough(&s, g.cfg.Self))
 		g.changes.Raise()
 		select {

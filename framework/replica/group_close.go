@@ -42,6 +42,7 @@ func (g *Group) Close(ctx context.Context) error {
 		}
 	}
 	defer close(g.closed)
+	g.a.valves.wake()
 	g.stop()
 	g.loops.Wait()
 	if !g.destroyed.Load() {

@@ -5,6 +5,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/admission"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -69,6 +70,18 @@ func newGroupMetrics() *groupMetrics {
 	return m
 }
 
+// addValve adds the metrics of admission control for one kind of request.
+func (m *groupMetrics) addValve(kind string, v *admission.Valve) {
+	labels := prometheus.Labels{"kind": kind}
+	m.all = append(m.all,
+		prometheus.NewGaugeFunc(prometheus.GaugeOpts{
+			Namespace: "diarchy", Name: "admission_waiting", Help: "Requests that wait until the state machine has time for them.", ConstLabels: labels,
+		}, func() float64 { return float64(v.Status().Waiting) }),
+		prometheus.NewCounterFunc(prometheus.CounterOpts{
+			Namespace: "diarchy", Name: "admission_rejected_total", Help: "Requests rejected because the state machine could not have executed them in time.", ConstLabels: labels,
+		}, func() float64 { return float64(v.Status().Rejected) }))
+}
+
 // lost counts a machine that was lost or could not be started.
 func (m *groupMetrics) lost(err error) {
 	if errors.Is(err, fsm.ErrHung) {
@@ -124,6 +137,9 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("state_bytes", "Size of the state, as the machine counts it; 0 if it does not.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Size) })
 	gauge("quota_bytes", "The group's limit on diarchy_state_bytes; 0 for none.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Quota) })
 	gauge("group_no_room", "1 on a leader that takes only commands that free memory or disk.", func(*service.ReplicaStatus) float64 { return oneIf(g.office.noRoom() != "") })
+	gauge("overloaded", "1 while this replica keeps rejecting requests that its state machine cannot execute in time.", func(s *service.ReplicaStatus) float64 {
+		return oneIf(s.Overload != service.Overload{})
+	})
 	gauge("proposals_waiting", "Commands proposed here that have no result yet.", func(*service.ReplicaStatus) float64 { return float64(g.a.pending.waiting()) })
 	return m
 }
@@ -157,6 +173,8 @@ func (g *Group) registerMetrics() (func(), error) {
 		return func() {}, nil
 	}
 	g.a.metrics.all = append(g.a.metrics.all, newStatusMetrics(g))
+	g.a.metrics.addValve("command", &g.a.valves.commands.Valve)
+	g.a.metrics.addValve("query", &g.a.valves.queries.Valve)
 	r := g.cfg.Metrics
 	var errs []error
 	for _, c := range g.a.metrics.all {

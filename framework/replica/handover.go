@@ -110,6 +110,8 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 		return "its node is short of memory or disk", func(r service.ReplicaStatus) bool { return !l.cfg.isShort(r.Node) && clockAgrees(r) }
 	case stays:
 		return "", nil
+	case l.hasLongBacklog():
+		return "its machine has a long backlog", l.isFarAhead
 	case disk.Sync >= health.SlowSync: // between similar disks, leadership would move to and fro
 		return "its disk is slow", func(r service.ReplicaStatus) bool { return r.Disk.Sync <= disk.Sync/2 && clockAgrees(r) }
 	case may == nil || may(l.cfg.Self):
@@ -117,6 +119,19 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 	default:
 		return "another node should lead the group", func(r service.ReplicaStatus) bool { return may(r.Node) && r.Condition == service.Fit }
 	}
+}
+
+// hasLongBacklog reports whether the machine has been behind the log for a while, and will stay so. A slow follower that
+// wins an election is such a leader.
+func (l *leader) hasLongBacklog() bool {
+	return l.valves.commands.Excess() > health.CatchUpMax && l.group.catchUp.observe(l.progress.position(), l.ring.committed()) > health.CatchUpMax
+}
+
+// isFarAhead reports whether a replica has at most a quarter of this one's backlog. So leadership does not circle
+// between replicas that are about equally busy.
+func (l *leader) isFarAhead(r service.ReplicaStatus) bool {
+	applied, committed := l.progress.position(), l.ring.committed()
+	return applied < committed && r.Applied >= committed-(committed-applied)/4 && clockAgrees(r)
 }
 
 // betterLeader returns the voter to hand leadership to, or false if there is none. The given function,

@@ -45,6 +45,7 @@ func (briefSized) MayAnswerMuch(command []byte) bool {
 
 func rigWith(t *testing.T, m fsm.Machine) *rig {
 	return newRig(t, func(r *rig) {
+		admitAll(r)
 		r.cfg.Machine = func(context.Context) (fsm.Machine, error) { return m, nil }
 	})
 }

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -17,6 +18,7 @@ type proposer struct {
 	*member
 	office    *office
 	stopping  *atomic.Bool // Group.closing
+	follows   atomic.Bool  // the replica does not lead; it lags a little behind the engine
 	screening screening
 }
 
@@ -29,7 +31,7 @@ func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done fun
 		g.proposer.screen(ctx, why, cs, done)
 		return
 	}
-	g.proposer.submit(ctx, engine.KindCommand, cs, map[int]error{}, done)
+	g.proposer.admit(ctx, cs, map[int]error{}, done)
 }
 
 // Propose executes a command and returns its result. Errors:
@@ -82,16 +84,17 @@ func (p *proposer) followLevel(ctx context.Context) (err error) {
 // engine's error, the applier's result, or ErrMaybe when ctx ends. The map "refused" has the
 // commands that the caller has refused already.
 func (p *proposer) submit(ctx context.Context, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
-	w := &call{done: done, restores: kind == engine.KindControl && codec.Control(cs[0].Data[0]).Restores()}
+	p.submitAfter(ctx, 0, kind, cs, refused, done)
+}
+
+// submitAfter is submit for commands that have waited for admission. That time counts in their latency.
+func (p *proposer) submitAfter(ctx context.Context, waited time.Duration, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
+	w := &call{done: done, waited: waited, restores: kind == engine.KindControl && codec.Control(cs[0].Data[0]).Restores()}
 	w.open.Store(int64(len(cs)) + 1)
 	defer w.finish() // only after w.stop is set, because the last answer calls w.stop
 	if kind == engine.KindCommand {
 		w.metrics = p.metrics
-		for i := range cs {
-			if err := p.checkCommand(ctx, &cs[i]); err != nil {
-				refused[i] = err
-			}
-		}
+		p.checkCommands(ctx, cs, refused)
 	}
 	batch := p.enqueue(w, kind, cs, refused)
 	for i, err := range refused {
@@ -121,6 +124,15 @@ func (p *proposer) canPropose(ctx context.Context) error {
 	return p.office.checkHalted()
 }
 
+// checkCommands adds to the map "refused".
+func (p *proposer) checkCommands(ctx context.Context, cs []service.Command, refused map[int]error) {
+	for i := range cs {
+		if err := p.checkCommand(ctx, &cs[i]); err != nil {
+			refused[i] = err
+		}
+	}
+}
+
 func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 	if err := p.canPropose(ctx); err != nil {
 		return err
@@ -144,7 +156,7 @@ func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 // the commands that it cannot take now to the map "refused".
 func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refused map[int]error) []engine.Proposal {
 	now := p.cfg.Now()
-	began := now.Sub(p.openedAt)
+	began := now.Sub(p.openedAt) - w.waited
 	now, ok := p.cfg.ClusterTime(now)
 	if !ok {
 		for i := range cs {
@@ -233,7 +245,8 @@ type call struct {
 	stop    func() bool        // unregisters from the context; may be nil
 	single  [1]engine.Proposal // the memory for a batch of one
 
-	restores bool // its one entry is a restore
+	waited   time.Duration // for admission
+	restores bool          // its one entry is a restore
 }
 
 // complete answers the i-th command. It does not block.

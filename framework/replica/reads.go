@@ -3,9 +3,6 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
-	"log/slog"
-	"runtime/debug"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -162,9 +159,13 @@ type batchQuerier interface {
 	QueryAsync(ctx context.Context, queries []fsm.Query, done func(i int, answer []byte, err error))
 }
 
-// ask passes the queries to the machine. A query whose token names a later state waits for that
+// askNow passes the queries to the machine. A query whose token names a later state waits for that
 // state, and delays no other.
-func (b *readBatch) ask() {
+func (b *readBatch) askNow() {
+	if b.ctx.Err() != nil {
+		b.fail(engine.ErrDeadline)
+		return
+	}
 	q, err := b.newQuestion()
 	if err != nil {
 		b.withoutMachine(err)
@@ -231,7 +232,8 @@ func (b *readBatch) earlyQuestion() *question {
 		return nil
 	}
 	_, ok := q.machine.Machine.(batchQuerier)
-	if !ok || slices.ContainsFunc(b.reads, func(r service.ReadQuery) bool { return !includes(q.token, r.After) }) {
+	if !ok || slices.ContainsFunc(b.reads, func(r service.ReadQuery) bool { return !includes(q.token, r.After) }) ||
+		!b.g.a.valves.queries.Pass(b.ctx, len(b.reads)) {
 		q.close()
 		return nil
 	}
@@ -254,8 +256,11 @@ type question struct {
 	skips    bool            // the group skips commands (skip_reads.go)
 	index    []int           // which reads were asked; nil for all
 	ctx      context.Context // of the queries; set by ask
+	number   uint64          // from admission.Queries.Started
 	unwatch  func()          // ends the watch on the disk; nil without one
 	open     atomic.Int64    // queries without an answer, plus 1 until ask has returned
+
+	unanswered atomic.Int64 // queries that the machine has not answered while their caller waited
 
 	released atomic.Bool // the answers may be returned; never reset
 	mu       sync.Mutex
@@ -316,6 +321,10 @@ func (q *question) ask() {
 		queries[k] = fsm.Query{Data: reads[q.read(k)].Data, Index: q.token.Number, Time: q.time.UnixNano()}
 	}
 	q.open.Store(int64(n) + 1)
+	if n > 0 {
+		q.unanswered.Store(int64(n))
+		q.number = q.b.g.a.valves.queries.Started(n)
+	}
 	if q.ctx = q.b.ctx; q.machine.isSQL.Load() {
 		q.ctx, q.unwatch = q.b.g.cfg.TempBudget.WatchReader(q.ctx)
 	}
@@ -353,6 +362,9 @@ func (q *question) close() {
 
 // answer handles the machine's answer to the k-th query.
 func (q *question) answer(k int, value []byte, err error) {
+	if (err == nil || q.ctx.Err() == nil) && q.unanswered.Add(-1) == 0 {
+		q.b.g.a.valves.queries.Answered(q.number)
+	}
 	if err != nil && context.Cause(q.ctx) == staging.ErrReaderTakesDisk {
 		value, err = nil, staging.ErrReaderTakesDisk
 	} else if err = q.b.checkAnswer(value, err, q.b.reads[q.read(k)].AnswerBytes); err != nil {
@@ -438,58 +450,4 @@ func (q *question) drop() {
 	q.mu.Lock()
 	q.held, q.dropped = nil, true
 	q.mu.Unlock()
-}
-
-// localQueries runs queries on a machine in this process. One goroutine is enough while they are
-// quick. A second one is always ready to take over, so that a slow query delays no other.
-type localQueries struct {
-	ctx     context.Context
-	log     *slog.Logger
-	machine fsm.Machine
-	queries []fsm.Query
-	done    func(i int, answer []byte, err error)
-
-	next    atomic.Int64
-	ready   atomic.Bool  // another goroutine was started, but has not taken a query yet
-	helpers atomic.Int64 // how many were started
-}
-
-// After quickHelpers goroutines, each further one starts only after helperPause. A query is also slow while it
-// waits for the garbage collector, and then a goroutine for each would make all their answers at once.
-const (
-	quickHelpers = 16
-	helperPause  = 5 * time.Millisecond
-)
-
-func (w *localQueries) run() {
-	for first := true; ; first = false {
-		i := int(w.next.Add(1)) - 1
-		if first {
-			w.ready.Store(false)
-		}
-		if i >= len(w.queries) {
-			return
-		}
-		if i+1 < len(w.queries) && !w.ready.Swap(true) {
-			if w.helpers.Add(1) <= quickHelpers {
-				go w.run()
-			} else {
-				time.AfterFunc(helperPause, w.run)
-			}
-		}
-		answer, err := w.query(i)
-		w.done(i, answer, err)
-	}
-}
-
-// query turns a panic of the machine into an error. A query changes nothing, so the machine can go
-// on, and no caller could recover on this goroutine.
-func (w *localQueries) query(i int) (answer []byte, err error) {
-	defer func() {
-		if p := recover(); p != nil {
-			err = fmt.Errorf("the machine has panicked: %v", p)
-			w.log.Error("a query has panicked", "panic", p, "stack", string(debug.Stack()))
-		}
-	}()
-	return w.machine.Query(w.ctx, w.queries[i])
 }

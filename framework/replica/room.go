@@ -155,7 +155,7 @@ func (p *proposer) screen(ctx context.Context, why string, cs []service.Command,
 		if turn != nil {
 			<-turn
 		}
-		p.submit(ctx, engine.KindCommand, cs, refused, done)
+		p.admit(ctx, cs, refused, done)
 	}()
 }
 

@@ -134,6 +134,9 @@ type Command struct {
 	NoForward bool
 	// Measure fills Receipt.Stages.
 	Measure bool
+	// Client is any number that tells senders apart. An overloaded group serves them in turns. A session counts
+	// as a sender of its own.
+	Client uint64
 }
 
 // Token lets a client read its own writes on any replica.
@@ -158,7 +161,8 @@ type Receipt struct {
 // answer.
 type Stages struct {
 	// Replicating ends when the command is committed. Waiting ends when the machine takes
-	// the command's batch, and Executing when it has executed the batch.
+	// the command's batch, and Executing when it has executed the batch. Waiting includes
+	// the time in admission control, before the proposal.
 	Replicating, Waiting, Executing time.Duration
 	// Leader is set if another node led the group: the command was forwarded.
 	Leader engine.NodeID
@@ -205,6 +209,8 @@ type ReadQuery struct {
 	// AnswerBytes, if set, is the longest answer that the caller has room for. The replica drops a longer
 	// one at once, and the error is ErrTooLarge. Replicas of earlier releases ignore it.
 	AnswerBytes int
+	// Client is as in Command.
+	Client uint64
 }
 
 // Answer is the result of a read.

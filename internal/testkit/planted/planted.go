@@ -60,8 +60,11 @@ var faults = map[string]string{
 // Names returns the machines' names, sorted.
 func Names() []string { return slices.Sorted(maps.Keys(faults)) }
 
-// New returns the machine with the given name, which must be Overdue, SoundFile, DamagedFile or one of Names.
+// New returns the machine with the given name, which must be Slow, Overdue, SoundFile, DamagedFile or one of Names.
 func New(name string) fsm.Machine {
+	if name == Slow {
+		return slow{}
+	}
 	if name == Overdue {
 		return overdue{}
 	}

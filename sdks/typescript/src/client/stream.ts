@@ -3,7 +3,7 @@
 
 import http2 from "node:http2";
 
-import { fromBinary, toBinary } from "@bufbuild/protobuf";
+import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
 import { codeFromHttpStatus, findTrailerError } from "@connectrpc/connect/protocol-grpc";
 
@@ -145,7 +145,11 @@ export class Stream {
       pending.stream = this;
       this.#pending.set((pending.id = ++this.#lastId), pending);
     }
-    const message = toBinary(pb.StreamRequestSchema, toMessage(batch));
+    this.#write(toMessage(batch));
+  }
+
+  #write(request: pb.StreamRequest): void {
+    const message = toBinary(pb.StreamRequestSchema, request);
     const frame = Buffer.allocUnsafe(HEAD_BYTES + message.length);
     frame[0] = 0;
     frame.writeUInt32BE(message.length, 1);
@@ -154,11 +158,12 @@ export class Stream {
     if ((this.#sentBytes += frame.length) > SENT_BYTES_MAX) this.retire();
   }
 
-  /** Only the end of its stream makes a node drop a request. So that comes as soon as the others are answered. */
+  /** A node of an earlier release drops a request only with its stream. So that ends as soon as the others are answered. */
   abandon(pending: Pending, why: string): void {
     this.#pending.delete(pending.id);
     this.#abandoned = true;
     pending.reject(this.#line.lost(why));
+    if (this.isBusy && this.#http.writable) this.#write(create(pb.StreamRequestSchema, { abandoned: [BigInt(pending.id)] }));
     this.retire();
   }
 
@@ -232,7 +237,8 @@ function toMessage(batch: readonly Pending[]): pb.StreamRequest {
   for (const { request, id } of batch) {
     const { group, data, noForward, session = NO_SESSION } = request;
     if (run?.session !== session || run.noForward !== noForward) {
-      runs.push((run = { $typeName: "diarchy.v1.Run", group, session, ackedBelow: 0n, noForward, proposals: [], reads: [] }));
+      run = { $typeName: "diarchy.v1.Run", group, session, ackedBelow: 0n, noForward, proposals: [], reads: [], timeoutMs: 0 };
+      runs.push(run);
     }
     if (request.session) {
       run.ackedBelow = request.ackedBelow; // it only grows, and not beyond a command that waits

@@ -1,0 +1,88 @@
+package admission
+
+import (
+	"math"
+	"time"
+)
+
+// backlogTarget is how much work a machine may have ahead of it. Less would make its batches small. More would delay
+// what passes the queue: timers, the framework's own entries, and the reads that wait for them.
+const backlogTarget = 100 * time.Millisecond
+
+// An instant is the time since a Valve was made.
+type instant = time.Duration
+
+const never = instant(math.MaxInt64)
+
+// A forecast is what a backlog expects of the next requests.
+type forecast struct {
+	room    int           // how many may start now
+	idle    bool          // the first may start whatever its deadline, so that a wrong estimate is corrected
+	latency time.Duration // from the start of the first to its result, with a reserve
+	each    time.Duration // what each adds to the wait of those behind it; rather too little
+	overrun time.Duration // by how much the machine has lately exceeded its forecasts
+}
+
+// unlimited lets everything start.
+var unlimited = forecast{room: math.MaxInt, idle: true}
+
+// after returns the forecast once n more requests have started.
+func (f forecast) after(n int) forecast {
+	f.room, f.idle, f.latency = f.room-n, f.idle && n == 0, f.latency+time.Duration(n)*f.each
+	return f
+}
+
+// withReserve returns how long the last request of a backlog may take. It is answered with its whole batch, which
+// later requests can join.
+func withReserve(work time.Duration) time.Duration { return work + min(work, 2*backlogTarget) }
+
+// fitting returns how many requests of a cost fit into a time.
+func fitting(d, cost time.Duration) int { return int(min(max(d, 0)/max(cost, 1), math.MaxInt32)) }
+
+// A meter estimates the machine's time for one request from samples of several.
+type meter struct {
+	took, count float64       // sums in which older samples weigh less
+	newest      time.Duration // the cost in the newest sample
+	shortest    time.Duration // the shortest sample since the last that had a single request
+	overrun     time.Duration // the most by which a sample has exceeded its estimate; it fades
+}
+
+// A meter remembers enough requests that a few cheap ones do not hide the expensive ones among them, and at least as
+// many as some samples have. It remembers fewer if they are slow.
+const (
+	rememberedRequests = 32
+	rememberedSamples  = 3
+	rememberedTime     = time.Second
+)
+
+func (m *meter) observe(n int, took time.Duration) {
+	if m.count > 0 {
+		m.overrun = max(m.overrun-m.overrun/32, took-time.Duration(n)*m.cost())
+	}
+	if n > 1 && (took-m.shortest).Abs() < m.shortest/8 && took < time.Duration(n)*m.cost() {
+		m.took, m.count = 0, 0 // the time does not depend on the number, so the smaller samples mislead
+	}
+	if n == 1 || took < m.shortest {
+		m.shortest = took
+	}
+	m.newest = took / time.Duration(n)
+	weight := min(1, float64(max(rememberedRequests, rememberedSamples*n))/max(m.count, 1))
+	weight /= 1 + min(float64(took)/float64(rememberedTime), 0.5)
+	// The limit lets it get over one long pause soon.
+	earlier := min(m.took, float64(rememberedTime)+m.count*float64(m.newest))
+	m.took, m.count = earlier*weight+float64(took), m.count*weight+float64(n)
+}
+
+// extend adds to the newest sample.
+func (m *meter) extend(n int, took time.Duration) {
+	m.took, m.count = m.took+float64(took), m.count+float64(n)
+}
+
+func (m *meter) cost() time.Duration { return time.Duration(m.took / max(m.count, 1)) }
+
+// leastCost is not misled by one slow sample, once the next has come.
+func (m *meter) leastCost() time.Duration { return min(m.cost(), m.newest) }
+
+// budget is how much work the machine may have ahead of it. A machine may need as long for many requests as for one,
+// because it syncs once for a batch or runs queries in parallel. That shows only if it gets more than last time.
+func (m *meter) budget() time.Duration { return max(backlogTarget, 2*m.shortest) }

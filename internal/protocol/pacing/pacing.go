@@ -1,0 +1,23 @@
+// Package pacing has the rules about time that keep clients and forwarding nodes from making an overload worse. The
+// packages for Python and TypeScript follow the same rules.
+package pacing
+
+import (
+	"math/rand/v2"
+	"time"
+)
+
+// MayShare reports whether requests with these timeouts may travel under one deadline. A replica rejects a request a
+// sixteenth of its timeout early, so each caller still hears of that in time. A timeout of 0 is none.
+func MayShare(a, b time.Duration) bool { return (a - b).Abs() <= min(a, b)/32 }
+
+// Jitter lengthens a pause by up to a half, so that callers that have failed together do not return together.
+func Jitter(pause time.Duration) time.Duration { return pause + rand.N(pause/2+1) }
+
+// AfterRejection returns the pause before a request is sent again that an overloaded group has rejected. The deadline
+// is zero for none. The result is false if the pause would take more than half of the time that is left.
+// The caller is then better served by the rejection now.
+func AfterRejection(retryAfter time.Duration, deadline time.Time) (pause time.Duration, worthwhile bool) {
+	pause = Jitter(retryAfter)
+	return pause, deadline.IsZero() || time.Until(deadline) > 2*pause
+}
