@@ -19,6 +19,8 @@ const (
 	readersMax = 4
 	// A reader is stalled if it has given no answer in stallChecks checks. As in watch.go, no clock is read for that.
 	checkEvery, stallChecks = 20 * time.Millisecond, 3
+	// A reader that has held a query for abandonedChecks checks after its caller has gone has a backlog, and is killed.
+	abandonedChecks = 10
 	// singlyFor is how long after a slow query each reader gets one query at a time.
 	singlyFor = 10 * time.Second
 	// spareFor is how long a reader stays without work, unless it is the first.
@@ -73,6 +75,8 @@ type read struct {
 	call  *readCall
 	index int
 	ended atomic.Bool
+	// checksAbandoned counts the checks that have found it ended, but in a reader. It is guarded by readers.mu.
+	checksAbandoned int
 }
 
 type readCall struct {
@@ -367,6 +371,9 @@ func (p *readers) check() (busy bool) {
 		}
 		busy = true
 		if r.checks++; !r.isStalled() {
+			if r.checkAbandoned() {
+				p.kill(r)
+			}
 			continue
 		}
 		p.singlyUntil = time.Now().Add(singlyFor)
@@ -382,6 +389,18 @@ func (p *readers) check() (busy bool) {
 		}
 	}
 	return busy || len(p.waiting) > 0
+}
+
+// checkAbandoned reports whether the reader is working through queries for which nobody waits.
+func (r *reader) checkAbandoned() bool {
+	longest := 0
+	for each := range r.reads {
+		if hasEnded(each) {
+			each.checksAbandoned++
+			longest = max(longest, each.checksAbandoned)
+		}
+	}
+	return longest >= abandonedChecks
 }
 
 func (r *reader) isWanted() bool {

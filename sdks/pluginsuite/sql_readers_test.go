@@ -8,12 +8,14 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 // endless never ends by itself.
@@ -23,13 +25,15 @@ func queryOf(actions ...any) fsm.Query {
 	return fsm.Query{Data: []byte(toJSON(actions)), Time: probeEpoch}
 }
 
+type asyncQuerier interface {
+	QueryAsync(context.Context, []fsm.Query, func(int, []byte, error))
+}
+
 // runsQueriesBeside has more rounds than a library runs queries at once, so each slow one must really end.
 func runsQueriesBeside(t *testing.T, path probeProgram) {
 	p := path.start(t, nil)
 	p.run("", "insert into t values (1, 0)")
-	async := p.Machine.(interface {
-		QueryAsync(context.Context, []fsm.Query, func(int, []byte, error))
-	})
+	async := p.Machine.(asyncQuerier)
 	for round := range 5 {
 		ctx, cancel := context.WithCancel(t.Context())
 		slow, quick := make(chan error, 1), make(chan string, 2)
@@ -63,6 +67,21 @@ func runsQueriesBeside(t *testing.T, path probeProgram) {
 	if answer, err := p.Query(t.Context(), queryOf("select 1")); !errors.Is(err, fsm.ErrLost) {
 		t.Errorf("a closed machine gives %q, %v", answer, err)
 	}
+}
+
+// dropsAbandonedQueries leaves minutes of work behind, in queries of which none is slow.
+func dropsAbandonedQueries(t *testing.T, path probeProgram) {
+	p := path.start(t, nil)
+	p.ask("1", "select 1")
+	ctx, leave := context.WithCancel(t.Context())
+	defer leave()
+	queries := slices.Repeat([]fsm.Query{queryOf(numbers(50_000) + "select count(*) from n")}, 30_000)
+	p.Machine.(asyncQuerier).QueryAsync(ctx, queries, func(int, []byte, error) { leave() })
+	<-ctx.Done()
+	next, cancel := context.WithTimeout(t.Context(), eventually.Patience)
+	defer cancel()
+	_, err := p.Query(next, queryOf("select 1"))
+	check(t, err)
 }
 
 func answersWithoutReaders(t *testing.T, path probeProgram) {

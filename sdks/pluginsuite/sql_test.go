@@ -84,6 +84,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"a takeover reads only what is written":   takesOverWithoutReading,
 	"a machine in memory is upgraded":         importsAState,
 	"a slow query holds up nothing":           runsQueriesBeside,
+	"abandoned queries are dropped":           dropsAbandonedQueries,
 	"queries go on if no reader starts":       answersWithoutReaders,
 	"a query sees one batch":                  seesOneBatch,
 	"reads in a row let the WAL start anew":   letsTheWALStartAnew,

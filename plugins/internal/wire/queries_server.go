@@ -73,8 +73,17 @@ func (n *query) cancel() {
 
 func (n *query) Deadline() (time.Time, bool) { return n.context().Deadline() }
 func (n *query) Done() <-chan struct{}       { return n.context().Done() }
-func (n *query) Err() error                  { return n.context().Err() }
 func (n *query) Value(key any) any           { return n.context().Value(key) }
+
+// Err makes no context, because machines ask it before each query.
+func (n *query) Err() error {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	if n.cancelled {
+		return context.Canceled
+	}
+	return n.life.Err()
+}
 
 // acceptQueries waits for the host's second connection to the socket, and answers the queries that
 // arrive on it. Some hosts make only the first connection. Then acceptQueries returns when serveLane
@@ -232,8 +241,11 @@ func (b *queryRun) run() {
 
 func (q *queryServer) answer(n *query) {
 	m := answerOut{id: n.id}
-	var err error
-	if m.answer, err = q.s.query(n, n.q); err != nil {
+	err := n.Err()
+	if err == nil {
+		m.answer, err = q.s.query(n, n.q)
+	}
+	if err != nil {
 		m.failure = encodeFailure(err)
 	}
 	n.cancel() // releases what the machine has derived from the context

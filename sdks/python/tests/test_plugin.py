@@ -340,23 +340,31 @@ class ReplicaTest(unittest.TestCase):
 
 
 class LaneTest(unittest.TestCase):
-    def answer(self, reads, query):
+    def answer(self, reads, query, has_input=False):
         """Returns what is written for these reads of the lane."""
         connection, written = mock.Mock(), []
         connection.recv.side_effect = [*reads, b""]
         connection.sendall = lambda data: written.append(bytes(data))
-        _server._answer_queries(connection, query)
+        with mock.patch.object(_server, "_has_input", return_value=has_input):
+            _server._answer_queries(connection, query)
         return written
 
     def test_queries_that_arrive_together_are_answered_together(self):
         a, b, c = (_server._frame(pb.QueryRequest(id=i, data=b"x" * i)) for i in (1, 2, 3))
-        data = a + _server._frame(pb.QueryRequest(id=1, cancel=True)) + b + c
+        data = a + _server._frame(pb.QueryRequest(id=9, cancel=True)) + b + c
         with mock.patch.object(_server, "_HOLD", 3600):
             self.assertEqual(self.answer([data[:-1], data[-1:]], lambda request: request), [a + b, c])
             self.assertEqual(self.answer([bytes([byte]) for byte in data], lambda request: request), [a, b, c])
             self.assertEqual(len(self.answer([data], lambda _: pb.QueryReply(value=bytes(100_000)))), 3)
         with mock.patch.object(_server, "_HOLD", -1):
             self.assertEqual(list(filter(None, self.answer([data], lambda request: request))), [a, b, c])
+
+    def test_query_that_is_cancelled_while_another_runs_is_answered_but_not_started(self):
+        a, b, c = (_server._frame(pb.QueryRequest(id=i)) for i in (1, 2, 3))
+        cancel = _server._frame(pb.QueryRequest(id=2, cancel=True))
+        cancelled = _server._frame(pb.QueryReply(id=2, failure=pb.Failure(message="the query was cancelled")))
+        with mock.patch.object(_server, "_HOLD", -1):
+            self.assertEqual(self.answer([a + b + c, cancel], lambda request: request, has_input=True), [a, cancelled + c])
 
     def test_message_over_the_limit_ends_the_lane(self):
         self.assertEqual(self.answer([b"\xff" * 4, _server._frame(pb.QueryRequest(id=1))], self.fail), [])

@@ -17,7 +17,7 @@ class Node:
     """It answers a call with its data, unless that begins with "hold"."""
 
     def __init__(self):
-        self.alone, self.messages = [], []
+        self.alone, self.messages, self.abandoned = [], [], []
         self.streams = self.opened = 0
         self.refuses = False
         self.failures = []  # for the next calls on a stream; the last one stays
@@ -53,6 +53,7 @@ class Node:
         self.streams += 1
         try:
             async for message in messages:
+                self.abandoned += message.abandoned
                 self.messages += [message] if message.runs else []
                 calls = [call for call in calls_of(message) if not call.data.startswith(b"hold")]
                 if any(call.data == b"break" for call in calls):
@@ -155,6 +156,19 @@ class StreamTest(unittest.IsolatedAsyncioTestCase):
             query.cancel()
             self.assertEqual([(await answer).value for answer in answers], [b"other"] * others)
             await until(lambda: self.node.streams == 0)
+
+    async def test_node_hears_of_a_cancelled_command(self):
+        await self.open()
+        command = asyncio.create_task(self.group.propose("hold"))
+        await until(self.node.sent)
+        command.cancel()
+        await until(lambda: self.node.abandoned == [calls_of(self.node.messages[0])[0].id])
+
+    async def test_rejection_is_final_if_its_pause_does_not_fit(self):
+        await self.open()
+        self.node.failures = [{"code": "busy", "retry_after_ms": ms} for ms in (1, 40_000)]
+        self.assertEqual(await self.fate(self.group.propose("a")), ("busy", "no"))
+        self.assertEqual(self.node.sent(), [[b"a"], [b"a"]])
 
     async def test_redirect_does_not_hide_why_the_time_ran_out(self):
         await self.open()

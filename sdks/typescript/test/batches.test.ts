@@ -12,8 +12,10 @@ import { setTrailerStatus } from "@connectrpc/connect/protocol-grpc";
 
 import { DiarchyError } from "diarchy";
 
+import type { Cluster } from "../src/client/cluster.js";
 import { Link, NodeError } from "../src/client/link.js";
-import { tellsMore } from "../src/client/retry.js";
+import { Attempts, tellsMore } from "../src/client/retry.js";
+import { Limit } from "../src/client/waiting.js";
 import { Frames } from "../src/frames.js";
 import * as pb from "../src/gen/diarchy_pb.js";
 
@@ -118,6 +120,31 @@ test("the node learns the deadline of each request", async (t) => {
   const stream = await accept();
   const [long, short] = [await stream.receive(), await stream.receive()];
   assert(long.timeoutMs > 60_000 && short.timeoutMs <= 60_000);
+});
+
+test("the node hears of a request that is aborted", async (t) => {
+  const { send, accept } = await start(t);
+  const stop = new AbortController();
+  void send("aborted", { signal: stop.signal });
+  void send("other");
+  const stream = await accept();
+  const [aborted] = requestsOf(await stream.receive());
+  stop.abort();
+  assert.deepEqual((await stream.receive()).abandoned, [aborted!.id]);
+});
+
+test("a rejection is final if its pause does not fit, and leaves an earlier doubt", async () => {
+  const busy = (retryAfterMs: number) =>
+    new NodeError(create(pb.ErrorSchema, { code: "busy", happened: pb.Happened.NO, retryAfterMs }));
+  const errors = [new DiarchyError("", "outcome_unknown", { happened: "maybe" }), busy(1), busy(40_000)];
+  const link = { ask: () => Promise.reject(errors.shift() ?? new Error("one attempt too many")) };
+  const cluster = { isUsable: () => true, after: () => "", connect: () => link } as unknown as Cluster;
+  const attempts = new Attempts({ cluster, group: "g", address: "" }, new Limit(60_000, undefined), { writes: true });
+  await assert.rejects(
+    attempts.ask(() => Promise.resolve()),
+    { code: "busy", happened: "maybe" },
+  );
+  assert.equal(errors.length, 0);
 });
 
 test("a group that is not read, or a long command, holds up no other", async (t) => {

@@ -40,13 +40,16 @@ export type Start<T> = (rpc: Client<typeof pb.Diarchy>, options: CallOptions) =>
 export class NodeError extends DiarchyError {
   /** The leader's address; "" if the node knows a leader but not that, and undefined if it knows none. */
   readonly leader: string | undefined;
+  /** 0 unless an overloaded group has rejected the request. */
+  readonly retryAfterMs: number;
 
-  constructor({ message, code, happened, index, leader, leaderAddr }: pb.Error) {
+  constructor({ message, code, happened, index, leader, leaderAddr, retryAfterMs }: pb.Error) {
     super(message, code, {
       happened: happened === pb.Happened.NO ? "no" : happened === pb.Happened.YES ? "yes" : "maybe",
       index,
     });
     this.leader = leader ? leaderAddr : undefined;
+    this.retryAfterMs = retryAfterMs;
   }
 }
 

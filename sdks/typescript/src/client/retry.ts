@@ -161,7 +161,11 @@ export class Attempts {
     } else if (!AFTER_PAUSE.has(code)) {
       throw this.#final(error);
     }
-    const pauseMs = Math.min(5 * 2 ** this.#failures, 500) * (0.5 + Math.random() / 2);
+    let pauseMs = Math.min(5 * 2 ** this.#failures, 500) * (0.5 + Math.random() / 2);
+    if (error instanceof NodeError && error.retryAfterMs > 0) {
+      pauseMs = error.retryAfterMs * (1 + Math.random() / 2);
+      if (this.#limit.leftMs <= 2 * pauseMs) throw this.#final(error); // too little would be left for the group's queue
+    }
     await sleep(Math.min(pauseMs, this.#limit.leftMs), this.#limit.signal, this.#cluster.closed);
     if (this.#limit.leftMs <= 0) throw this.#final(this.#cause, "the time ran out: ");
   }

@@ -43,6 +43,7 @@ class NodeError(Error):
         super().__init__(detail.message, detail.code, happened, detail.index)
         self.has_leader = bool(detail.leader)
         self.leader: str = detail.leader_addr
+        self.retry_after: float = detail.retry_after_ms / 1000  # 0 unless an overloaded group has rejected the request
 
 
 class Carrier(Protocol):
@@ -55,7 +56,7 @@ class Carrier(Protocol):
 
     def take(self, request: Any, timeout: float) -> asyncio.Future[Any] | None: ...
 
-    def abandon(self) -> None: ...
+    def abandon(self, *, is_query: bool) -> None: ...
 
 
 class Link:

@@ -90,8 +90,8 @@ class Attempts:
                     answer = await (queued or link.ask(method, request, timeout))
                 except asyncio.CancelledError:
                     self.maybe = self._writes
-                    if stream and queued and method == "Query":
-                        stream.abandon()
+                    if stream and queued:
+                        stream.abandon(is_query=method == "Query")
                     raise
             except Error as error:
                 if time.monotonic() - self.sent > limit / 2:
@@ -151,6 +151,10 @@ class Attempts:
         elif error.code not in AFTER_PAUSE:
             raise self._final(error) from None
         pause = min(0.005 * 2 ** min(self._failures, 7), 0.5) * random.uniform(0.5, 1)
+        if isinstance(error, NodeError) and error.retry_after:
+            pause = error.retry_after * random.uniform(1, 1.5)
+            if self.left <= 2 * pause:  # too little would be left for the group's queue
+                raise self._final(error) from None
         await asyncio.sleep(min(pause, self.left))
         if self.left <= 0:
             raise self._final(self._cause, "the time ran out: ") from None

@@ -56,6 +56,7 @@ class Stream:
         self._wake = asyncio.Event()
         self._last_id = self._bytes = 0
         self._open = self._heard = self._abandoned = False
+        self._has_cancelled = False  # the node has yet to hear of it
         self._timer: asyncio.TimerHandle | None = None
         self._due = math.inf  # of the timer
         self._task = cluster.spawn(self._run())
@@ -81,11 +82,17 @@ class Stream:
         self._wake.set()
         return answer
 
-    def abandon(self) -> None:
-        """Only the end of its stream makes a node drop a query. So that comes as soon as the other calls are over."""
-        self._abandoned = True
-        self._retire()
-        self._end_if_abandoned()
+    def abandon(self, *, is_query: bool) -> None:
+        """Tells the node that a caller has left, so that it does not start the call.
+
+        A node of an earlier release drops a query only with its stream. So that ends as soon as the other calls are over.
+        """
+        self._has_cancelled = True
+        self._wake.set()
+        if is_query:
+            self._abandoned = True
+            self._retire()
+            self._end_if_abandoned()
 
     def _end_if_abandoned(self) -> None:
         if self._abandoned and not self.has_callers:
@@ -118,7 +125,11 @@ class Stream:
         """A message goes out as soon as the loop gets to it, with the calls that have come by then."""
         yield pb.StreamRequest()
         while not self.call.done():
-            if not self._unsent:
+            if self._has_cancelled:
+                self._has_cancelled = False
+                if ids := [id for id, call in self._calls.items() if call.request is None and call.answer.cancelled()]:
+                    yield pb.StreamRequest(abandoned=ids)
+            elif not self._unsent:
                 self._wake.clear()
                 await self._wake.wait()
             elif (message := self._encode(self._unsent.pop(next(iter(self._unsent))))).runs:

@@ -5,12 +5,14 @@ import contextvars
 import decimal
 import faulthandler
 import os
+import select
 import signal
 import socket
 import sys
 import threading
 import time
 import traceback
+from collections import OrderedDict
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any, NoReturn
@@ -169,17 +171,32 @@ def _accept(lane: socket.socket, service: Service, inherit: Callable[[], None]) 
 
 
 def _answer_queries(connection: socket.socket, query: Callable[[Any], Any]) -> None:
-    """Queries that arrive together are answered together, so that the node and its client handle fewer messages."""
+    """Queries that arrive together are answered together, so that the node and its client handle fewer messages.
+
+    Between slow queries it reads on, and so starts none that the node has cancelled meanwhile.
+    """
+    waiting: OrderedDict[int, Any] = OrderedDict()
+    held = bytearray()
     for arrived in _receive(connection):
-        held, until = bytearray(), time.monotonic() + _HOLD
-        for data in arrived:
-            if not (request := pb.QueryRequest.FromString(data)).cancel:
-                held += _frame(query(request))
-            if len(held) > _READ_BYTES or time.monotonic() > until:
-                connection.sendall(held)
-                held, until = bytearray(), time.monotonic() + _HOLD
-        if held:
+        for request in map(pb.QueryRequest.FromString, arrived):
+            if not request.cancel:
+                waiting[request.id] = request
+            elif waiting.pop(request.id, None) is not None:
+                held += _frame(pb.QueryReply(id=request.id, failure=pb.Failure(message="the query was cancelled")))
+        while waiting or held:
+            until = time.monotonic() + _HOLD
+            while waiting:
+                held += _frame(query(waiting.popitem(last=False)[1]))
+                if len(held) > _READ_BYTES or time.monotonic() > until:
+                    break
             connection.sendall(held)
+            held = bytearray()
+            if waiting and _has_input(connection):
+                break
+
+
+def _has_input(connection: socket.socket) -> bool:
+    return bool(select.select([connection], [], [], 0)[0])
 
 
 def _receive(connection: socket.socket) -> Iterator[list[bytes]]:
