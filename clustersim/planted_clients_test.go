@@ -49,6 +49,15 @@ func TestStaleEarlyAnswersAreFound(t *testing.T) {
 	t.Run("planted", func(t *testing.T) { expect(t, "linearizable", p, planted.Answers()...) })
 }
 
+func TestRejectedCommandsThatTakeEffectAreFound(t *testing.T) {
+	spike := plan.Step{Kind: "load spike", At: 2 * time.Second, For: 4 * time.Second, Seed: 1}
+	for _, engine := range []string{"raft", "vsr"} {
+		t.Run(engine, func(t *testing.T) { expect(t, "", smallPlan(engine, spike)) })
+	}
+	p := smallPlan("vsr", plan.Step{Kind: "engine rejects a spike, and commits", At: plan.BeforeStart}, spike)
+	t.Run("planted", func(t *testing.T) { expect(t, "a rejected command never takes effect", p, planted.Answers()...) })
+}
+
 func TestWrongLocksAndLostJobsAreFound(t *testing.T) {
 	for fault, check := range map[string]string{
 		"locks are never held":  "a lock has one holder",

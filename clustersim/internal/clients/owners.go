@@ -31,8 +31,11 @@ const (
 
 // Kinds returns the steps of clients.
 func Kinds() []world.Kind {
-	// With one such step a group has at most four owners: see rivals.lost.
-	return []world.Kind{{Kind: plan.Kind{Name: "rivals for a session", OneIn: 2, Most: 1, Shortest: 3 * time.Second, Longest: 30 * time.Second}, Do: compete}}
+	return []world.Kind{
+		{Kind: plan.Kind{Name: "load spike", OneIn: 4, Most: 1, Shortest: 2 * time.Second, Longest: 8 * time.Second}, Do: spike},
+		// With one such step a group has at most four owners: see rivals.lost.
+		{Kind: plan.Kind{Name: "rivals for a session", OneIn: 2, Most: 1, Shortest: 3 * time.Second, Longest: 30 * time.Second}, Do: compete},
+	}
 }
 
 // rivals are two tokens. Ann counts in one session, repeats her commands, and replaces her token. Bob

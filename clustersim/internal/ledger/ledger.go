@@ -13,6 +13,7 @@ import (
 	"slices"
 	"sort"
 	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -21,10 +22,11 @@ import (
 
 // The names of the ledger's checks.
 const (
-	Agree   = "replicas agree"
-	NotLost = "nothing acknowledged is lost"
-	Caused  = "a new history has a cause"
-	Time    = "time never runs backwards"
+	Agree    = "replicas agree"
+	NotLost  = "nothing acknowledged is lost"
+	Caused   = "a new history has a cause"
+	Time     = "time never runs backwards"
+	Rejected = "a rejected command never takes effect"
 )
 
 // ID names a history, like the field History of a token.
@@ -90,6 +92,8 @@ type Ledger struct {
 
 	lengthenings []*lengthening
 	loadings     []*Loading
+	costs        map[string]time.Duration // of a command, by group
+	rejected     map[string]bool          // by command
 }
 
 // New returns an empty ledger, which reports a failed check to the function.
@@ -97,6 +101,7 @@ func New(t *trace.Writer, fail func(check, format string, args ...any)) *Ledger 
 	return &Ledger{
 		trace: t, fail: fail, entries: []*Entry{{}},
 		executions: map[string][]*Entry{}, histories: map[ID]*history{}, groups: map[string]*group{}, builds: map[[2]string]*installed{},
+		costs: map[string]time.Duration{}, rejected: map[string]bool{},
 	}
 }
 
@@ -181,6 +186,7 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	l.entries, m.at.children = append(l.entries, e), append(m.at.children, e)
 	l.executions[string(e.Command)] = append(l.executions[string(e.Command)], e)
 	l.trace.Printf(trace.Input, m.group, "#%d follows #%d: number %d, time %d, command %.2000q", e.serial, m.at.serial, e.Number, e.Time, e.Command)
+	l.checkRejected(e.Command)
 	switch {
 	case e.Number <= m.at.Number:
 		l.fail(Agree, "%s was given %s after %s", m, e, m.at)

@@ -111,6 +111,7 @@ func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
 
 // Apply implements fsm.Machine.
 func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	m.spendCommands(ctx, len(b.Entries))
 	if err := m.sides.apply(ctx, b, results); err != nil || len(b.Entries) == 0 {
 		return err
 	}

@@ -8,6 +8,7 @@ import (
 	"regexp"
 	"slices"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
@@ -27,6 +28,12 @@ func Answers() []world.Kind {
 		}),
 		proposing("engine refuses, and commits", func(e engine.Engine, h engine.Host, p engine.Proposal) {
 			h.Resolve([]engine.Outcome{{Ref: p.Ref, Err: engine.ErrConflict}})
+			e.Propose([]engine.Proposal{p})
+		}),
+		proposing("engine rejects a spike, and commits", func(e engine.Engine, h engine.Host, p engine.Proposal) {
+			if bytes.Contains(p.Data, []byte("spike")) {
+				h.Resolve([]engine.Outcome{{Ref: p.Ref, Err: &engine.Error{Code: engine.CodeBusy, RetryAfter: time.Minute}}})
+			}
 			e.Propose([]engine.Proposal{p})
 		}),
 		wrappingVSR("early answers always count", func(e engine.Engine, _ engine.Host) engine.Engine {
