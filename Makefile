@@ -189,6 +189,10 @@ beside-etcd = $(GO) build -trimpath -o bin/diarchy ./cmd/diarchy && cd tools/ben
 bench-service: ## Diarchy and etcd as services on loopback; SERVICE='-engines vsr -clients 512' measures a part
 	$(call beside-etcd,.) $(SERVICE)
 
+bench-overload: ## open-loop load beyond the capacity: spikes on a slow state machine, then builtin:kv beside etcd
+	$(call beside-etcd,.) -spikes '20ms*3,20ms*10,1ms*3' -length 10s $(SERVICE)
+	$(call beside-etcd,.) -builtin -rates 2000,5000,10000,20000,40000,80000 -length 5s $(SERVICE)
+
 bench-watch: ## watches and locks beside etcd's
 	$(call beside-etcd,.) -builtin -engines vsr -loads idle,fanout,lock -clients 1,100 -rounds 1 -length 15s $(SERVICE)
 

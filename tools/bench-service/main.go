@@ -21,6 +21,8 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/internal/testkit/planted/served"
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 )
 
@@ -32,6 +34,10 @@ type service struct {
 	stop func()
 	// waiter makes a further client, which talks to the leader. It is nil for what is no key-value service.
 	waiter func() (store.Waiter, error)
+
+	// group and addresses are set for a group of Diarchy.
+	group     *client.Group
+	addresses []string
 
 	nextKey atomic.Int64 // counts the operations, so that short turns also use all keys
 }
@@ -46,9 +52,11 @@ type options struct {
 	rounds         int
 	length         time.Duration
 	dir            string
+	spikes, rates  string
 }
 
 func main() {
+	served.IfAsked()
 	var o options
 	flag.StringVar(&o.diarchy, "diarchy", "", "path of the program diarchy; to compare builds, several paths separated by commas")
 	flag.StringVar(&o.etcd, "etcd", "", "path of the program etcd; if empty, the first of Diarchy's groups is the reference")
@@ -61,6 +69,8 @@ func main() {
 	echoAddr := flag.String("serve-echo", "", "run such a server on the first of these addresses, and nothing else")
 	limitAddr := flag.String("serve-limit", "", "run a limit server on the first of these addresses, and nothing else")
 	followerAddr := flag.String("serve-limit-follower", "", "run a follower of a limit server on this address, and nothing else")
+	flag.StringVar(&o.spikes, "spikes", "", "instead of -loads, spikes of -length on a slow state machine: 20ms*3 is three times as many commands of 20 ms as it can execute")
+	flag.StringVar(&o.rates, "rates", "", "instead of -loads, puts that begin at these rates per second, answered or not, each for -length")
 	flag.IntVar(&o.rounds, "rounds", 6, "rounds of each measurement")
 	flag.DurationVar(&o.length, "length", time.Second, "how long each service is under load in a round")
 	flag.StringVar(&o.dir, "dir", "", "directory for the data, on a disk; empty uses a temporary one")
@@ -103,10 +113,16 @@ func run(ctx context.Context, o options) (err error) {
 	if err != nil {
 		return err
 	}
+	if o.spikes != "" {
+		return measureSpikes(ctx, o, services)
+	}
 	for _, s := range services {
 		if err := s.Fill(ctx, keys, func() []byte { return store.Value }); err != nil {
 			return fmt.Errorf("%s: %w", s.name, err)
 		}
+	}
+	if o.rates != "" {
+		return measureRates(ctx, o, services)
 	}
 	for _, load := range loads {
 		for _, clients := range counts {

@@ -103,6 +103,12 @@ func startDiarchy(ctx context.Context, o options, binary, dir string, i int) (ou
 	if o.builtin {
 		machine = "builtin:kv"
 	}
+	if o.spikes != "" {
+		if blocks, err = slowPlugin(); err != nil {
+			return nil, err
+		}
+		machine = "plugin:slow"
+	}
 	for _, e := range engines {
 		blocks += fmt.Sprintf("group %[1]q {\n  engine = %[1]q\n  machine = %[2]q\n  replicas = 3\n}\n", e, machine)
 	}
@@ -169,7 +175,9 @@ func connect(cl *dev.Cluster, name, group, blocked string) (*service, error) {
 	if err != nil {
 		return nil, err
 	}
-	return kvService(name, c, group, pids), nil
+	s := kvService(name, c, group, pids)
+	s.group, s.addresses = c.Group(group), config.Addresses
+	return s, nil
 }
 
 // kvService uses a group that runs the key-value machine.
