@@ -49,7 +49,7 @@ lint-tools: ## the same for the modules under tools/, which need many others
 
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
-TESTS = test test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
+TESTS = test stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
 lint lint-tools vuln simulate $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
@@ -93,6 +93,9 @@ test: ## all that takes not too long
 	$(GO) run -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
 	@$(call gate,$(PACKAGES) $(INSIDE),-p 5 $(NOT_QUICK))
 	@echo "left out: the tests of the Python and TypeScript packages (make test-python test-typescript)"
+
+stress: ## repeat the gate's Go tests on a busy computer for 30 minutes; STRESS='-time 2m -run TestX' and ONLY narrow it
+	@$(GO) run ./internal/testkit/stress $(NOT_QUICK) $(STRESS) $(PACKAGES)
 
 # Elsewhere these tests skip themselves if they find no Python. With DIARCHY_PYTHON they fail.
 DIARCHY_PYTHON ?= $(shell python3 -I -c 'import grpc' 2>/dev/null && echo python3 || echo /usr/bin/python3)
