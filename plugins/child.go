@@ -42,10 +42,10 @@ const (
 // A child is one operating system process. It is started once at most, and implements
 // go-plugin's runner.Runner.
 //
-// Invariants: the process has its own process group. The group is killed only before the
-// process is reaped, so the PID cannot belong to another process. The thread that started the
-// process lives as long as the process. The channel "done" is closed after the process is
-// reaped and its output is read.
+// Invariants: the process has its own process group. On Linux, the group is killed only before the
+// process is reaped, so the PID cannot belong to another process; awaitEnd has the rule of each system.
+// The thread that started the process lives as long as the process. The channel "done" is closed after
+// the process is reaped and its output is read.
 type child struct {
 	staged    staged
 	path      string // what is executed: the copy, or its interpreter
@@ -66,9 +66,9 @@ type child struct {
 	done chan struct{}
 
 	mu     sync.Mutex
-	stdin  *os.File // the host's end; closing it asks the process to end
-	pid    int
-	first  string // the first line of standard output
+	stdin  *os.File    // the host's end; closing it asks the process to end
+	proc   *os.Process // nil until it has started
+	first  string      // the first line of standard output
 	reaped bool
 	killed bool // the host killed the process before it was reaped
 	// oomKilled: the kernel killed the process because it exceeded its memory limit.
@@ -145,11 +145,11 @@ func (c *child) run(stdin, stdout, stderr *os.File, started chan<- error, reaped
 		return
 	}
 	defer close(reaped)
-	awaitEnd(cmd.Process.Pid)
+	reap := awaitEnd(cmd)
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	killGroup(cmd.Process.Pid) // also ends the processes that the plugin started
-	_ = cmd.Wait()             // the error says no more than ProcessState
+	killGroup(cmd.Process) // also ends the processes that the plugin started
+	reap()
 	c.reaped, c.state = true, cmd.ProcessState
 }
 
@@ -185,7 +185,7 @@ func (c *child) startUnlessKilled(cmd *exec.Cmd) error {
 	}
 	err := start(cmd)
 	if err == nil {
-		c.pid = cmd.Process.Pid
+		c.proc = cmd.Process
 	}
 	return err
 }
@@ -196,18 +196,17 @@ func (c *child) drain(stdout, stderr *os.File, reaped <-chan struct{}) {
 	readers.Go(func() { c.readStdout(stdout) })
 	readers.Go(func() { readLines(stderr, c.output.stderr) })
 	<-reaped
-	deadline := time.Now().Add(drainTimeout)
-	_ = stdout.SetReadDeadline(deadline)
-	_ = stderr.SetReadDeadline(deadline)
+	closePipes := func() { _, _ = stdout.Close(), stderr.Close() }
+	timeout := time.AfterFunc(drainTimeout, closePipes) // pipes have no deadlines on Windows
 	readers.Wait()
+	timeout.Stop()
 	c.output.end()
 	if c.memory != nil {
 		c.mu.Lock()
 		c.oomKilled = c.memory.exceeded()
 		c.mu.Unlock()
 	}
-	_ = stdout.Close()
-	_ = stderr.Close()
+	closePipes()
 	c.closeStdin()
 	close(c.done)
 }
@@ -248,8 +247,8 @@ func (c *child) kill() {
 		return
 	}
 	c.killed = true
-	if c.pid != 0 {
-		killGroup(c.pid)
+	if c.proc != nil {
+		killGroup(c.proc)
 	}
 }
 
@@ -257,8 +256,8 @@ func (c *child) kill() {
 // program then prints the stacks of its goroutines.
 func (c *child) quit(grace time.Duration) {
 	c.mu.Lock()
-	if c.pid != 0 && !c.reaped {
-		askForStacks(c.pid)
+	if c.proc != nil && !c.reaped {
+		askForStacks(c.proc.Pid)
 	}
 	c.mu.Unlock()
 	c.await(grace)
@@ -325,10 +324,10 @@ func (c *child) Kill(context.Context) error {
 func (c *child) ID() string {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pid == 0 {
+	if c.proc == nil {
 		return ""
 	}
-	return strconv.Itoa(c.pid)
+	return strconv.Itoa(c.proc.Pid)
 }
 
 // Name implements runner.Runner.

@@ -32,21 +32,21 @@ func (c *child) launch(cmd *exec.Cmd) error {
 func (c *child) limit(greeted bool) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if c.pid == 0 || c.reaped {
+	if c.proc == nil || c.reaped {
 		return nil
 	}
 	set := func(resource int, value int64) error {
 		if value == 0 {
 			return nil
 		}
-		return unix.Prlimit(c.pid, resource, &unix.Rlimit{Cur: uint64(value), Max: uint64(value)}, nil)
+		return unix.Prlimit(c.proc.Pid, resource, &unix.Rlimit{Cur: uint64(value), Max: uint64(value)}, nil)
 	}
 	data := c.limits.MemoryBytes
 	switch {
 	case c.memory != nil:
 		data = 0
 	case data != 0 && c.onNode && greeted:
-		data += min(memlimit.Untouched(c.pid), nodeReserveMax)
+		data += min(memlimit.Untouched(c.proc.Pid), nodeReserveMax)
 	case data != 0 && c.onNode:
 		data += nodeReserveMax
 	}

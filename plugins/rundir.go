@@ -182,10 +182,12 @@ func removeAbandoned(base string) {
 		if err != nil {
 			continue
 		}
-		if lockFile(lock) == nil {
-			_ = os.RemoveAll(filepath.Dir(name))
+		if lockFile(lock) != nil {
+			_ = lock.Close()
+			continue
 		}
-		_ = lock.Close()
+		abandoned := runDir{path: filepath.Dir(name), lock: lock}
+		_ = abandoned.close()
 	}
 }
 
@@ -193,6 +195,9 @@ func removeAbandoned(base string) {
 func (d *runDir) close() error {
 	if d == nil {
 		return nil
+	}
+	if runtime.GOOS == "windows" { // which removes no open file
+		return errors.Join(d.lock.Close(), os.RemoveAll(d.path))
 	}
 	return errors.Join(os.RemoveAll(d.path), d.lock.Close())
 }

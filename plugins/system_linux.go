@@ -3,9 +3,7 @@ package plugins
 import (
 	"errors"
 	"io/fs"
-	"os"
 	"os/exec"
-	"strconv"
 	"syscall"
 
 	"golang.org/x/sys/unix"
@@ -17,30 +15,19 @@ func isolate(cmd *exec.Cmd) {
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 }
 
-// awaitEnd waits until the process has ended, but does not reap it. The PID thus stays
-// reserved, so killing the process's group cannot hit another process.
-func awaitEnd(pid int) {
+// awaitEnd waits until the process has ended, and returns the function that reaps it. Until then the
+// PID stays reserved, so killing the process's group cannot hit another process.
+func awaitEnd(cmd *exec.Cmd) (reap func()) {
 	for {
-		err := unix.Waitid(unix.P_PID, pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
+		err := unix.Waitid(unix.P_PID, cmd.Process.Pid, nil, unix.WEXITED|unix.WNOWAIT, nil)
 		if !errors.Is(err, unix.EINTR) {
-			return
+			return func() { _ = cmd.Wait() } // the error says no more than ProcessState
 		}
 	}
 }
 
-// closeOnExec marks all descriptors except the standard ones as close-on-exec. Go marks the
-// descriptors that it opens itself, but not the descriptors that the host inherited.
-func closeOnExec() {
-	entries, err := os.ReadDir("/proc/self/fd")
-	if err != nil {
-		return
-	}
-	for _, e := range entries {
-		if fd, err := strconv.Atoi(e.Name()); err == nil && fd > 2 {
-			unix.CloseOnExec(fd)
-		}
-	}
-}
+// descriptorsDir lists the open file descriptors of this process.
+const descriptorsDir = "/proc/self/fd"
 
 // isPrivileged reports whether processes that execute a file get more rights than their parent.
 func isPrivileged(path string, mode fs.FileMode) bool {

@@ -15,11 +15,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func killGroup(pid int) { _ = syscall.Kill(-pid, syscall.SIGKILL) }
+func killGroup(leader *os.Process) { _ = syscall.Kill(-leader.Pid, syscall.SIGKILL) }
 
 // askForStacks sends SIGQUIT. A Go program then prints the stacks of all goroutines and
 // exits.
 func askForStacks(pid int) { _ = syscall.Kill(pid, syscall.SIGQUIT) }
+
+// closeOnExec marks all descriptors except the standard ones as close-on-exec. Go marks the
+// descriptors that it opens itself, but not the descriptors that the host inherited.
+func closeOnExec() {
+	dir, err := os.Open(descriptorsDir)
+	if err != nil {
+		return
+	}
+	defer dir.Close()
+	names, _ := dir.Readdirnames(0)
+	for _, name := range names {
+		if fd, err := strconv.Atoi(name); err == nil && fd > 2 {
+			unix.CloseOnExec(fd)
+		}
+	}
+}
 
 // runAs makes cmd run as another user, with that user's groups.
 func runAs(cmd *exec.Cmd, u *user.User) error {

@@ -1,11 +1,12 @@
 package plugins
 
 import (
-	"errors"
 	"io/fs"
 	"os"
 	"os/exec"
 	"os/user"
+
+	"golang.org/x/sys/windows"
 )
 
 // Windows has no process groups, so killGroup kills only one process. There is no signal
@@ -13,17 +14,18 @@ import (
 
 func isolate(*exec.Cmd) {}
 
-func awaitEnd(int) {}
+// awaitEnd waits until the process has ended, and releases its handle. killGroup uses that handle
+// instead of the PID, so it cannot hit another process.
+func awaitEnd(cmd *exec.Cmd) (reap func()) {
+	_ = cmd.Wait() // the error says no more than ProcessState
+	return func() {}
+}
 
 func closeOnExec() {}
 
 func isPrivileged(string, fs.FileMode) bool { return true }
 
-func killGroup(pid int) {
-	if p, err := os.FindProcess(pid); err == nil {
-		_ = p.Kill()
-	}
-}
+func killGroup(p *os.Process) { _ = p.Kill() }
 
 func askForStacks(int) {}
 
@@ -32,12 +34,14 @@ func runAs(*exec.Cmd, *user.User) error { return nil }
 
 func mayEnter(*user.User, fs.FileInfo) bool { return true }
 
-// errLocked is never returned on Windows.
-var errLocked = errors.New("locked")
+// errLocked is the error of lockFile if another process holds the lock.
+const errLocked = windows.ERROR_LOCK_VIOLATION
 
-// lockFile does nothing. The open file itself protects the directory as a lock would,
-// because Windows does not remove an open file.
-func lockFile(*os.File) error { return nil }
+// lockFile locks f without waiting. The lock ends when f is closed or the process ends.
+func lockFile(f *os.File) error {
+	const flags = windows.LOCKFILE_EXCLUSIVE_LOCK | windows.LOCKFILE_FAIL_IMMEDIATELY
+	return windows.LockFileEx(windows.Handle(f.Fd()), flags, 0, 1, 0, &windows.Overlapped{})
+}
 
 func ownedBy(fs.FileInfo, *user.User) bool { return true }
 

@@ -18,7 +18,7 @@ var signalsByID = []string{
 	"discovery/sources_exec_unix.go", "internal/base/system/tether/group_unix.go",
 	"internal/base/system/tether/tree_linux.go",     // finds its descendants itself, and checks the time at which each has started
 	"internal/base/system/tether/terminal_linux.go", // only asks whether the terminal's process group exists
-	"plugins/memory_linux.go", "plugins/system_unix.go", "plugins/system_windows.go",
+	"plugins/memory_linux.go", "plugins/system_unix.go",
 	"examples/ondisk/bank_test.go", // is meant to be copied, so it uses no internal package
 }
 
