@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/program"
@@ -56,7 +57,7 @@ func TestFaults_alone(t *testing.T) {
 		}
 		c.Contestants = append(c.Contestants, x)
 	}
-	if c.Dir, err = os.MkdirTemp("/tmp", "dcf"); err != nil { // short, because a socket's path has a length limit
+	if c.Dir, err = shorttemp.Mkdir("dcf"); err != nil {
 		t.Fatal(err)
 	}
 	defer os.RemoveAll(c.Dir)

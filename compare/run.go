@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/files/diskspace"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/figure"
 )
 
@@ -129,7 +130,8 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	if err := c.fill(); err != nil {
 		return nil, err
 	}
-	dir, err := os.MkdirTemp(c.Dir, "diarchy-compare-")
+	const prefix = "diarchy-compare-"
+	dir, err := os.MkdirTemp(cmp.Or(c.Dir, shorttemp.Parents(prefix)[0]), prefix)
 	if err != nil {
 		return nil, fmt.Errorf("make a directory for the data: %w", err)
 	}

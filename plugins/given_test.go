@@ -14,11 +14,12 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 func TestGivenProgramRunsOnlyWithItsChecksum(t *testing.T) {
-	dir, err := os.MkdirTemp("", "g") // short, for the socket
+	dir, err := shorttemp.Mkdir("g")
 	if err != nil {
 		t.Fatal(err)
 	}

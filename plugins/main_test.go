@@ -26,6 +26,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -326,7 +327,7 @@ func exitIf(err error) {
 // sockets.
 func runDir(t testing.TB) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "pl")
+	dir, err := shorttemp.Mkdir("pl")
 	if err != nil {
 		t.Fatal(err)
 	}

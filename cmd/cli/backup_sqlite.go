@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 )
 
 const backupSQLiteLong = `Turn the backup of a machine on SQLite into a plain database file, for the tools that you know.
@@ -207,7 +208,7 @@ func withLocalMachine(cmd *cobra.Command, plugin *pluginFlags, args []string, wo
 	if m.dir, err = os.MkdirTemp(beside, filepath.Base(m.out)+".partial-"); err != nil {
 		return err
 	}
-	if m.programs.dir, err = os.MkdirTemp("", "ds-"); err != nil { // short, because a socket's path has a length limit
+	if m.programs.dir, err = shorttemp.Mkdir("ds-"); err != nil {
 		return err
 	}
 	if err = work(ctx, m); err != nil && ctx.Err() != nil {

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/compare/command"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/spf13/cobra"
 )
@@ -106,7 +107,7 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 	if err := f.Fill(); err != nil {
 		return err
 	}
-	home, err := os.MkdirTemp("", "dc-") // short, because a socket's path has a length limit
+	home, err := shorttemp.Mkdir("dc-")
 	if err != nil {
 		return err
 	}

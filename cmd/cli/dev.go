@@ -15,6 +15,7 @@ import (
 	"syscall"
 
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/lab/dev/watch"
 	"github.com/diarchy/diarchy/internal/release"
@@ -204,7 +205,7 @@ func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoi
 
 // devExamples also finds out whether the plugin starts.
 func devExamples(ctx context.Context, spec plugins.Spec) (commands, queries [][]byte, err error) {
-	home, err := os.MkdirTemp("", "dx-") // short, because a socket's path has a length limit
+	home, err := shorttemp.Mkdir("dx-")
 	if err != nil {
 		return nil, nil, err
 	}

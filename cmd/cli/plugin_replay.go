@@ -18,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/app/replay"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/spf13/cobra"
 )
 
@@ -92,7 +93,7 @@ func runReplay(ctx context.Context, cmd *cobra.Command, f *replayFlags, file, pr
 	if err != nil {
 		return err
 	}
-	if o.Dir, err = os.MkdirTemp("", "dr-"); err != nil { // short, because a socket's path has a length limit
+	if o.Dir, err = shorttemp.Mkdir("dr-"); err != nil {
 		return err
 	}
 	defer os.RemoveAll(o.Dir)

@@ -17,6 +17,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -105,7 +106,7 @@ func runVerify(ctx context.Context, cmd *cobra.Command, f *verifyFlags, path str
 	if err := f.fill(&o); err != nil {
 		return err
 	}
-	dir, err := os.MkdirTemp("", "dv-") // short, because a socket's path has a length limit
+	dir, err := shorttemp.Mkdir("dv-")
 	if err != nil {
 		return err
 	}

@@ -17,6 +17,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -143,7 +144,7 @@ func needProc(t *testing.T) {
 // this directory as TMPDIR, and then find all files that the process has left.
 func tempHere(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(dev.ShortTemp(), "dt")
+	dir, err := shorttemp.Mkdir("dt")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -18,6 +18,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
@@ -42,7 +43,7 @@ func measureTenants(b *testing.B, language, state string) {
 			b.Fatal(err)
 		}
 	}
-	dir, err := os.MkdirTemp(dev.ShortTemp(), "tenants")
+	dir, err := shorttemp.Mkdir("tenants")
 	check(err)
 	defer os.RemoveAll(dir)
 	sh := func(format string, args ...any) {

@@ -18,6 +18,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/planted/served"
@@ -36,7 +37,7 @@ func TestMain(m *testing.M) {
 }
 
 func run(m *testing.M) int {
-	dir, err := os.MkdirTemp("", "diarchy-monitoring-")
+	dir, err := shorttemp.Mkdir("diarchy-monitoring-")
 	if err != nil {
 		panic(err)
 	}

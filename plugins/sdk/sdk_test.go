@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -64,7 +65,7 @@ func pluginEnv() []string {
 // start runs a plugin and returns its address.
 func start(t *testing.T, cmd *exec.Cmd) string {
 	t.Helper()
-	dir, err := os.MkdirTemp("", "sdk")
+	dir, err := shorttemp.Mkdir("sdk")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -9,6 +9,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/machine/script"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/internal/testkit/planted/served"
@@ -29,7 +30,7 @@ func TestAspectsAreIndependent(t *testing.T) {
 		t.Fatal(err)
 	}
 	spec.Env = served.Env(planted.Surroundings)
-	dir, err := os.MkdirTemp("", "ps") // a short path, because it contains sockets
+	dir, err := shorttemp.Mkdir("ps")
 	if err != nil {
 		t.Fatal(err)
 	}

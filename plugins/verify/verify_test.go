@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/internal/testkit/planted/served"
@@ -67,7 +68,7 @@ func withPlugin(t *testing.T, env []string, o verify.Options) verify.Options {
 		t.Fatal(err)
 	}
 	spec.Env = append(env, "GORACE=atexit_sleep_ms=0")
-	dir, err := os.MkdirTemp("", "pv") // a short path, because it contains sockets
+	dir, err := shorttemp.Mkdir("pv")
 	if err != nil {
 		t.Fatal(err)
 	}

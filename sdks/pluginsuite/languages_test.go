@@ -10,7 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
-	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 	"github.com/diarchy/diarchy/plugins/scaffold"
 	"github.com/diarchy/diarchy/sdks/python"
@@ -104,7 +104,7 @@ func install(t testing.TB, project string) {
 
 // shortDir has room for the paths of sockets.
 func shortDir(t testing.TB) string {
-	dir, err := os.MkdirTemp(dev.ShortTemp(), "ps")
+	dir, err := shorttemp.Mkdir("ps")
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir

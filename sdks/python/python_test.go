@@ -16,6 +16,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/program"
@@ -43,7 +44,7 @@ func interpreter(t testing.TB) string {
 
 // shortDir has room for the paths of sockets.
 func shortDir(t testing.TB) string {
-	dir, err := os.MkdirTemp(dev.ShortTemp(), "py")
+	dir, err := shorttemp.Mkdir("py")
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	return dir

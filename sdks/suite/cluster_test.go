@@ -18,6 +18,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
@@ -40,7 +41,7 @@ type cluster struct {
 
 // start adds "more" to each node's configuration. If that turns TLS on, it needs the settings of a client.
 func (s subject) start(t *testing.T, nodes int, more string, secure *tls.Config) *cluster {
-	dir, err := os.MkdirTemp(dev.ShortTemp(), "suite")
+	dir, err := shorttemp.Mkdir("suite")
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	self, err := os.Executable()

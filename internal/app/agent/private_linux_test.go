@@ -7,12 +7,13 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 )
 
 // Only root may read the environment of a process that is not dumpable. The test cannot try it,
 // because it may run as root.
 func TestANodeWithPluginsIsPrivate(t *testing.T) {
-	dir, err := os.MkdirTemp("", "") // a short name, for sockets
+	dir, err := shorttemp.Mkdir("")
 	if err != nil {
 		t.Fatal(err)
 	}

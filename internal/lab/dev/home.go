@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/internal/base/files/filelock"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 )
 
 // homePattern is the name pattern of temporary directories.
@@ -32,7 +33,7 @@ func OpenHome(dir string) (*Home, error) {
 			err = os.MkdirAll(h.Dir, 0o700)
 		}
 	} else {
-		h.Dir, err = makeTemp(tempParents()...)
+		h.Dir, err = shorttemp.Mkdir(homePattern)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("create the directory of this run: %w", err)
@@ -47,23 +48,6 @@ func OpenHome(dir string) (*Home, error) {
 	return h, nil
 }
 
-// tempParents returns the parents of temporary directories, the preferred one first. A
-// container without /tmp, or with a read-only one, still has /dev/shm.
-func tempParents() []string { return []string{os.TempDir(), "/dev/shm"} }
-
-// makeTemp creates a directory in the first parent that allows it.
-func makeTemp(parents ...string) (string, error) {
-	var errs []error
-	for _, parent := range parents {
-		dir, err := os.MkdirTemp(parent, homePattern)
-		if err == nil {
-			return dir, nil
-		}
-		errs = append(errs, err)
-	}
-	return "", fmt.Errorf("%w; set TMPDIR to a directory that this user can write", errors.Join(errs...))
-}
-
 // Close unlocks the directory and, unless it is kept, removes it.
 func (h *Home) Close() error {
 	err := h.lock.Close() // first, because Windows does not remove open files
@@ -73,18 +57,8 @@ func (h *Home) Close() error {
 	return errors.Join(err, os.RemoveAll(h.Dir))
 }
 
-// ShortTemp returns a temporary directory with a short path, for the directories of nodes
-// in tests. The directory of a node contains sockets, and the path of a socket has a length
-// limit. On some systems, paths in the usual temporary directory are too long.
-func ShortTemp() string {
-	if dir := os.TempDir(); len(dir) <= len("/dev/shm") {
-		return dir
-	}
-	return "/tmp"
-}
-
 // Leftovers returns the temporary directories of earlier runs that were killed.
-func Leftovers() []string { return leftovers(tempParents()...) }
+func Leftovers() []string { return leftovers(shorttemp.Parents(homePattern)...) }
 
 func leftovers(parents ...string) []string {
 	var found, out []string

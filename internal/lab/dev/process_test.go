@@ -20,6 +20,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -282,7 +283,12 @@ func TestPort(t *testing.T) {
 }
 
 func TestHome(t *testing.T) {
-	t.Setenv("TMPDIR", t.TempDir())
+	temp, err := shorttemp.Mkdir("")
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer os.RemoveAll(temp)
+	t.Setenv("TMPDIR", temp)
 	h, err := OpenHome("")
 	if err != nil {
 		t.Fatal(err)
@@ -319,19 +325,16 @@ func TestHome(t *testing.T) {
 	}
 }
 
-func TestMakeTempFallsBack(t *testing.T) {
+func TestALeftoverIsListedOnce(t *testing.T) {
 	missing, there := filepath.Join(t.TempDir(), "missing"), t.TempDir()
-	dir, err := makeTemp(missing, there)
-	if err != nil || filepath.Dir(dir) != there {
-		t.Errorf("%q, %v; expected a directory in %s", dir, err, there)
+	dir, err := os.MkdirTemp(there, homePattern)
+	if err != nil {
+		t.Fatal(err)
 	}
 	if err := os.WriteFile(filepath.Join(dir, "lock"), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if left := leftovers(missing, there, there); len(left) != 1 || left[0] != dir {
 		t.Errorf("left over: %v, expected %s", left, dir)
-	}
-	if _, err := makeTemp(missing, missing); err == nil || !strings.Contains(err.Error(), "set TMPDIR") {
-		t.Errorf("without any directory: %v", err)
 	}
 }

@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
-	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
@@ -124,7 +124,7 @@ func rounds(short, full int) int {
 // failed or the flag -keep is set.
 func keptDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(dev.ShortTemp(), "dch")
+	dir, err := shorttemp.Mkdir("dch")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,6 +17,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -300,7 +301,7 @@ func pluginsWorkWith(t *testing.T, program, plugin string) {
 
 func shortDir(t *testing.T) string {
 	t.Helper()
-	dir, err := os.MkdirTemp(dev.ShortTemp(), "releases")
+	dir, err := shorttemp.Mkdir("releases")
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -10,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 	"github.com/diarchy/diarchy/plugins"
 )
@@ -60,7 +61,7 @@ func pluginsRun(t *testing.T, releases []string) {
 	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()
-			home, err := os.MkdirTemp("", "released") // short, because a socket's path has a length limit
+			home, err := shorttemp.Mkdir("released")
 			if err != nil {
 				t.Fatal(err)
 			}
