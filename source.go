@@ -28,5 +28,5 @@ import "embed"
 //go:embed vsrengine/journal/*.go vsrengine/journal/memfs/*.go vsrengine/wire/*.go
 //go:embed internal/base/certs/*.go internal/base/flow/*/*.go internal/base/hlog/*.go internal/base/text/bytesize/*.go
 //go:embed internal/base/files/diskspace/*.go internal/base/files/durable/*.go internal/base/files/filehash/*.go internal/base/files/filelock/*.go internal/base/files/textfile/*.go
-//go:embed internal/base/system/memlimit/*.go internal/base/system/race/*.go internal/invariants/*.go internal/lab/inprocess/*.go internal/level/*.go internal/machine/*/*.go
+//go:embed internal/base/system/memlimit/*.go internal/base/system/neterr/*.go internal/base/system/race/*.go internal/invariants/*.go internal/lab/inprocess/*.go internal/level/*.go internal/machine/*/*.go
 var Source embed.FS

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/system/neterr"
 )
 
 // Reasons why a connection fails; compare with errors.Is. The call's request was not sent.
@@ -60,14 +61,14 @@ func dialError(addr string, err error) *Error {
 		return certificateError(addr, bad.Err)
 	case errors.As(err, &op) && op.Op == "remote error":
 		return misconfigured(addr, ErrRejected, "rejects this client's certificate, or requires one (%v)", op.Err)
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), neterr.Is(err, syscall.ECONNRESET, syscall.EPIPE):
 		return &Error{Code: pb.CodeUnavailable, Message: addr + " closes the connection without an answer: it is not the client port of a node, or the node is stopping", cause: ErrNotANode}
 	}
 	why := err
 	if op != nil {
 		why = op.Err
 	}
-	unreachable := errors.Is(err, syscall.EHOSTUNREACH) || errors.Is(err, syscall.ENETUNREACH) || errors.Is(err, syscall.ETIMEDOUT)
+	unreachable := neterr.Is(err, syscall.EHOSTUNREACH, syscall.ENETUNREACH, syscall.ETIMEDOUT)
 	return &Error{Code: pb.CodeUnavailable, Message: fmt.Sprintf("no connection to %s: %v", addr, why), cause: contextCause(err), unreachable: unreachable}
 }
 

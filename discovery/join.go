@@ -305,7 +305,7 @@ func (p *Pool) tryTargets(ctx context.Context, targets []target) []JoinTry {
 }
 
 // settingErrors maps memberlist's error texts to explanations, because memberlist has no error
-// types. The last two texts mean that the other side closed the connection without an answer. A
+// types. The last three texts mean that the other side closed the connection without an answer. A
 // node with another gossip label does this.
 var settingErrors = []struct{ theirs, ours string }{
 	{"remote state is not encrypted", "this node encrypts gossip and that one does not: compare gossip.encrypt and gossip.encrypt_file"},
@@ -313,6 +313,7 @@ var settingErrors = []struct{ theirs, ours string }{
 	{"installed keys could decrypt", "that node has another gossip key: compare gossip.encrypt and gossip.encrypt_file"},
 	{"EOF", closedAtOnce},
 	{"connection reset", closedAtOnce},
+	{"forcibly closed", closedAtOnce}, // on Windows
 }
 
 const closedAtOnce = "it closes the connection without an answer: its gossip label differs from this node's (%q), or this is not a gossip port: compare gossip.label"

@@ -2,15 +2,15 @@ package discovery
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"log"
 	"net"
 	"net/netip"
-	"strings"
 	"syscall"
 
 	"github.com/hashicorp/memberlist"
+
+	"github.com/diarchy/diarchy/internal/base/system/neterr"
 )
 
 // Sockets carry a pool's packets and connections. The pool adds its label and its encryption.
@@ -50,10 +50,10 @@ func listen(ip netip.Addr, port uint16, logger *log.Logger) (Sockets, netip.Addr
 func listenError(ip netip.Addr, port uint16, err error) error {
 	at := netip.AddrPortFrom(ip, port)
 	// memberlist wraps the error with %v, so only its text contains the cause.
-	if busy := syscall.EADDRINUSE.Error(); errors.Is(err, syscall.EADDRINUSE) || strings.Contains(err.Error(), busy) {
+	if neterr.Mentions(err, syscall.EADDRINUSE) {
 		return invalid("gossip address %s is in use by another program: choose another gossip.bind, or stop that program (%v)", at, err)
 	}
-	if strings.Contains(err.Error(), syscall.EADDRNOTAVAIL.Error()) {
+	if neterr.Mentions(err, syscall.EADDRNOTAVAIL) {
 		return invalid("gossip address %s does not belong to this machine: set gossip.bind to one of its addresses (%v)", at, err)
 	}
 	return fmt.Errorf("listen for gossip on %s: %w", at, err)

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/hlog"
+	"github.com/diarchy/diarchy/internal/base/system/neterr"
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/hashicorp/raft"
@@ -223,7 +224,7 @@ func (t *transport) askForVote(ask func() error) error {
 }
 
 func isConnClosed(err error) bool {
-	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || errors.Is(err, syscall.ECONNRESET) || errors.Is(err, syscall.EPIPE)
+	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || neterr.Is(err, syscall.ECONNRESET, syscall.EPIPE)
 }
 
 // RequestPreVote fails while this replica's storage hangs, instead of waiting. raft keeps holding

@@ -8,7 +8,7 @@ import (
 )
 
 // errsFull are the errors of a full disk.
-var errsFull = []error{windows.ERROR_DISK_FULL, syscall.ENOSPC, syscall.EDQUOT}
+var errsFull = []error{windows.ERROR_DISK_FULL, windows.ERROR_HANDLE_DISK_FULL, windows.ERROR_DISK_QUOTA_EXCEEDED, syscall.ENOSPC, syscall.EDQUOT}
 
 // openFile is os.OpenFile with FILE_SHARE_DELETE. The journal renames and removes open
 // files, which Windows would refuse without this flag.

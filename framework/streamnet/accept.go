@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/system/neterr"
 )
 
 // accept accepts connections until the listener is closed. After any other error, such as "too many
@@ -277,7 +278,7 @@ func (s *Net) drop(raw net.Conn, err error) {
 		why = "timeout"
 	case errors.Is(err, errTooManyBytes):
 		why = "oversized"
-	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), errors.Is(err, syscall.ECONNRESET), errors.Is(err, syscall.EPIPE):
+	case errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF), neterr.Is(err, syscall.ECONNRESET, syscall.EPIPE):
 		// A port scan or health check is not logged.
 		s.metrics.dropped.WithLabelValues("ended").Inc()
 		return

@@ -8,6 +8,8 @@ import (
 	"strconv"
 	"sync"
 	"syscall"
+
+	"github.com/diarchy/diarchy/internal/base/system/neterr"
 )
 
 // The nodes' ports are between portsFrom and portsTo. On Linux, the system chooses the ports
@@ -43,7 +45,7 @@ var reservations sync.Map
 // no reservations.
 func reserve(port int) error {
 	l, err := net.Listen("tcp", net.JoinHostPort("127.64.0.1", strconv.Itoa(port)))
-	if errors.Is(err, syscall.EADDRNOTAVAIL) {
+	if neterr.Is(err, syscall.EADDRNOTAVAIL) {
 		return free(port)
 	}
 	if err != nil {

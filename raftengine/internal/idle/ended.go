@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/base/system/neterr"
 	"github.com/hashicorp/raft"
 )
 
@@ -52,7 +53,7 @@ func (h *hub) checkLeader(node engine.NodeID) {
 		case err == nil:
 			_ = c.Close()
 			return
-		case errors.Is(err, syscall.ECONNREFUSED):
+		case neterr.Is(err, syscall.ECONNREFUSED):
 			followers := h.followersOf(node)
 			turn := electionRoundTrips*roundTrip + time.Duration(len(followers))*electionWork
 			for g, l := range followers {
