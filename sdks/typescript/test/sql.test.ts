@@ -48,6 +48,12 @@ function opened(t: TestContext, kind: new () => Machine = Table): Service {
   return service;
 }
 
+test("syncs reach the drive on macOS", needsSql, () => {
+  const db = connect(":memory:");
+  assert.deepEqual(db.prepare("pragma fullfsync").all(), [[1n]]);
+  db.close();
+});
+
 test("an older Node is told what it lacks", { skip: supportsSql() }, () => {
   assert.throws(() => new Table(), /: a SqlMachine needs Node 24\.16 or later \(not 25\), but .* is Node \d/);
 });

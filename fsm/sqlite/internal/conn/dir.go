@@ -113,6 +113,10 @@ func configure(raw *sqlite3.Conn, cacheBytes int) error {
 	if _, err := raw.Config(sqlite3.DBCONFIG_NO_CKPT_ON_CLOSE, true); err != nil {
 		return err
 	}
+	// On macOS, a plain fsync leaves the data in the drive's cache. Other systems ignore this.
+	if err := raw.Exec("pragma fullfsync = on"); err != nil {
+		return err
+	}
 	return raw.Exec(fmt.Sprintf("pragma busy_timeout = %d; pragma cache_size = -%d; pragma trusted_schema = on", BusyWait.Milliseconds(), cacheBytes>>10))
 }
 

@@ -83,6 +83,7 @@ export function copyWhenAsked(): void {
   const file = openSync(path, "r+");
   const db = new DatabaseSync(path, { timeout: 5000, readBigInts: true, returnArrays: true });
   const reader = new DatabaseSync(path, { readOnly: true, timeout: 5000, readBigInts: true, returnArrays: true });
+  db.exec("pragma fullfsync = on"); // as connect does
   const checkpoint = db.prepare("pragma wal_checkpoint(passive)");
   const never = new Int32Array(new SharedArrayBuffer(4));
   threads.parentPort?.on("message", (isPaused: Int32Array) => {

@@ -68,6 +68,7 @@ export function connect(path: string, { readOnly = false, cacheKib = 2000 } = {}
   try {
     db.exec(`pragma cache_size = -${cacheKib}; pragma mmap_size = 0; pragma temp_store = file;
              pragma secure_delete = off; pragma trusted_schema = on`);
+    db.exec("pragma fullfsync = on"); // on macOS, a plain fsync leaves the data in the drive's cache
   } catch (error) {
     db.close();
     throw error;

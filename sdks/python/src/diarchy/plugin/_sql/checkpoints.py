@@ -15,7 +15,7 @@ import sqlite3
 import threading
 from pathlib import Path
 
-from . import schema
+from . import durable, schema
 from .connection import connect
 
 _WAL_BYTES = 32 << 20  # a longer WAL is checkpointed
@@ -57,7 +57,7 @@ class Checkpoints:
                 rounds = before = 0
                 while rounds < _ROUNDS_MAX and not self._stopped.is_set():
                     busy, pages, copied = _checkpoint(db, reader)
-                    os.fsync(self._file)  # SQLite leaves that to the checkpoint that reaches the end
+                    durable.sync(self._file)  # SQLite leaves that to the checkpoint that reaches the end
                     if copied - before > _REST_PAGES:
                         rounds += 1
                     elif not busy and pages - copied <= _REST_PAGES:

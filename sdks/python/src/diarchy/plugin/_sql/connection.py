@@ -30,6 +30,7 @@ def connect(path: Path, *, read_only: bool = False, cache_kib: int = 2000, facto
             "temp_store = file",
             "secure_delete = off",
             "trusted_schema = on",
+            "fullfsync = on",  # see durable.py
         )
         for setting in settings:
             sqlite3.Cursor(db).execute(f"pragma {setting}").close()

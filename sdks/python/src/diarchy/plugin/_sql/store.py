@@ -15,7 +15,7 @@ from collections.abc import Callable, Iterator, Sequence
 from pathlib import Path
 from typing import IO, Any
 
-from . import migrations, rows, schema, tallies
+from . import durable, migrations, rows, schema, tallies
 from .checkpoints import Checkpoints
 from .connection import Guard, connect
 from .migrations import Migration
@@ -206,7 +206,7 @@ class Store:
         if self._is_durable:
             file = os.open(path, os.O_RDONLY)
             try:
-                os.fsync(file)
+                durable.sync(file)
             finally:
                 os.close(file)
 
