@@ -101,7 +101,8 @@ type Timing struct {
 	// StreamTimeout bounds each TCP exchange.
 	StreamTimeout time.Duration
 	// JoinMin and JoinMax limit the pause between search rounds while no other node is
-	// found. JoinSteady is the pause after another node was found.
+	// found. JoinSteady is the pause after another node was found. Until this node belongs to a
+	// cluster, it also exchanges the full state with one member every JoinMin.
 	JoinMin, JoinMax, JoinSteady time.Duration
 	// Settle is how long a set of nodes must stay the same before they prepare to form a
 	// cluster: see BootstrapConfig.Settle.

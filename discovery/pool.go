@@ -44,7 +44,7 @@ type Pool struct {
 	leave      sync.Mutex // held during Leave and Close
 	left       bool
 	closed     bool
-	stopSearch context.CancelFunc // ends searchLoop and followNames when the node leaves
+	stopSearch context.CancelFunc // ends searchLoop, catchUpLoop and followNames when the node leaves
 }
 
 // Start opens the gossip port and starts the search for other nodes. It fails if the
@@ -65,6 +65,7 @@ func Start(c Config) (*Pool, error) {
 	p.tasks.run(p.maintainLoop)
 	p.tasks.run(p.publishLoop)
 	p.tasks.run(func() { p.searchLoop(searching) })
+	p.tasks.run(func() { p.catchUpLoop(searching) })
 	p.tasks.run(func() { p.followNames(searching) })
 	return p, nil
 }
