@@ -12,23 +12,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
-)
-
-const (
-	// patience is how many seconds a worker may write nothing. A whole run takes about one.
-	patience = 40
-	// mostOutput is the size at which a trace is taken to be endless.
-	mostOutput = 256 << 20
 )
 
 // runner starts the workers of one call of this package.
 type runner struct {
 	program, pattern, call string
-	// second is the unit of patience.
-	second time.Duration
 }
 
 func newRunner(t *testing.T, call string) runner {
@@ -37,7 +27,7 @@ func newRunner(t *testing.T, call string) runner {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return runner{path, pattern(t.Name()), call, time.Second}
+	return runner{path, pattern(t.Name()), call}
 }
 
 // pattern returns the value of -run for one test or subtest.
@@ -68,11 +58,13 @@ func (r runner) run(p plan.Plan) (outcome, error) {
 		return outcome{}, fmt.Errorf("starting a run: %w", err)
 	}
 	go func() { _ = json.NewEncoder(in).Encode(p) }() // a worker that does not read it fails
-	stopped, exit := r.wait(cmd, out)
+	exit := cmd.Wait()
 	if interrupted(cmd.ProcessState) {
 		return outcome{}, errInterrupted
 	}
 	output, err := io.ReadAll(io.NewSectionReader(out, 0, 2*mostOutput))
+	_, rest, _ := strings.Cut(string(output), stoppedPrefix)
+	stopped, _, _ := strings.Cut(rest, "\n")
 	return judge(p, string(output), stopped, exit), err
 }
 
@@ -85,39 +77,4 @@ func interrupted(s *os.ProcessState) bool {
 	}
 	status, ok := s.Sys().(syscall.WaitStatus)
 	return ok && status.Signaled() && slices.Contains([]syscall.Signal{syscall.SIGINT, syscall.SIGTERM, syscall.SIGHUP}, status.Signal())
-}
-
-// wait waits for a worker's end. If it has to stop the worker, it says why.
-func (r runner) wait(cmd *exec.Cmd, out *os.File) (stopped string, exit error) {
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
-	tick := time.NewTicker(r.second)
-	defer tick.Stop()
-	var size int64
-	for quiet := 0; ; quiet++ { // ticks, unlike the clock, stand still while the computer sleeps
-		select {
-		case exit = <-ended:
-			return stopped, exit
-		case <-tick.C:
-		}
-		if info, err := out.Stat(); err == nil && info.Size() > size && stopped == "" {
-			size, quiet = info.Size(), 0
-		}
-		switch {
-		case stopped != "" && quiet > patience:
-			_ = cmd.Process.Kill()
-			continue
-		case stopped != "":
-			continue
-		case quiet > patience:
-			stopped = fmt.Sprintf("the run has written nothing for %v of real time", patience*r.second)
-		case size > mostOutput:
-			stopped = fmt.Sprintf("the run has written more than %d MiB", mostOutput>>20)
-		default:
-			continue
-		}
-		if quiet = 0; cmd.Process.Signal(syscall.SIGQUIT) != nil { // Go answers with the stacks
-			_ = cmd.Process.Kill()
-		}
-	}
 }

@@ -5,12 +5,9 @@ import (
 	"fmt"
 	"io"
 	"os"
-	"runtime/debug"
-	"runtime/metrics"
 	"sync"
 	"testing"
 	"testing/synctest"
-	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/mutexwait"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
@@ -21,9 +18,6 @@ import (
 // to the same call of this package, whose number is in workerVariable. It reads the plan from its
 // standard input, and ends when that is closed, which the system does however the parent ends.
 const workerVariable = "CLUSTERSIM_WORKER"
-
-// mostMemory is far more than a run needs. Beyond it, a worker ends before it harms the computer.
-const mostMemory = 2 << 30
 
 // calls counts the calls of this package in each test that runs.
 var calls sync.Map // *testing.T to int
@@ -56,19 +50,9 @@ func work(t *testing.T, s Simulator) {
 		_, _ = io.Copy(io.Discard, os.Stdin)
 		os.Exit(1)
 	}()
-	go watchMemory()
+	go watch()
 	synctest.Test(t, func(*testing.T) {
 		s.Run(p, os.Stdout)
 		os.Exit(0) // the bubble would wait for the nodes' goroutines
 	})
-}
-
-func watchMemory() {
-	heap := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}}
-	for range time.Tick(500 * time.Millisecond) {
-		if metrics.Read(heap); heap[0].Value.Uint64() > mostMemory {
-			debug.SetTraceback("all")
-			panic(fmt.Sprintf("the run uses more than %d MiB of memory", mostMemory>>20))
-		}
-	}
 }

@@ -50,10 +50,10 @@ func TestAWorkerThatPanicsOrDiesHasFailed(t *testing.T) {
 }
 
 func TestAWorkerThatStandsStillIsStopped(t *testing.T) {
+	defer func(usual time.Duration) { silentCPUMax = usual }(silentCPUMax)
+	silentCPUMax = time.Millisecond // the worker runs this line too
 	call, _ := enter(t, running(t, spin))
-	r := newRunner(t, call)
-	r.second = time.Millisecond
-	if o, err := r.run(plan.Plan{}); err != nil || o.check != checkProgress {
+	if o, err := newRunner(t, call).run(plan.Plan{}); err != nil || o.check != checkProgress || !strings.Contains(o.printed, "hunt.watch") {
 		t.Errorf("%q, %v", o.check, err)
 	}
 }
