@@ -131,10 +131,7 @@ func TestMendedReplayRestoresWhatTheGroupHas(t *testing.T) {
 }
 
 func TestEarlierLevelsGetNoEntryThatNamesItsTrial(t *testing.T) {
-	withSpoiling(t, staysIntact, func(t *testing.T, s *spoiling) {
-		s.close()
-		s.level.Store(level.TriedOn - 1)
-		s.open()
+	withSpoilingAt(t, level.TriedOn-1, staysIntact, func(t *testing.T, s *spoiling) {
 		s.mustAdd(1, service.Session{})
 		s.engine.FailSnapshots(errors.New("so that the log stays"))
 		s.must(s.restore(t.Context(), s.stagedFrom(archiveOf(t, 1))))

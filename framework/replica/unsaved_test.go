@@ -38,15 +38,17 @@ type spoiling struct {
 	handsOver bool
 	differsAt atomic.Uint64
 	failures  atomic.Int64
-	level     atomic.Int32
 }
 
 func withSpoiling(t *testing.T, way string, test func(*testing.T, *spoiling)) {
+	withSpoilingAt(t, level.Max, way, test)
+}
+
+func withSpoilingAt(t *testing.T, clusterLevel int, way string, test func(*testing.T, *spoiling)) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &spoiling{way: way}
-		s.level.Store(level.Max)
 		s.rig = newRig(t, func(r *rig) {
-			r.cfg.ClusterLevel = func() int { return int(s.level.Load()) }
+			r.cfg.ClusterLevel = func() int { return clusterLevel }
 			r.cfg.MachineName, r.cfg.Machine, r.cfg.Machines = "first", s.factory("first"), func(name string) (fsm.Factory, error) { return s.factory(name), nil }
 		})
 		test(t, s)
