@@ -49,7 +49,7 @@ lint-tools: ## the same for the modules under tools/, which need many others
 
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
-TESTS = test stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
+TESTS = test test-macos stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
 lint lint-tools vuln simulate $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
@@ -257,5 +257,12 @@ release-test: ## follow docs/operating/packages.md and docker.md with what make 
 	tools/release/test-debian.sh dist
 	tools/release/test-containers.sh dist
 
-systems: ## build and vet for the systems that no test runs on
+test-macos: ## the tests of package plugins with the source files for macOS, on Linux
+	@.ci/as-macos $(call gate,./plugins,-count=1 $(NOT_QUICK))
+
+PLATFORMS ?= macos arm64 windows
+platforms: ## 'dev --check' with the source files for macOS, under qemu for arm64, and under Wine; PLATFORMS=arm64 picks one
+	for p in $(PLATFORMS); do .ci/platform $$p || exit 1; done
+
+systems: ## build and vet for macOS and Windows
 	for s in windows darwin; do for a in amd64 arm64; do echo $$s/$$a; GOOS=$$s GOARCH=$$a CGO_ENABLED=0 $(GO) vet -trimpath ./... || exit 1; done; done

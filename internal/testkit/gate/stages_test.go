@@ -103,6 +103,7 @@ func TestEachStageHasItsExitCode(t *testing.T) {
 		{"test-race-core", "0", 15, "repeat it with: make test-race-core\n"},
 		{"test-released", "0", 16, "repeat it with: make test-released\n"},
 		{"test-simulated", "0", 17, "repeat it with: make test-simulated\n"},
+		{"test-macos", "0", 20, "repeat it with: make test-macos\n"},
 		{"lint-typescript", "0", 19, "repeat it with: make lint-typescript test-typescript\n"},
 		{"test-typescript-sql", "0", 19, "/bin:$PATH make test-typescript-sql\n"},
 	} {
