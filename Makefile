@@ -1,4 +1,4 @@
-# make check never writes, make fix does.
+# make check rewrites only stale generated code. make fix formats.
 GO    ?= go
 TOOL  := $(GO) tool -modfile=tools/go.mod
 # A module of its own, so that importers of this one never see what it needs.

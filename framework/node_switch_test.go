@@ -20,6 +20,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/noderig"
@@ -153,7 +154,7 @@ func (r *switchRig) load() (stop func() time.Duration) {
 				r.add()
 				longest[i] = max(longest[i], time.Since(began))
 				if least := r.added.Load(); i == 0 && r.count() < least {
-					r.t.Errorf("a read lacks some of %d acknowledged commands", least)
+					r.t.Errorf(mark.Unsafe+"a read lacks some of %d acknowledged commands", least)
 				}
 			}
 		})

@@ -13,6 +13,7 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/journal"
@@ -55,7 +56,7 @@ func (c *agents) damage(l *load, rng *rand.Rand, victim *node, kind kind) {
 	}
 	dir := engineDir(c.t, c.of[victim].data())
 	if found := damageIn(c.t, dir); found != "" {
-		c.t.Errorf("%s was %s and is damaged before the test flips a bit:\n%s", victim.name, how, found)
+		c.t.Errorf(mark.Unsafe+"%s was %s and is damaged before the test flips a bit:\n%s", victim.name, how, found)
 	}
 	file, at, undo := flip(c.t, rng, dir, kind)
 	found := damageIn(c.t, dir)

@@ -26,6 +26,8 @@ type results struct {
 type failure struct {
 	pkg, test string
 	output    string
+	// crash is the first line of a data race or panic in the test's own process.
+	crash string
 }
 
 func (f failure) String() string {
@@ -169,11 +171,11 @@ func (r *reader) endPackage(e event, p *tested) {
 		for _, test := range tests {
 			rest = p.failed[test] + rest
 		}
-		r.failures = append(r.failures, failure{e.Package, "", p.crashed + rest})
+		r.failures = append(r.failures, failure{e.Package, "", rest, p.crashed})
 		return
 	}
 	r.passed, r.skipped = r.passed+p.passed, r.skipped+p.skipped
 	for _, test := range tests {
-		r.failures = append(r.failures, failure{e.Package, test, p.crashed + p.failed[test] + rest})
+		r.failures = append(r.failures, failure{e.Package, test, p.failed[test] + rest, p.crashed})
 	}
 }

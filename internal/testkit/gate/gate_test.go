@@ -6,6 +6,8 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -14,9 +16,12 @@ import (
 
 const fickle = "github.com/diarchy/diarchy/internal/testkit/gate/testdata/fickle"
 
+// fickleListed is the line of retried.txt that would list its test.
+const fickleListed = "./internal/testkit/gate/testdata/fickle TestFickle"
+
 // through gives the gate a test that acts as planned in its first runs, and passes after them. It
 // returns the gate, what that has printed, and how often the test has run.
-func through(t *testing.T, plan string, flags ...string) (g *gate, printed string, runs int) {
+func through(t *testing.T, retried, plan string, flags ...string) (g *gate, printed string, runs int) {
 	t.Helper()
 	if _, err := os.ReadFile("testdata/fickle/fickle_test.go"); err != nil { // so that 'go test' notices a change
 		t.Fatal(err)
@@ -25,7 +30,7 @@ func through(t *testing.T, plan string, flags ...string) (g *gate, printed strin
 	t.Setenv("FICKLE_PLAN", plan)
 	t.Setenv("FICKLE_RUNS", file)
 	var out strings.Builder
-	g = &gate{out: &out, flags: append(flags, "-vet=off", "-count=1")}
+	g = &gate{out: &out, retried: parseList(retried), flags: append(flags, "-vet=off", "-count=1")}
 	if err := g.run([]string{fickle}); err != nil {
 		t.Fatalf("%v\n%s", err, &out)
 	}
@@ -46,8 +51,7 @@ func TestWhatCounts(t *testing.T) {
 		{"fail fail", 3, "FLAKY " + test, "Its first output:\n    fickle_test.go"},
 		{"fail fail fail", 3, "FAILED " + test + ": it has not passed in 3 runs", "-run '^TestFickle$'"},
 		{"fail skip skip", 3, "FAILED " + test, "too late"},
-		{"time-out", 2, "FLAKY " + fickle, "2 passed, 0 failed"},
-		{"time-out time-out", 2, "FAILED " + fickle + ": it has timed out twice", ""},
+		{"time-out", 1, "FAILED " + fickle + ": it has timed out", ""},
 
 		{"unsafe", 1, "FAILED " + test + ": " + mark.Unsafe + "a write is lost", "1 passed, 1 failed"},
 		{"fail unsafe", 2, "FAILED " + test + ": " + mark.Unsafe, ""},
@@ -55,11 +59,11 @@ func TestWhatCounts(t *testing.T) {
 		{"repeated", 1, "FAILED " + test + ": " + mark.Repeated, ""},
 		{"panic", 1, "FAILED " + test + ": panic: planted", ""},
 		{"goroutine-panic", 1, "FAILED " + fickle + ": panic: planted", ""},
-		{"child-panic", 1, "FAILED " + test + ": panic: planted", ""},
+		{"child-panic", 1, "FAILED " + test + ": it is not retried, because its output has panic: planted", ""},
 		{"fail+exit", 1, "FAILED " + fickle + ": it could not be built, or has failed outside", ""},
 	} {
 		t.Run(c.plan, func(t *testing.T) {
-			g, printed, runs := through(t, c.plan)
+			g, printed, runs := through(t, fickleListed, c.plan)
 			if runs != c.runs || !strings.HasPrefix(g.report, c.report) || (g.report == "") != (c.report == "") ||
 				(g.failed > 0) != strings.HasPrefix(c.report, "FAILED") || !strings.Contains(printed, c.printed) {
 				t.Errorf("%d runs, and the output\n%s\nexpected %+v", runs, printed, c)
@@ -68,12 +72,44 @@ func TestWhatCounts(t *testing.T) {
 	}
 }
 
+func TestOnlyListedFailuresAreRetried(t *testing.T) {
+	for _, c := range []struct {
+		retried, plan string
+		runs          int
+		report        string
+	}{
+		{"", "fail", 1, "FAILED"},
+		{"", "child-panic", 1, "see its output above"}, // a planted panic in a log is not named as the cause
+		{fickleListed + " too late", "fail", 2, "FLAKY"},
+		{fickleListed + " too late", "wrong+fail", 1, "FAILED"},
+		{fickleListed + " too late", "fail wrong", 2, "FAILED"},
+		{fickleListed + " a write is lost", "unsafe", 1, "FAILED"},
+	} {
+		if g, printed, runs := through(t, c.retried, c.plan); runs != c.runs || !strings.Contains(g.report, c.report) {
+			t.Errorf("%d runs, and the output\n%s\nexpected %+v", runs, printed, c)
+		}
+	}
+}
+
+func TestEveryListedTestExists(t *testing.T) {
+	for l := range parseList(retriedText) {
+		declared := regexp.MustCompile(`(?m)^func ` + l.test + `[_(]`)
+		files, _ := filepath.Glob(filepath.Join("../../..", strings.TrimPrefix(l.pkg, module), "*_test.go"))
+		if !slices.ContainsFunc(files, func(name string) bool {
+			text, _ := os.ReadFile(name)
+			return declared.Match(text)
+		}) {
+			t.Errorf("retried.txt lists %s in %s, which does not exist", l.test, l.pkg)
+		}
+	}
+}
+
 func TestOneDataRaceCounts_long(t *testing.T) {
 	if _, err := exec.LookPath("gcc"); err != nil {
 		t.Skip("the race detector needs a C compiler")
 	}
 	t.Setenv("CGO_ENABLED", "1")
-	g, printed, runs := through(t, "race", "-race")
+	g, printed, runs := through(t, fickleListed, "race", "-race")
 	if runs != 1 || g.failed != 1 || !strings.HasPrefix(g.report, "FAILED TestFickle in "+fickle+": "+dataRace) {
 		t.Errorf("%d runs, and the output\n%s", runs, printed)
 	}

@@ -2,12 +2,11 @@
 //
 //	gate [-C DIR] PACKAGES -- FLAGS
 //
-// A test that fails is run again alone, at most twice, and a package that has timed out once. If it
-// then passes, it is called FLAKY and the gate passes. A data race, a panic, and a failure that
-// package mark calls grave are never run again. The last lines name each test and the command that
-// repeats it. They are also added to the file that GATE_REPORT names.
+// A failed test is run again only if retried.txt lists it: alone, and at most twice. If it then passes,
+// it is called FLAKY and the gate passes. The last lines name each test and the command that repeats it.
+// They are also added to the file that GATE_REPORT names.
 //
-// This file has the rules. events.go reads what 'go test' reports.
+// retry.go has the rules. events.go reads what 'go test' reports.
 package main
 
 import (
@@ -19,8 +18,6 @@ import (
 	"regexp"
 	"slices"
 	"strings"
-
-	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
 const (
@@ -31,7 +28,7 @@ const (
 )
 
 func main() {
-	g, args := &gate{out: os.Stdout}, os.Args[1:]
+	g, args := &gate{out: os.Stdout, retried: parseList(retriedText)}, os.Args[1:]
 	if len(args) > 1 && args[0] == "-C" {
 		g.dir, args = args[1], args[2:]
 	}
@@ -64,9 +61,10 @@ func appendTo(path, text string) error {
 
 // gate is one run of the command.
 type gate struct {
-	dir   string
-	flags []string
-	out   io.Writer
+	dir     string
+	flags   []string
+	out     io.Writer
+	retried list
 
 	passed, failed int
 	report         string // the last lines
@@ -93,12 +91,9 @@ func (g *gate) run(packages []string) error {
 
 // judge decides whether a failure counts.
 func (g *gate) judge(first failure) error {
-	if why := grave(first); why != "" {
+	if why := g.retried.whyFinal(first); why != "" {
 		g.fail(first, why)
 		return nil
-	}
-	if first.test == "" {
-		return g.judgePackage(first)
 	}
 	for range moreTries {
 		r, err := g.again(first)
@@ -111,7 +106,7 @@ func (g *gate) judge(first failure) error {
 			return nil
 		}
 		for _, f := range r.failures {
-			if why := grave(f); why != "" {
+			if why := g.retried.whyFinal(f); why != "" {
 				g.fail(first, why)
 				return nil
 			}
@@ -119,53 +114,6 @@ func (g *gate) judge(first failure) error {
 	}
 	g.fail(first, fmt.Sprintf("it has not passed in %d runs", 1+moreTries))
 	return nil
-}
-
-// judgePackage runs a package again that has timed out.
-func (g *gate) judgePackage(first failure) error {
-	r, err := g.again(first)
-	if err != nil {
-		return err
-	}
-	g.passed += r.passed
-	if len(r.failures) == 1 && r.failures[0].test == "" {
-		why := grave(r.failures[0])
-		if why == "" {
-			why = "it has timed out twice"
-		}
-		g.fail(r.failures[0], why)
-		return nil
-	}
-	g.forgive(first)
-	for _, f := range r.failures {
-		if err := g.judge(f); err != nil {
-			return err
-		}
-	}
-	return nil
-}
-
-const (
-	timeLimit = "panic: test timed out after "
-	// panics has the words of Go's runtime, and those for a panic that net/http or a node has recovered from.
-	panics = `\bpanic: |\bfatal error: |\bpanic serving |ended in a panic|\bpanicked|internal error; see the node's log`
-)
-
-var (
-	// graveLine also matches in the output of a program that a test has started, and prints.
-	graveLine = regexp.MustCompile(`(` + dataRace + `|` + panics + `|` + mark.Unsafe + `|` + mark.Repeated + `).*`)
-	timedOut  = regexp.MustCompile(`(?m)^(` + timeLimit + `|\*\*\* Test killed.* ran too long)`)
-)
-
-// grave returns why a failure gets no other try, or "".
-func grave(f failure) string {
-	if line := graveLine.FindString(strings.ReplaceAll(f.output, timeLimit, "")); line != "" {
-		return line
-	}
-	if f.test == "" && !timedOut.MatchString(f.output) {
-		return "it could not be built, or has failed outside of its tests"
-	}
-	return ""
 }
 
 func (g *gate) fail(f failure, why string) {

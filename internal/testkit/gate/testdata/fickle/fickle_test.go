@@ -33,6 +33,7 @@ func TestFickle(t *testing.T) {
 
 var acts = map[string]func(*testing.T){
 	"fail":        func(t *testing.T) { t.Error("too late") },
+	"wrong":       func(t *testing.T) { t.Error("a wrong result") },
 	"unsafe":      func(t *testing.T) { t.Error(mark.Unsafe + "a write is lost") },
 	"repeated":    func(t *testing.T) { t.Error(mark.Repeated + "seed 7") },
 	"excused":     func(t *testing.T) { t.Log(mark.Excused + "seed 7") },
