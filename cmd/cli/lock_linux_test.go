@@ -57,6 +57,7 @@ func TestLock(t *testing.T) {
 	n := lockNode(a[2])
 	t.Run("exit codes", n.exitCodes)
 	t.Run("no process outlives the lock", n.noProcessOutlives)
+	t.Run("the keeper leaves the job first", n.keeperLeavesFirst)
 	t.Run("processes linger", n.lingering)
 	t.Run("both processes are killed", n.bothKilled)
 	t.Run("a wait shorter than an answer", n.shortWait)
@@ -148,6 +149,14 @@ func (n lockNode) noProcessOutlives(t *testing.T) {
 			end(p, name)
 			awaitState(t, child, "")
 		}
+	}
+}
+
+// Otherwise a SIGKILL for the job, just after the command's start, would leave nobody to end the command's children.
+func (n lockNode) keeperLeavesFirst(t *testing.T) {
+	const compareGroups = `read _ _ _ _ keeper _ </proc/$PPID/stat; read _ _ _ _ own _ </proc/$$/stat; [ $keeper != $own ]`
+	for range 10 {
+		endsWith(t, n.lock(t, "k -- sh -c", compareGroups), 0, "")
 	}
 }
 

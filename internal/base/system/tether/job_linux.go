@@ -29,7 +29,7 @@ const (
 // In the keeper it returns at once with done false, and so it does where /proc is of no use.
 //
 // The first process, the front, stays in the shell's job together with the command, so the terminal treats both as
-// it treats any pipeline. The keeper leaves the job once it has started the command. So it goes on while the job is
+// it treats any pipeline. The keeper leaves the job before it starts the command. So it goes on while the job is
 // stopped, and outlives a SIGKILL for the whole job. If one of the two is killed, the other kills the command.
 // If both are, the kernel kills the command's first process, and nobody its children.
 func (j *Job) Split() (_ End, done bool, _ error) {
@@ -160,11 +160,26 @@ func startAndLeave(cmd *exec.Cmd) (before process, _ error) {
 		}
 	}
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
-	if err := cmd.Start(); err != nil {
-		return before, err
+	// The group is 0 if its leader is in another PID namespace. The command can then only inherit it.
+	if before.group != 0 && leaveGroup() == nil {
+		cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Pgid = true, before.group
 	}
+	err := cmd.Start()
 	_, _ = unix.Setsid() // fails only for the leader of a process group
-	return before, nil
+	return before, err
+}
+
+// leaveGroup moves this process into a new process group of its session, where a SIGKILL for the job does not
+// reach it. A group's leader could not start a session later, so a child that is killed at once founds the group.
+func leaveGroup() error {
+	founder := exec.Command("/proc/self/exe", "--help")
+	founder.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
+	if err := founder.Start(); err != nil {
+		return err
+	}
+	_ = founder.Process.Kill()
+	defer func() { _ = founder.Wait() }() // its group exists until then
+	return unix.Setpgid(0, founder.Process.Pid)
 }
 
 // passOn gives a signal for the job to the command, and to those of its processes that are in the job's
