@@ -2,6 +2,7 @@ package replica
 
 import (
 	"bytes"
+	"errors"
 	"io"
 	"testing"
 	"testing/synctest"
@@ -47,6 +48,7 @@ func TestStateFromAPendingUpgradeIsOfTheGroupsOwnPast(t *testing.T) {
 			}
 		}
 		expectRecalls("during the upgrade")
+		v.engine.FailSnapshots(errors.New("so that the log stays"))
 		v.engine.Release()
 		v.must(<-upgraded)
 		expectRecalls("after the upgrade")
