@@ -49,7 +49,7 @@ lint-tools: ## the same for the modules under tools/, which need many others
 
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
-TESTS = test test-macos stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
+TESTS = test test-extended test-macos stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
 lint lint-tools vuln simulate $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
@@ -59,9 +59,9 @@ MEMORY = $(shell f=$$(mktemp -p /dev/shm 2>/dev/null) && chmod +x $$f && test -x
 $(TESTS): export TMPDIR := $(or $(MEMORY),$(TMPDIR))
 $(TESTS): export GOTMPDIR := $(if $(MEMORY),,$(GOTMPDIR))
 
-# $(call gate,PACKAGES,FLAGS) is 'go test', but tries a test again that may have failed by chance: see
-# "Tests" in CONTRIBUTING.md. 'make lint' runs vet.
-gate = $(GO) run ./internal/testkit/gate $(1) -- -vet=off -timeout 20m $(2)
+# $(call gate,PACKAGES,FLAGS) is 'go test', but retries a few listed tests: see "Tests" in CONTRIBUTING.md.
+# 'make lint' runs vet. Only a package that hangs reaches the time limit, even on one slow core.
+gate = $(GO) run ./internal/testkit/gate $(1) -- -vet=off -timeout 60m $(2)
 
 # $(call race,PACKAGES,FLAGS): the race detector cannot do without cgo, but the programs that tests
 # build can. With -exec, 'go test' caches no results. A program under the race detector waits for a
@@ -87,15 +87,19 @@ named = -run '^Test$(1)' $(call having,^func Test$(1))
 # $(call run-named,RE,FLAGS) runs those tests, and $(call marked,MARK,FLAGS) the ones with a mark.
 run-named = $(call gate,$(call having,^func Test$(1)),-run '^Test$(1)' $(2))
 marked = $(call run-named,[A-Za-z0-9_]*_$(1),$(2))
-NOT_QUICK = -skip '_long|_alone|_python|_typescript'
+OTHER_MARKS = _long|_alone|_python|_typescript
+SKIP_OTHERS = -skip '$(OTHER_MARKS)'
 
-test: ## all that takes not too long
+test: ## the quick tests of every package
 	$(GO) run -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
-	@$(call gate,$(PACKAGES) $(INSIDE),-p 5 $(NOT_QUICK))
-	@echo "left out: the tests of the Python and TypeScript packages (make test-python test-typescript)"
+	@$(call gate,$(PACKAGES) $(INSIDE),-p 4 -skip '_extended|$(OTHER_MARKS)|^TestShipped$$')
+	@echo "left out: expensive tests and random searches (make test-extended test-simulated), Python and TypeScript (make test-python test-typescript)"
+
+test-extended: ## the gate's other Go tests: the expensive ones, and random searches
+	@$(call marked,extended,-p 4 $(SKIP_OTHERS))
 
 stress: ## repeat the gate's Go tests on a busy computer for 30 minutes; STRESS='-time 2m -run TestX' and ONLY narrow it
-	@$(GO) run ./internal/testkit/stress $(NOT_QUICK) $(STRESS) $(PACKAGES)
+	@$(GO) run ./internal/testkit/stress $(SKIP_OTHERS) $(STRESS) $(PACKAGES)
 
 # Elsewhere these tests skip themselves if they find no Python. With DIARCHY_PYTHON they fail.
 DIARCHY_PYTHON ?= $(shell python3 -I -c 'import grpc' 2>/dev/null && echo python3 || echo /usr/bin/python3)
@@ -114,7 +118,7 @@ SQL_SKIP ?= _long
 test-typescript-sql: $(NPM_TOOLS) ## the part of that which needs Node 24.16; SQL_SKIP= adds the long tests
 	@$(NODE_HAS_SQL) || { echo "this needs Node 24.16 or later on the PATH"; exit 1; }
 	cd sdks/typescript && node --import tsx --test --test-reporter spec test/sql.test.ts
-	@$(call run-named,[A-Za-z0-9_]*SQL[A-Za-z0-9_]*_typescript,-count=1 $(if $(SQL_SKIP),-skip '$(SQL_SKIP)',-timeout 60m))
+	@$(call run-named,[A-Za-z0-9_]*SQL[A-Za-z0-9_]*_typescript,-count=1 $(if $(SQL_SKIP),-skip '$(SQL_SKIP)'))
 
 nightly: ## all that .ci/run leaves out; goes on where it last stopped; ONLY='./server ./framework/...' picks packages
 	@ONLY='$(ONLY)' .ci/nightly
@@ -124,14 +128,14 @@ nightly-status: ## the last commit on which each of its stages passed
 
 # Our own code on the path of every command. vsrengine takes longer than all these, so only test-race has it.
 CORE = ./server ./client ./framework/replica ./framework/peer ./framework/eras ./framework/streamnet
-test-race-core: ## the quick tests of a few packages under the race detector
-	@$(call race,$(CORE),-p 3 $(NOT_QUICK))
+test-race-core: ## the gate's tests of a few packages under the race detector
+	@$(call race,$(CORE),-p 3 $(SKIP_OTHERS))
 
 test-race: ## all tests under the race detector
-	@$(call race,$(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES)),-p 3 -skip _alone -timeout 60m)
+	@$(call race,$(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES)),-p 3 -skip _alone)
 
-test-long: ## what make test leaves out
-	@failed=0; $(call marked,long,-timeout 60m) || failed=1; \
+test-long: ## the Go tests that are too slow for the gate
+	@failed=0; $(call marked,long) || failed=1; \
 	$(call gate,$(if $(filter ./$(OUTSIDE)% ./examples/... ./...,$(or $(ONLY),./...)),-C $(OUTSIDE) ./...)) || failed=1; \
 	$(call marked,alone,-p 1) && exit $$failed
 
@@ -140,14 +144,14 @@ test-released: ## the programs of all releases, and the nodes of the newest; mak
 	@$(call marked,releases,-long -short)
 
 SIMULATED = -count=1 -v -run '^TestShipped$$'
-test-simulated: ## whole clusters in simulated time, always the same 30 seeds
-	@CLUSTERSIM='$(strip seeds=5-34 $(CLUSTERSIM))' $(call gate,$(filter ./clustersim,$(PACKAGES)),$(SIMULATED))
+test-simulated: ## whole clusters in simulated time, always the same 34 seeds
+	@CLUSTERSIM='$(strip seeds=1-34 $(CLUSTERSIM))' $(call gate,$(filter ./clustersim,$(PACKAGES)),$(SIMULATED))
 
 simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='time=2h workers=4' changes that
 	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(GO) test -vet=off $(SIMULATED) ./clustersim -timeout 0
 
 procedures: ## those of docs/operating/ at full length, on real processes under load
-	@$(call marked,procedure,-timeout 60m -long)
+	@$(call marked,procedure,-long)
 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
 	@$(call marked,monitoring,-long)
@@ -242,7 +246,7 @@ chaos: ## three agents under kills, stops, cuts and damage, at full length; CHAO
 	$(GO) test ./internal/testkit/chaos -v -timeout 3h $(CHAOS) -long
 
 damage: ## every damage to every file of a replica, on every engine: ten minutes; ENGINETEST_SEED=n draws other bytes
-	ENGINETEST_DAMAGE=all $(GO) test -timeout 60m $(call named,Damage([A-Za-z]*_long)?\b)
+	ENGINETEST_DAMAGE=all $(GO) test -timeout 60m $(call named,Damage(_extended|[A-Za-z]*_long)\b)
 
 vuln: ## known vulnerabilities; VULNDB=file:///dir uses a copy of the database
 	$(TOOL) govulncheck $(if $(VULNDB),-db $(VULNDB)) ./...
@@ -258,7 +262,7 @@ release-test: ## follow docs/operating/packages.md and docker.md with what make 
 	tools/release/test-containers.sh dist
 
 test-macos: ## the tests of package plugins with the source files for macOS, on Linux
-	@.ci/as-macos $(call gate,./plugins,-count=1 $(NOT_QUICK))
+	@.ci/as-macos $(call gate,./plugins,-count=1 $(SKIP_OTHERS))
 
 PLATFORMS ?= macos arm64 windows
 platforms: ## 'dev --check' with the source files for macOS, under qemu for arm64, and under Wine; PLATFORMS=arm64 picks one

@@ -135,7 +135,7 @@ func (w *writers) start(n *diarchy.Node, run string, spec diarchy.GroupSpec) {
 	}
 }
 
-func TestNodeRestartsUnderLoad(t *testing.T) {
+func TestNodeRestartsUnderLoad_extended(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	a := open(t, config(dir, "a", 3))

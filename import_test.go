@@ -52,7 +52,7 @@ func textOf(t *testing.T, file string) string {
 
 // Every program that embeds a node pays for a module that this package links. So a new one must
 // be a decision: it needs its place in the table of docs/reference/dependencies.md.
-func TestLinkedModulesAreTheDocumentedOnes(t *testing.T) {
+func TestLinkedModulesAreTheDocumentedOnes_extended(t *testing.T) {
 	if runtime.GOOS != "linux" {
 		t.Skip("the table is for Linux")
 	}

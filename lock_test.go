@@ -22,7 +22,7 @@ type contest struct {
 	locks []*diarchy.Locks
 }
 
-func TestLocksAndElections(t *testing.T) {
+func TestLocksAndElections_extended(t *testing.T) {
 	onThreeNodes(t, func(t *testing.T, nodes []*diarchy.Node) {
 		c := &contest{t: t, ctx: within(t), nodes: nodes}
 		for _, n := range nodes {

@@ -87,7 +87,7 @@ func openOperated(t *testing.T) ([]*diarchy.Node, client.Config) {
 	return nodes, client.Config{Addresses: addrs[:1], Token: token, TLS: &tls.Config{RootCAs: authority}}
 }
 
-func TestEmbeddingPageWithAnOperator(t *testing.T) {
+func TestEmbeddingPageWithAnOperator_extended(t *testing.T) {
 	nodes, access := openOperated(t)
 	ctx, c := within(t), clientOf(t, access)
 	access.Token = ""
@@ -128,7 +128,7 @@ func TestEmbeddingPageWithAnOperator(t *testing.T) {
 }
 
 // The second round opens the node again with the same parts and the same registry.
-func TestPartsServeAndSave(t *testing.T) {
+func TestPartsServeAndSave_extended(t *testing.T) {
 	addr, to, c := freeAddresses(t, 1)[0], t.TempDir(), config(t.TempDir(), "a", 1)
 	c.Metrics = prometheus.NewRegistry()
 	c.Parts = []diarchy.Part{

@@ -28,7 +28,7 @@ func timed(t *testing.T, g *client.Group, timeout time.Duration) *client.Session
 	return s
 }
 
-func TestCallsAndSessionsOutliveLeaders(t *testing.T) {
+func TestCallsAndSessionsOutliveLeaders_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, d *desks) {
 		_, g := d.client()
 		s := timed(t, g, 10*time.Second)
@@ -58,7 +58,7 @@ func TestCallsAndSessionsOutliveLeaders(t *testing.T) {
 }
 
 // There are many more calls than a session's window holds.
-func TestManyWaitingCallsBlockNobody(t *testing.T) {
+func TestManyWaitingCallsBlockNobody_extended(t *testing.T) {
 	atDesks(t, "vsr", func(t *testing.T, d *desks) {
 		_, g := d.client()
 		s := timed(t, g, time.Minute)

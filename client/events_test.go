@@ -11,7 +11,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 )
 
-func TestEventsGoOnWhenNodesFail(t *testing.T) {
+func TestEventsGoOnWhenNodesFail_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, d *desks) {
 		_, g := d.client()
 		start, err := g.EventPosition(t.Context(), "job/")

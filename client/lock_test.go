@@ -34,7 +34,7 @@ type lockRig struct {
 	client.KV
 }
 
-func TestLocks(t *testing.T) {
+func TestLocks_extended(t *testing.T) {
 	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -18,7 +18,7 @@ func spoiling(engine string, seed uint64, steps ...plan.Step) plan.Plan {
 	return p
 }
 
-func TestGroupOutlivesFailingSnapshots(t *testing.T) {
+func TestGroupOutlivesFailingSnapshots_extended(t *testing.T) {
 	for seed, engine := range map[uint64]string{0: "raft", 1: "vsr", 2: "raft", 5: "vsr"} {
 		t.Run(fmt.Sprint(engine, seed), func(t *testing.T) { expect(t, "", spoiling(engine, seed)) })
 	}

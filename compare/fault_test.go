@@ -91,8 +91,8 @@ func TestFaults_alone(t *testing.T) {
 	}
 }
 
-// TestProcessesFarApart: the conditions apply to node processes, and still do after faults.
-func TestProcessesFarApart(t *testing.T) {
+// TestProcessesFarApart_extended: the conditions apply to node processes, and still do after faults.
+func TestProcessesFarApart_extended(t *testing.T) {
 	if race.Enabled {
 		t.Skip("the race detector does not watch the nodes, and TestRunFarApart runs the rest")
 	}

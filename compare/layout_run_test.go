@@ -66,8 +66,8 @@ func measured(t *testing.T, r *compare.Result, reaches int) error {
 	return nil
 }
 
-// TestLayout: the distances apply between nodes and to clients, wherever the leader is.
-func TestLayout(t *testing.T) {
+// TestLayout_extended: the distances apply between nodes and to clients, wherever the leader is.
+func TestLayout_extended(t *testing.T) {
 	c := compare.Config{Contestants: agents(t, "vsr")}
 	c.Work.Layout = &compare.Layout{
 		Sites: []compare.Site{{Name: "east", Nodes: 2}, {Name: "west", Nodes: 1, Clients: true}, {Name: "office", Clients: true}},

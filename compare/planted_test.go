@@ -144,7 +144,7 @@ func standing(t *testing.T, r *compare.Result) compare.Standing {
 	return compare.Standing{}
 }
 
-func TestSlowerEngineIsFound(t *testing.T) {
+func TestSlowerEngineIsFound_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fast, slow := fakeEngine{takes: 2 * time.Millisecond}, fakeEngine{takes: 3 * time.Millisecond}
 		r := compared(t, slow.contestant("slow"), fast.contestant("fast"))
@@ -241,7 +241,7 @@ func TestRefusalsAreCounted(t *testing.T) {
 	})
 }
 
-func TestEarlyAcknowledgementIsFound(t *testing.T) {
+func TestEarlyAcknowledgementIsFound_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		honest, early := fakeEngine{takes: 3 * time.Millisecond}, fakeEngine{takes: 2 * time.Millisecond, ackEarly: true}
 		r := compared(t, honest.contestant("honest"), early.contestant("early"))

@@ -14,8 +14,8 @@ import (
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
-// TestRun compares both engines, with all nodes in this process.
-func TestRun(t *testing.T) {
+// TestRun_extended compares both engines, with all nodes in this process.
+func TestRun_extended(t *testing.T) {
 	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
 	eventually.WithMoreTime(t, func(factor int) error { return runBoth(t, 0.3*float64(factor)) })
 }

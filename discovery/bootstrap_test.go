@@ -166,7 +166,7 @@ func (m *model) chaos(stepsMax int) {
 	}
 }
 
-func TestBootstrapNeverSplits(t *testing.T) {
+func TestBootstrapNeverSplits_extended(t *testing.T) {
 	formed, total := 0, 0
 	checkMany(t, func(t *rapid.T) {
 		expect := rapid.IntRange(1, 3).Draw(t, "expect")
@@ -200,7 +200,7 @@ func checkMany(t *testing.T, f func(*rapid.T)) {
 	}
 }
 
-func TestBootstrapDifferentExpectNeverSplits(t *testing.T) {
+func TestBootstrapDifferentExpectNeverSplits_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		m := newModel(t, rapid.SliceOfN(rapid.IntRange(0, 4), 2, 6).Draw(t, "expects")...)
 		m.chaos(200)
@@ -231,7 +231,7 @@ func TestBootstrapDifferentExpectNeverSplits(t *testing.T) {
 
 // With exactly the expected number of nodes, the cluster forms once all nodes see each
 // other, whatever happened before. So no state is a dead end.
-func TestBootstrapAlwaysFormsEventually(t *testing.T) {
+func TestBootstrapAlwaysFormsEventually_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		expect := rapid.IntRange(1, 5).Draw(t, "expect")
 		expects := make([]int, expect)
@@ -251,7 +251,7 @@ func TestBootstrapAlwaysFormsEventually(t *testing.T) {
 
 // With more nodes than expected, every node ends up in the cluster or reports what it
 // waits for.
-func TestBootstrapExcessJoinsOrComplains(t *testing.T) {
+func TestBootstrapExcessJoinsOrComplains_extended(t *testing.T) {
 	done, blocked := 0, 0
 	rapid.Check(t, func(t *rapid.T) {
 		expect := rapid.IntRange(2, 3).Draw(t, "expect")

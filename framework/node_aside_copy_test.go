@@ -94,7 +94,7 @@ func TestRestartWithAStateThatFillsNodes_long(t *testing.T) {
 	}
 }
 
-func TestRestartOfALeaderWithoutMemory(t *testing.T) {
+func TestRestartOfALeaderWithoutMemory_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		for _, nodes := range [][]int{{0}, {0, 1, 2}} {
 			c := newTightCluster(t, name, len(nodes), newKV)
@@ -119,7 +119,7 @@ func (c *tightCluster) awaitCopy() {
 	eventually.True(c.t, "the state is copied", func() bool { return c.status(2).Snapshot >= c.status(0).Snapshot })
 }
 
-func TestCopiesWaitForDiskAndAfterFailures(t *testing.T) {
+func TestCopiesWaitForDiskAndAfterFailures_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := withOneAside(t, "raft", newKV)
 		var copies atomic.Int32

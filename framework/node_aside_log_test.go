@@ -80,7 +80,7 @@ func (c *tightCluster) leftByLogs(i int) uint64 {
 
 func (c *tightCluster) logStandsAside() bool { return c.status(2).Warning == health.WarningLogAside }
 
-func TestStateOutgrowsOneDisk(t *testing.T) {
+func TestStateOutgrowsOneDisk_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := withSmallDisk(t, name)
 		_, err := c.nodes[0].Ensure(t.Context(), service.GroupSpec{Name: "alone", Engine: name, Machine: "builtin:kv", Replicas: 1, Nodes: c.ids(2)})
@@ -106,7 +106,7 @@ func TestStateOutgrowsOneDisk(t *testing.T) {
 	})
 }
 
-func TestLogThatCatchesUpStopsAtTheReserve(t *testing.T) {
+func TestLogThatCatchesUpStopsAtTheReserve_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := withSmallDisk(t, name)
 		c.disks[2].Space(3 * smallDisk) // a log that catches up takes large batches, and large files
@@ -120,7 +120,7 @@ func TestLogThatCatchesUpStopsAtTheReserve(t *testing.T) {
 	})
 }
 
-func TestLogComesBackWhenItsGroupNeedsIt(t *testing.T) {
+func TestLogComesBackWhenItsGroupNeedsIt_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := withSmallDisk(t, name)
 		shrink := c.fillUntil(func(int) bool { time.Sleep(100 * time.Millisecond); return c.logStandsAside() })
@@ -136,7 +136,7 @@ func TestLogComesBackWhenItsGroupNeedsIt(t *testing.T) {
 	})
 }
 
-func TestMovedReplicaIsDeletedInAShortage(t *testing.T) {
+func TestMovedReplicaIsDeletedInAShortage_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := newTightCluster(t, name, 4, newKV)
 		ctx, n := t.Context(), c.nodes[0]
@@ -197,7 +197,7 @@ func (c *tightCluster) dropLog(nodes ...int) {
 	}
 }
 
-func TestSnapshotThatCannotFitIsNotFetched(t *testing.T) {
+func TestSnapshotThatCannotFitIsNotFetched_extended(t *testing.T) {
 	for cause, letLogGoOn := range map[string]func(*tightCluster){
 		"the group needs the replica for a while": func(c *tightCluster) {
 			c.rig.Stop(c.rig.Running()[1])
@@ -220,7 +220,7 @@ func TestSnapshotThatCannotFitIsNotFetched(t *testing.T) {
 	}
 }
 
-func TestOlderSnapshotMakesRoomForANewOne(t *testing.T) {
+func TestOlderSnapshotMakesRoomForANewOne_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := newTightCluster(t, name, 3, newKV)
 		c.lead(0)

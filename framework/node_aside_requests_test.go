@@ -26,7 +26,7 @@ func withOneAside(t *testing.T, engineName string, machine func() fsm.Machine) *
 	return c
 }
 
-func TestOperationsBesideAReplicaThatStandsAside(t *testing.T) {
+func TestOperationsBesideAReplicaThatStandsAside_extended(t *testing.T) {
 	for name, operate := range map[string]func(context.Context, *tightCluster){
 		"upgrade": func(ctx context.Context, c *tightCluster) {
 			rep, err := c.nodes[0].UpgradeWith(ctx, "kv", "kv@2", service.UpgradeOptions{})

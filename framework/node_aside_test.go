@@ -138,7 +138,7 @@ func TestOneCrowdedNodeStopsNobody(t *testing.T) {
 	})
 }
 
-func TestStateOutgrowsOneNode(t *testing.T) {
+func TestStateOutgrowsOneNode_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := newTightCluster(t, name, 3, newKV)
 		c.lead(0)
@@ -171,7 +171,7 @@ func TestStateOutgrowsOneNode(t *testing.T) {
 	})
 }
 
-func TestStateOutgrowsEqualNodes(t *testing.T) {
+func TestStateOutgrowsEqualNodes_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := newTightCluster(t, name, 3, newKV)
 		for _, h := range c.heaps {
@@ -189,7 +189,7 @@ func TestStateOutgrowsEqualNodes(t *testing.T) {
 	})
 }
 
-func TestReplicaComesBackWhenTheLastMachineIsLost(t *testing.T) {
+func TestReplicaComesBackWhenTheLastMachineIsLost_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := newTightCluster(t, name, 3, newKV)
 		c.lead(2)
@@ -239,7 +239,7 @@ func (m endless) Restore(ctx context.Context, _ fsm.SnapshotInfo, r io.Reader) e
 	return ctx.Err()
 }
 
-func TestAttemptToComeBackIsGivenUp(t *testing.T) {
+func TestAttemptToComeBackIsGivenUp_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c *tightCluster
 		var ended atomic.Int32

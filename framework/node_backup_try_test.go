@@ -32,7 +32,7 @@ func (m *spareNotes) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Re
 	return m.jsonNotes.Restore(ctx, info, r)
 }
 
-func TestABackupIsTriedOnASpareMachine(t *testing.T) {
+func TestABackupIsTriedOnASpareMachine_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const plenty, reserve = 1 << 30, 1 << 20
 		var free, restores atomic.Int64

@@ -235,7 +235,7 @@ func TestIdleLoneReplicaLogsNothing(t *testing.T) {
 	})
 }
 
-func TestBuildThatComputesTheSameGoesOn(t *testing.T) {
+func TestBuildThatComputesTheSameGoesOn_extended(t *testing.T) {
 	withBuilds(t, 3, firstBuild, func(_ *testing.T, r *buildsRig) {
 		r.restart(sameBuild, 0, 1, 2)
 		r.expectProblems("build-changed/note", "build-changed/note", "build-changed/note") // the machine has no digest
@@ -249,7 +249,7 @@ func TestBuildThatComputesTheSameGoesOn(t *testing.T) {
 	})
 }
 
-func TestOnlySomeReplicasHaveAnotherBuild(t *testing.T) {
+func TestOnlySomeReplicasHaveAnotherBuild_extended(t *testing.T) {
 	withBuilds(t, 3, firstBuild, func(t *testing.T, r *buildsRig) {
 		r.restart(shoutingBuild, 1, 2)
 		r.write("c") // the two must neither be quarantined, nor outvote the third
@@ -269,7 +269,7 @@ func TestOnlySomeReplicasHaveAnotherBuild(t *testing.T) {
 	})
 }
 
-func TestAcceptGivesAllReplicasOneState(t *testing.T) {
+func TestAcceptGivesAllReplicasOneState_extended(t *testing.T) {
 	withBuilds(t, 3, firstBuild, func(t *testing.T, r *buildsRig) {
 		r.snapshot(1) // so the replicas rewrite different parts of the past
 		r.write("c")
@@ -297,7 +297,7 @@ func TestAcceptGivesAllReplicasOneState(t *testing.T) {
 	})
 }
 
-func TestReplayThatDiffersWithoutANewProgramServes(t *testing.T) {
+func TestReplayThatDiffersWithoutANewProgramServes_extended(t *testing.T) {
 	for problem, builds := range map[string][2]notesBuild{
 		"replay-differs/critical": {firstBuild, {sha256: firstBuild.sha256, interpreter: "CPython 3.12", shouts: true}},
 		"replay-differs/warning":  {{}, {shouts: true}},
@@ -321,7 +321,7 @@ func TestReplayThatDiffersWithoutANewProgramServes(t *testing.T) {
 	}
 }
 
-func TestBuildThatCannotBeComparedIsNoted(t *testing.T) {
+func TestBuildThatCannotBeComparedIsNoted_extended(t *testing.T) {
 	withBuilds(t, 3, firstBuild, func(_ *testing.T, r *buildsRig) {
 		r.snapshot(1)
 		for range 2 {
@@ -351,7 +351,9 @@ func (r *buildsRig) expectOwnState(i int, want string) {
 	}
 }
 
-func TestLeaderTakesNoStateOfAnotherBuild(t *testing.T) { leaderKeepsItsState(t, func(*buildsRig) {}) }
+func TestLeaderTakesNoStateOfAnotherBuild_extended(t *testing.T) {
+	leaderKeepsItsState(t, func(*buildsRig) {})
+}
 
 func TestLeaderTakesNoStateOfAnotherBuildWithoutANote_long(t *testing.T) {
 	for name, then := range map[string]func(*buildsRig){

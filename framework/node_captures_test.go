@@ -175,7 +175,7 @@ func (r *heavyRig) expectRightAfterRestart() {
 	})
 }
 
-func TestLeaderStoresAFollowersSnapshot(t *testing.T) {
+func TestLeaderStoresAFollowersSnapshot_extended(t *testing.T) {
 	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
 		r.writeUntil("the leader has a snapshot", r.leaderHasSnapshot)
 		first := r.status(r.leader).Snapshot
@@ -185,7 +185,7 @@ func TestLeaderStoresAFollowersSnapshot(t *testing.T) {
 	})
 }
 
-func TestCapturingFollowerIsNoProblemAndSendsReadersOn(t *testing.T) {
+func TestCapturingFollowerIsNoProblemAndSendsReadersOn_extended(t *testing.T) {
 	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
 		follower := r.followers[0]
 		seen := Token{History: r.status(follower).History}
@@ -216,7 +216,7 @@ func TestCapturingFollowerIsNoProblemAndSendsReadersOn(t *testing.T) {
 	})
 }
 
-func TestBackupAndTrialCostNoPause(t *testing.T) {
+func TestBackupAndTrialCostNoPause_extended(t *testing.T) {
 	withLongCaptures(t, service.Limits{CompareSeconds: 3600}, func(t *testing.T, r *heavyRig) {
 		var backup bytes.Buffer
 		r.write()
@@ -268,7 +268,7 @@ func TestLeaderTakesNoSnapshotOfAFollowerThatDiffers(t *testing.T) {
 	})
 }
 
-func TestLeaderCapturesIfNoFollowerHelps(t *testing.T) {
+func TestLeaderCapturesIfNoFollowerHelps_extended(t *testing.T) {
 	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
 		r.writeUntil("the leader has a snapshot", r.leaderHasSnapshot)
 		for _, f := range r.followers {
@@ -332,7 +332,7 @@ func TestOneRequestKillsOneMachineAtMost(t *testing.T) {
 	})
 }
 
-func TestLeaderBorrowsAgainAfterAChangeOfMembers(t *testing.T) {
+func TestLeaderBorrowsAgainAfterAChangeOfMembers_extended(t *testing.T) {
 	withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
 		r.writeUntil("most of the interval", func() bool { return len(r.written) > 50 })
 		_, err := r.followers[0].TakeSnapshot(r.ctx(time.Minute), "notes")
@@ -378,7 +378,7 @@ func TestDefaultSnapshotsComeLessOftenAsTheStateGrows_long(t *testing.T) {
 	})
 }
 
-func TestLeaderThatStopsPassesOverACapturingFollower(t *testing.T) {
+func TestLeaderThatStopsPassesOverACapturingFollower_extended(t *testing.T) {
 	for captures := range 2 {
 		withLongCaptures(t, service.Limits{}, func(t *testing.T, r *heavyRig) {
 			_, err := r.leader.TakeSnapshot(r.ctx(time.Minute), "notes") // now it knows that captures are long

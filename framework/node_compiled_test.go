@@ -114,7 +114,7 @@ func (m *mixed) awaitProblem(through *rigNode, want string) {
 	})
 }
 
-func TestOperatorsPlaceReplicasOnlyWhereTheyCanRun(t *testing.T) {
+func TestOperatorsPlaceReplicasOnlyWhereTheyCanRun_extended(t *testing.T) {
 	onMixedPrograms(t, func(t *testing.T, m *mixed) {
 		nodes := m.formAll(5, "n2", "n4")
 		first, ctx, n2Lacks := nodes[0], m.ctx(10*time.Minute), "node n2 has no "+m.lacking
@@ -154,7 +154,7 @@ func TestOperatorsPlaceReplicasOnlyWhereTheyCanRun(t *testing.T) {
 	})
 }
 
-func TestALostReplicaWaitsForANodeThatCanRunIt(t *testing.T) {
+func TestALostReplicaWaitsForANodeThatCanRunIt_extended(t *testing.T) {
 	onMixedPrograms(t, func(t *testing.T, m *mixed) {
 		m.more = func(c *NodeConfig) { c.ReplaceAfter = time.Second }
 		nodes := m.formAll(4, "n4")
@@ -168,7 +168,7 @@ func TestALostReplicaWaitsForANodeThatCanRunIt(t *testing.T) {
 	})
 }
 
-func TestAStandbyGetsOnlyLearnersThatItCanRun(t *testing.T) {
+func TestAStandbyGetsOnlyLearnersThatItCanRun_extended(t *testing.T) {
 	onMixedPrograms(t, func(t *testing.T, m *mixed) {
 		m.more = func(c *NodeConfig) { c.Zone = string("abcxyz"[c.Name[1]-'1']) }
 		first := m.formAll(3, "n5")[0]
@@ -184,7 +184,7 @@ func TestAStandbyGetsOnlyLearnersThatItCanRun(t *testing.T) {
 	})
 }
 
-func TestAConfiguredGroupWaitsForNodesThatCanRunIt(t *testing.T) {
+func TestAConfiguredGroupWaitsForNodesThatCanRunIt_extended(t *testing.T) {
 	onMixedPrograms(t, func(t *testing.T, m *mixed) {
 		first := m.formAll(3, "n2")[0]
 		_, err := first.Ensure(m.ctx(longEnough+10*time.Millisecond), m.spec)
@@ -224,7 +224,7 @@ func TestARestoreCreatesGroupsOnlyWhereTheyCanRun(t *testing.T) {
 	})
 }
 
-func TestANodeWithoutItsEngineKeepsItsData(t *testing.T) {
+func TestANodeWithoutItsEngineKeepsItsData_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := mixed{spec: GroupSpec{Name: "notes", Engine: "rare", Machine: "builtin:notes", Nodes: []NodeID{"n1", "n2", "n3"}}}.on(t)
 		first := m.formAll(5, "n4")[0]

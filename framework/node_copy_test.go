@@ -82,7 +82,7 @@ func (r *rollRig) replaceInPlace(n *rigNode, group string) {
 	}
 }
 
-func TestAnImageMakesNoQuorum(t *testing.T) {
+func TestAnImageMakesNoQuorum_extended(t *testing.T) {
 	withRollRig(t, func(t *testing.T, r *rollRig) {
 		other := r.image(2)
 		r.stop("n2")
@@ -107,7 +107,7 @@ func TestAnImageMakesNoQuorum(t *testing.T) {
 	})
 }
 
-func TestReplicasOfAnImageAreReplaced(t *testing.T) {
+func TestReplicasOfAnImageAreReplaced_extended(t *testing.T) {
 	withRollRig(t, func(t *testing.T, r *rollRig) {
 		other := r.image(2)
 		r.create(r.nodes[0], "later", 3) // the image would found it a second time
@@ -150,7 +150,7 @@ func TestAnImageIsRecovered(t *testing.T) {
 	})
 }
 
-func TestAllNodesReturnToTheirImages(t *testing.T) {
+func TestAllNodesReturnToTheirImages_extended(t *testing.T) {
 	withRollRig(t, func(t *testing.T, r *rollRig) {
 		images := []string{r.image(0), r.image(1), r.image(2)}
 		if _, err := AcceptDataDir(nil, r.nodes[0].dir); !errors.Is(err, ErrConflict) {

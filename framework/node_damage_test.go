@@ -140,7 +140,7 @@ func TestLostNodeFileSaysWhatToDo(t *testing.T) {
 
 // A replica that has lost its data must not vote as if it had never voted. One command
 // replaces it on the same node, and the node's other groups are not affected.
-func TestReplicaWithLostDataIsReplacedInPlace(t *testing.T) {
+func TestReplicaWithLostDataIsReplacedInPlace_extended(t *testing.T) {
 	for engine, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		for _, lost := range []string{"replica/engine", ".", "group.json*"} {
 			t.Run(engine+" "+lost, func(t *testing.T) {

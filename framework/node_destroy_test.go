@@ -22,7 +22,7 @@ func (w noHandOverFails) Write(line []byte) (int, error) {
 }
 
 // The node would start no other replica while it waits.
-func TestTheLeaderOfADestroyedGroupWaitsForNoSuccessor(t *testing.T) {
+func TestTheLeaderOfADestroyedGroupWaitsForNoSuccessor_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		r := newRig(t, driver)
 		r.log = slog.New(slog.NewTextHandler(noHandOverFails{t}, nil))

@@ -175,7 +175,7 @@ func TestLostReplicaWhoseSuccessorHasLeft(t *testing.T) {
 	})
 }
 
-func TestMoveEndsWhenItsGroupIsDestroyed(t *testing.T) {
+func TestMoveEndsWhenItsGroupIsDestroyed_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := r.form(3)
@@ -258,7 +258,7 @@ func TestAddLearnerOnADeadNodeIsUndone(t *testing.T) {
 
 // A replica is removed while its node is away, and then the group is destroyed. Its tombstone lasts
 // only while a node that had a replica at the end is away too.
-func TestRemovedReplicaOfADestroyedGroupStaysStopped(t *testing.T) {
+func TestRemovedReplicaOfADestroyedGroupStaysStopped_extended(t *testing.T) {
 	for _, tombstone := range []bool{true, false} {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, newSharedWorld().driver())
@@ -283,7 +283,7 @@ func TestRemovedReplicaOfADestroyedGroupStaysStopped(t *testing.T) {
 	}
 }
 
-func TestReplaceAmongAsManyVotersAsVSRHasRoomFor(t *testing.T) {
+func TestReplaceAmongAsManyVotersAsVSRHasRoomFor_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, vsrengine.Driver())
 		nodes := r.form(8)

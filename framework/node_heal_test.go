@@ -45,7 +45,7 @@ func TestGoneNodeIsReplaced(t *testing.T) {
 }
 
 // A founder that is lost at once has a vote in the system group, and no record in the catalogue.
-func TestFounderThatNeverRegistered(t *testing.T) {
+func TestFounderThatNeverRegistered_extended(t *testing.T) {
 	for name, replaceAfter := range map[string]time.Duration{"replaced": time.Second, "removed": 0} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -76,7 +76,7 @@ func TestFounderThatNeverRegistered(t *testing.T) {
 }
 
 // The node that is to take a replica fails too, after the choice has fallen on it.
-func TestMoveEndsWhenItsNewNodeIsGone(t *testing.T) {
+func TestMoveEndsWhenItsNewNodeIsGone_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, vsrengine.Driver())
 		nodes := r.form(4)

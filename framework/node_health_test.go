@@ -86,7 +86,7 @@ func TestInterruptedMoveIsFinishedByTheCluster(t *testing.T) {
 	})
 }
 
-func TestRemovingTheNewReplicaCallsAMoveOff(t *testing.T) {
+func TestRemovingTheNewReplicaCallsAMoveOff_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		nodes := wellCluster(r, 4)
@@ -116,7 +116,7 @@ func TestDrainedNodeStaysOut(t *testing.T) {
 }
 
 // The group is idle, so only the nodes' own writes can show what is wrong with a disk.
-func TestDiskOfAnIdleGroup(t *testing.T) {
+func TestDiskOfAnIdleGroup_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		disk := engine.NewDiskFaults()
@@ -149,7 +149,7 @@ func TestDiskOfAnIdleGroup(t *testing.T) {
 	})
 }
 
-func TestStoppedGroupFailsOnlyTheOldProbe(t *testing.T) {
+func TestStoppedGroupFailsOnlyTheOldProbe_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, vsrengine.Driver())
 		nodes := wellCluster(r, 3)
@@ -188,7 +188,7 @@ func TestNewGroupIsNoProblem(t *testing.T) {
 }
 
 // On vsr the last replica warns of its own, in one way as the leader and in another as a follower.
-func TestTwoStoppedNodesAreOneProblem(t *testing.T) {
+func TestTwoStoppedNodesAreOneProblem_extended(t *testing.T) {
 	for last := range 3 {
 		synctest.Test(t, func(t *testing.T) {
 			r := newRig(t, vsrengine.Driver())

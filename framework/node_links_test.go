@@ -101,7 +101,7 @@ func (r *linkRig) placeOnFirst() {
 	r.must(r.nodes[0].PlaceLeader(r.ctx(10*time.Second), "notes", service.LeaderPlace{Node: "n1"}))
 }
 
-func TestNodeWithNarrowLinksGivesUpAllLeaderships(t *testing.T) {
+func TestNodeWithNarrowLinksGivesUpAllLeaderships_extended(t *testing.T) {
 	withLinks(t, nil, func(r *linkRig) {
 		r.create(r.nodes[0], "idle", 3)
 		r.transfer("idle", 0)
@@ -131,7 +131,7 @@ func TestNodeGivesWayThroughABacklog(t *testing.T) {
 	})
 }
 
-func TestSuccessorThatIsNoBetterOnlyReports(t *testing.T) {
+func TestSuccessorThatIsNoBetterOnlyReports_extended(t *testing.T) {
 	withLinks(t, nil, func(r *linkRig) {
 		repair, next := r.narrow(0, 30_000), 0
 		r.write(1)
@@ -149,7 +149,7 @@ func TestSuccessorThatIsNoBetterOnlyReports(t *testing.T) {
 	})
 }
 
-func TestSlowCommitsAloneChangeNoLeader(t *testing.T) {
+func TestSlowCommitsAloneChangeNoLeader_extended(t *testing.T) {
 	for name, f := range map[string]memnet.Fault{
 		"the leader is far away": {From: []string{"n1"}, Quality: memnet.Quality{Delay: 110 * time.Millisecond}},
 		"and loses packets":      {From: []string{"n1"}, Quality: memnet.Quality{Delay: 55 * time.Millisecond, Loss: 0.01}},
@@ -175,7 +175,7 @@ func (r *linkRig) cutFirst() {
 	heal()
 }
 
-func TestNodeThatKeepsFailingIsOnProbation(t *testing.T) {
+func TestNodeThatKeepsFailingIsOnProbation_extended(t *testing.T) {
 	withLinks(t, nil, func(r *linkRig) {
 		r.placeOnFirst()
 		r.cutFirst()
@@ -212,7 +212,7 @@ func TestNodeWhoseLongPacketsVanishIsOnProbation(t *testing.T) {
 	})
 }
 
-func TestBalanceSparesANodeOnProbation(t *testing.T) {
+func TestBalanceSparesANodeOnProbation_extended(t *testing.T) {
 	withLinks(t, func(c *NodeConfig) { c.BalanceLeaders = c.Name == "n2" }, func(r *linkRig) {
 		r.transfer("system", 2)
 		r.transfer("notes", 2)
@@ -235,7 +235,7 @@ func TestBalanceSparesANodeOnProbation(t *testing.T) {
 }
 
 // Heartbeats and later entries are short, so the follower hears of a commit that it cannot execute.
-func TestFollowerThatLacksOneEntryIsBehind(t *testing.T) {
+func TestFollowerThatLacksOneEntryIsBehind_extended(t *testing.T) {
 	withLinks(t, nil, func(r *linkRig) {
 		undo := r.cluster.Inject(memnet.Fault{From: []string{"n1", "n2"}, To: []string{"n3"}, OneWay: true, Quality: memnet.Quality{MTU: 1400}})
 		for _, bytes := range []int{4000, 1} {
@@ -257,7 +257,7 @@ func TestFollowerThatLacksOneEntryIsBehind(t *testing.T) {
 	})
 }
 
-func TestStatusNamesConnectionsThatKeepDying(t *testing.T) {
+func TestStatusNamesConnectionsThatKeepDying_extended(t *testing.T) {
 	withLinks(t, nil, func(r *linkRig) {
 		r.write(0)
 		forget := func() {

@@ -66,7 +66,7 @@ func (r *rig) groupFiles(n *rigNode) map[string]string {
 	return files
 }
 
-func TestWhatOnlyTheOldSiteHadCanBeExported(t *testing.T) {
+func TestWhatOnlyTheOldSiteHadCanBeExported_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)

@@ -159,7 +159,7 @@ func (m *hookedNotes) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 // loadsAfterTrial is true once the group has agreed on a restore, because the numbers then jump.
 func (c hookedCall) loadsAfterTrial() bool { return c.method == "restore" && c.number > 1<<40 }
 
-func TestRestoreThatLoadsForLongSucceeds(t *testing.T) {
+func TestRestoreThatLoadsForLongSucceeds_extended(t *testing.T) {
 	for name, c := range map[string]struct {
 		leaderLoads time.Duration
 		handsOver   bool
@@ -189,7 +189,7 @@ func TestRestoreThatLoadsForLongSucceeds(t *testing.T) {
 }
 
 // The leader hands over because of the command before the restore.
-func TestRestoreOutlivesAHandOver(t *testing.T) {
+func TestRestoreOutlivesAHandOver_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		backup, term, entered := g.backUp(), g.status(g.leader).Term, make(chan struct{})
 		g.on(func(ctx context.Context, c hookedCall) error {
@@ -208,7 +208,7 @@ func TestRestoreOutlivesAHandOver(t *testing.T) {
 	})
 }
 
-func TestLeadershipStaysAmongEquallySlowMachines(t *testing.T) {
+func TestLeadershipStaysAmongEquallySlowMachines_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		term := g.status(g.leader).Term
 		g.on(func(ctx context.Context, c hookedCall) error {
@@ -229,7 +229,7 @@ func TestLeadershipStaysAmongEquallySlowMachines(t *testing.T) {
 	})
 }
 
-func TestRestoreDuringAnUpgrade(t *testing.T) {
+func TestRestoreDuringAnUpgrade_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		backup := g.backUp()
 		g.on(func(ctx context.Context, c hookedCall) error {
@@ -277,7 +277,7 @@ func TestRestoreDuringTheTrialOfAnUpgrade(t *testing.T) {
 }
 
 // The group has gone from version 1 to 2, and its only replica replays that. So for a while it shows version 1.
-func TestUpgradeDoesNotBelieveAReplay(t *testing.T) {
+func TestUpgradeDoesNotBelieveAReplay_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		n := g.leader
 		_, err := n.CreateGroup(g.ctx(time.Minute), GroupSpec{Name: "alone", Machine: "builtin:notes", Nodes: []NodeID{n.id}, Replicas: 1})
@@ -353,7 +353,7 @@ func TestRestoreThatCannotBeLoadedIsCalledOff(t *testing.T) {
 	})
 }
 
-func TestRestoreThatCannotBeLoadedIsTriedAgain(t *testing.T) {
+func TestRestoreThatCannotBeLoadedIsTriedAgain_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		backup := g.backUp()
 		g.on(failLoads)

@@ -164,7 +164,7 @@ func cutPower(disk *memfs.FS, stage *atomic.Int32, cutsEach int, run func()) (cu
 }
 
 // After a power cut, a node has all that it has acknowledged, and can finish all that it has begun.
-func TestNodeSurvivesAPowerCutAtAnyPoint(t *testing.T) {
+func TestNodeSurvivesAPowerCutAtAnyPoint_extended(t *testing.T) {
 	const (
 		formed = iota + 1
 		created
@@ -236,7 +236,7 @@ func filesIn(t *testing.T, disk *memfs.FS, dir string) map[string]string {
 
 // After a power cut during a recovery, the replica is as it was, or it is recovered and the original
 // is beside it. The operator may then repeat the recovery, or start the node.
-func TestRecoverSurvivesAPowerCutAtAnyPoint(t *testing.T) {
+func TestRecoverSurvivesAPowerCutAtAnyPoint_extended(t *testing.T) {
 	for name := range realEngines {
 		t.Run(name, func(t *testing.T) {
 			dir, disk := withoutRealFiles(t), memfs.New()

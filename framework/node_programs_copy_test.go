@@ -36,7 +36,7 @@ next:
 	return len(seen)
 }
 
-func TestGroupFromAnotherOutlivesIt(t *testing.T) {
+func TestGroupFromAnotherOutlivesIt_extended(t *testing.T) {
 	onDeployRigs(t, 4, func(t *testing.T, r *deployRig) {
 		sent, err := r.put(ann, "notes", "first")
 		r.must(err)
@@ -74,7 +74,7 @@ func TestGroupFromAnotherOutlivesIt(t *testing.T) {
 	})
 }
 
-func TestGroupFromAnotherMayBeRepeated(t *testing.T) {
+func TestGroupFromAnotherMayBeRepeated_extended(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
 		first := r.deploy("first")
 		spec := GroupSpec{Name: "tenant", Replicas: 1}

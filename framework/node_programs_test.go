@@ -129,7 +129,7 @@ func programFiles(n *rigNode) []string {
 	return files
 }
 
-func TestEachNodeChecksTheKey(t *testing.T) {
+func TestEachNodeChecksTheKey_extended(t *testing.T) {
 	onDeployRigs(t, 4, func(t *testing.T, r *deployRig) {
 		r.keys.Store("n2", bob)
 		first := r.deploy("first")
@@ -267,7 +267,7 @@ func TestFullDiskOfOneMemberStopsNoDeploy(t *testing.T) {
 	})
 }
 
-func TestCatalogueLearnsOfEachProgramThatRuns(t *testing.T) {
+func TestCatalogueLearnsOfEachProgramThatRuns_extended(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
 		first, err := r.put(ann, "notes", "first")
 		r.must(err)
@@ -359,7 +359,7 @@ func TestProgramsAreFetched(t *testing.T) {
 	})
 }
 
-func TestOldProgramsGo(t *testing.T) {
+func TestOldProgramsGo_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := &deployRig{rig: newRig(t, raftengine.Driver())}
 		r.tune = func(c *NodeConfig) { c.Deploy, c.Tick = r.config(c.Name), 250*time.Millisecond }

@@ -106,7 +106,7 @@ func (r *rig) rebalanceAll(through *rigNode) (moves []service.PlannedMove) {
 	}
 }
 
-func TestAGrowingClusterComesToOutliveAnyZone(t *testing.T) {
+func TestAGrowingClusterComesToOutliveAnyZone_extended(t *testing.T) {
 	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -151,7 +151,7 @@ func TestSystemReplicasLimitsTheGrowth(t *testing.T) {
 	})
 }
 
-func TestAnUpgradedClusterMovesNothingUnasked(t *testing.T) {
+func TestAnUpgradedClusterMovesNothingUnasked_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		r.cluster.ReportLevel(level.Rebalancing - 1)
@@ -184,7 +184,7 @@ func TestAnUpgradedClusterMovesNothingUnasked(t *testing.T) {
 	})
 }
 
-func TestTheClusterKeepsAnOperatorsChoice(t *testing.T) {
+func TestTheClusterKeepsAnOperatorsChoice_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		r.inZones("abcad", nil)
@@ -212,7 +212,7 @@ func TestTheClusterKeepsAnOperatorsChoice(t *testing.T) {
 	})
 }
 
-func TestAZoneThatReturnsWaitsForReplaceAfter(t *testing.T) {
+func TestAZoneThatReturnsWaitsForReplaceAfter_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		r.inZones("abca", func(c *NodeConfig) { c.ReplaceAfter = 3 * longEnough / 2 })
@@ -232,7 +232,7 @@ func TestAZoneThatReturnsWaitsForReplaceAfter(t *testing.T) {
 	})
 }
 
-func TestAMoveThatFailsIsTriedEverMoreSeldom(t *testing.T) {
+func TestAMoveThatFailsIsTriedEverMoreSeldom_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		var mended atomic.Bool
@@ -267,7 +267,7 @@ func TestAMoveThatFailsIsTriedEverMoreSeldom(t *testing.T) {
 	})
 }
 
-func TestRebalanceGivesANewNodeWork(t *testing.T) {
+func TestRebalanceGivesANewNodeWork_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		first := r.form(3)[0]
@@ -292,7 +292,7 @@ func TestRebalanceGivesANewNodeWork(t *testing.T) {
 	})
 }
 
-func TestNoMoveMakesANodeShortOfRoom(t *testing.T) {
+func TestNoMoveMakesANodeShortOfRoom_extended(t *testing.T) {
 	const state = 2 << 20
 	for _, resource := range []service.Resource{service.Memory, service.Disk} {
 		t.Run(string(resource), func(t *testing.T) {
@@ -338,7 +338,7 @@ func TestNoMoveMakesANodeShortOfRoom(t *testing.T) {
 	}
 }
 
-func TestARepeatedRebalanceTriesAnotherNode(t *testing.T) {
+func TestARepeatedRebalanceTriesAnotherNode_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		r.inZones("aabcc", func(c *NodeConfig) {

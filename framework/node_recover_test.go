@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-func TestATakeOverRecoversAGroupWithoutCommands(t *testing.T) {
+func TestATakeOverRecoversAGroupWithoutCommands_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		s.create(s.east[0], "unused", 3)

@@ -19,9 +19,9 @@ import (
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
-// TestRestoreOfTheSystemGroup restores an old backup of the catalogue, first into its own
+// TestRestoreOfTheSystemGroup_extended restores an old backup of the catalogue, first into its own
 // cluster and then into a new one.
-func TestRestoreOfTheSystemGroup(t *testing.T) {
+func TestRestoreOfTheSystemGroup_extended(t *testing.T) {
 	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

@@ -70,7 +70,7 @@ func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 	})
 }
 
-func TestRevertTakesAnotherMembersFile(t *testing.T) {
+func TestRevertTakesAnotherMembersFile_extended(t *testing.T) {
 	for _, spoil := range []func(string) error{os.Remove, func(file string) error { return os.Truncate(file, 2200) }} {
 		withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 			g.must(spoil(g.upgraded()))
@@ -81,7 +81,7 @@ func TestRevertTakesAnotherMembersFile(t *testing.T) {
 	}
 }
 
-func TestRevertPassesOverALeaderWhoseStateDiffers(t *testing.T) {
+func TestRevertPassesOverALeaderWhoseStateDiffers_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		ctx := g.ctx(time.Hour)
 		for _, n := range g.followers { // so no majority quarantines the leader

@@ -89,7 +89,7 @@ func (r *rollRig) expectRetired() {
 	}
 }
 
-func TestFormerMajorityStartsAgain(t *testing.T) {
+func TestFormerMajorityStartsAgain_extended(t *testing.T) {
 	for name, groups := range map[string][]string{"with the catalogue": {"notes", SystemGroup}, "without": {"notes"}} {
 		t.Run(name, func(t *testing.T) {
 			withRollRig(t, func(t *testing.T, r *rollRig) {
@@ -194,7 +194,7 @@ func TestClockOfLeaderIsSet(t *testing.T) {
 	})
 }
 
-func TestNodeStartsAloneWithWrongClock(t *testing.T) {
+func TestNodeStartsAloneWithWrongClock_extended(t *testing.T) {
 	withRollRig(t, func(t *testing.T, r *rollRig) {
 		r.stop("n2")
 		r.propose(r.nodes[0], "notes", "so that raft cannot elect n2")

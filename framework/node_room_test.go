@@ -105,7 +105,7 @@ func onEngines(t *testing.T, test func(t *testing.T, engine string)) {
 	}
 }
 
-func TestMajorityShortOfMemory(t *testing.T) {
+func TestMajorityShortOfMemory_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, name string) {
 		c := newTightCluster(t, name, 3, newKV)
 		for i, n := range c.nodes { // with the leader, and without

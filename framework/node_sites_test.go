@@ -133,7 +133,7 @@ func (r *rig) expectError(err, want error, text string) {
 	}
 }
 
-func TestAStandbyHasLearnersAndNoVotes(t *testing.T) {
+func TestAStandbyHasLearnersAndNoVotes_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, func(c *NodeConfig) { c.ReplaceAfter = 2 * time.Second })
 		first, ctx := s.east[0], s.ctx(time.Hour)
@@ -179,7 +179,7 @@ func TestAStandbyHasLearnersAndNoVotes(t *testing.T) {
 	})
 }
 
-func TestAPlannedSwitchOfSitesLosesNothing(t *testing.T) {
+func TestAPlannedSwitchOfSitesLosesNothing_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		first, ctx := s.east[0], s.ctx(time.Hour)
@@ -219,7 +219,7 @@ func TestAPlannedSwitchOfSitesLosesNothing(t *testing.T) {
 	})
 }
 
-func TestSitesSwitchWhileNodesRunDifferentReleases(t *testing.T) {
+func TestSitesSwitchWhileNodesRunDifferentReleases_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, vsrengine.Driver(), func(c *NodeConfig) { c.Version = "build-of-" + c.Name })
 		s.must(s.east[0].SetStandby(s.ctx(time.Minute), eastZones, false))
@@ -227,7 +227,7 @@ func TestSitesSwitchWhileNodesRunDifferentReleases(t *testing.T) {
 	})
 }
 
-func TestAStandbyTakesOverAndTheOldSiteReturns(t *testing.T) {
+func TestAStandbyTakesOverAndTheOldSiteReturns_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)
@@ -308,7 +308,7 @@ func (s *twoSites) addresses(from *rigNode) (names []string) {
 	return names
 }
 
-func TestClientsAreNotSentToASiteThatIsOut(t *testing.T) {
+func TestClientsAreNotSentToASiteThatIsOut_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, vsrengine.Driver(), nil)
 		through, ctx := s.west[0], s.ctx(time.Hour)
@@ -334,7 +334,7 @@ func TestClientsAreNotSentToASiteThatIsOut(t *testing.T) {
 	})
 }
 
-func TestASiteThatHasDrainedTheOtherDoesNotBecomeItsStandby(t *testing.T) {
+func TestASiteThatHasDrainedTheOtherDoesNotBecomeItsStandby_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, vsrengine.Driver(), nil)
 		through, ctx := s.west[0], s.ctx(time.Hour)
@@ -349,7 +349,7 @@ func TestASiteThatHasDrainedTheOtherDoesNotBecomeItsStandby(t *testing.T) {
 	})
 }
 
-func TestASiteThatHasDrainedTheOtherReportsItsTakeOver(t *testing.T) {
+func TestASiteThatHasDrainedTheOtherReportsItsTakeOver_extended(t *testing.T) {
 	for name, isMutual := range map[string]bool{"one side drains": false, "both do": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -388,7 +388,7 @@ func TestASiteThatHasDrainedTheOtherReportsItsTakeOver(t *testing.T) {
 }
 
 // Whoever takes the commands after the reported one for lost, and repeats them, must not execute one twice.
-func TestATakeOverNamesTheLastCommandThatItKeeps(t *testing.T) {
+func TestATakeOverNamesTheLastCommandThatItKeeps_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		last := s.propose(s.east[0], "notes", "two").Token.Number
@@ -415,7 +415,7 @@ func TestATakeOverNamesTheLastCommandThatItKeeps(t *testing.T) {
 	})
 }
 
-func TestATakeOverNeedsAMajorityThatHearsNoVoter(t *testing.T) {
+func TestATakeOverNeedsAMajorityThatHearsNoVoter_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, raftengine.Driver(), nil)
 		ctx := s.ctx(time.Hour)
@@ -443,8 +443,8 @@ func TestATakeOverNeedsAMajorityThatHearsNoVoter(t *testing.T) {
 	})
 }
 
-// TestTwoOperatorsSeeDifferentNodes has n4 and n6 choose different survivors, because they do not reach each other.
-func TestTwoOperatorsSeeDifferentNodes(t *testing.T) {
+// TestTwoOperatorsSeeDifferentNodes_extended has n4 and n6 choose different survivors, because they do not reach each other.
+func TestTwoOperatorsSeeDifferentNodes_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		s.cut()
@@ -464,7 +464,7 @@ func TestTwoOperatorsSeeDifferentNodes(t *testing.T) {
 	})
 }
 
-func TestAnInterruptedTakeOverIsFinishedByAnyNode(t *testing.T) {
+func TestAnInterruptedTakeOverIsFinishedByAnyNode_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, raftengine.Driver(), nil)
 		s.cut()
@@ -486,7 +486,7 @@ func TestAnInterruptedTakeOverIsFinishedByAnyNode(t *testing.T) {
 	})
 }
 
-func TestATakeOverLeavesGroupsThatItCannotRecover(t *testing.T) {
+func TestATakeOverLeavesGroupsThatItCannotRecover_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, vsrengine.Driver(), nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)
@@ -520,7 +520,7 @@ func TestATakeOverLeavesGroupsThatItCannotRecover(t *testing.T) {
 	})
 }
 
-func TestANodeThatIsOutAcknowledgesNothing(t *testing.T) {
+func TestANodeThatIsOutAcknowledgesNothing_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newTwoSites(t, vsrengine.Driver(), nil)
 		old, ctx := s.east[0], s.ctx(time.Hour)
@@ -542,8 +542,8 @@ func TestANodeThatIsOutAcknowledgesNothing(t *testing.T) {
 	})
 }
 
-// TestTheOldSideIsLostInAPlannedSwitch has the catalogue call the side that survives the active one.
-func TestTheOldSideIsLostInAPlannedSwitch(t *testing.T) {
+// TestTheOldSideIsLostInAPlannedSwitch_extended has the catalogue call the side that survives the active one.
+func TestTheOldSideIsLostInAPlannedSwitch_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		s.takeBack(s.west[0], eastZones)
@@ -557,7 +557,7 @@ func TestTheOldSideIsLostInAPlannedSwitch(t *testing.T) {
 	})
 }
 
-func TestALeaderLeavesTheThirdSiteDespiteProbation(t *testing.T) {
+func TestALeaderLeavesTheThirdSiteDespiteProbation_extended(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		r := newRig(t, driver)
 		r.inZones("ewt", nil)

@@ -37,9 +37,9 @@ func (l *stuckLines) count(parts ...string) (n int) {
 	return n
 }
 
-// TestStuckFollowerIsReported: a follower answers, but its disk takes nothing. The other follower
+// TestStuckFollowerIsReported_extended: a follower answers, but its disk takes nothing. The other follower
 // raises no alarm.
-func TestStuckFollowerIsReported(t *testing.T) {
+func TestStuckFollowerIsReported_extended(t *testing.T) {
 	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()

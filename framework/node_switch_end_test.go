@@ -60,7 +60,7 @@ func (r *switchRig) restartMembers() {
 	}
 }
 
-func TestDecidedSwitchEndsAfterARestartOfAll(t *testing.T) {
+func TestDecidedSwitchEndsAfterARestartOfAll_extended(t *testing.T) {
 	for durability, want := range map[string]string{"disk": "vsr", "memory": "raft"} {
 		t.Run(durability, func(t *testing.T) {
 			switching(t, plainKV, func(t *testing.T, r *switchRig) {
@@ -80,7 +80,7 @@ func TestDecidedSwitchEndsAfterARestartOfAll(t *testing.T) {
 	}
 }
 
-func TestSurvivorThatMissedSwitchesIsStartedFirst(t *testing.T) {
+func TestSurvivorThatMissedSwitchesIsStartedFirst_extended(t *testing.T) {
 	switching(t, plainKV, func(t *testing.T, r *switchRig) {
 		goOn := r.decideOnly(service.SwitchRequest{Engine: "vsr"})
 		r.Stop(r.nodes["n1"])

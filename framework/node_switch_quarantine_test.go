@@ -77,7 +77,7 @@ func (r *switchRig) beginWithout(slow string) (release func()) {
 }
 
 // A quarantined replica takes no snapshot, so the leader does not grant it the half minute that a slow one gets.
-func TestSwitchFinishesWithoutAQuarantinedReplica(t *testing.T) {
+func TestSwitchFinishesWithoutAQuarantinedReplica_extended(t *testing.T) {
 	for what, bad := range map[string]string{"leader": "n1", "follower": "n2"} {
 		t.Run(what, func(t *testing.T) {
 			switching(t, fickleKV, func(t *testing.T, r *switchRig) {

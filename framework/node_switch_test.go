@@ -186,7 +186,7 @@ func (r *switchRig) settle() (s service.GroupStatus) {
 	return s
 }
 
-func TestGroupSwitchesWhileClientsWrite(t *testing.T) {
+func TestGroupSwitchesWhileClientsWrite_extended(t *testing.T) {
 	switching(t, plainKV, func(t *testing.T, r *switchRig) {
 		before := r.settle()
 		for i, q := range []service.SwitchRequest{
@@ -226,7 +226,7 @@ func TestReplicaJoinsAfterASwitch(t *testing.T) {
 	})
 }
 
-func TestReplicaMissesTheSeal(t *testing.T) {
+func TestReplicaMissesTheSeal_extended(t *testing.T) {
 	switching(t, plainKV, func(t *testing.T, r *switchRig) {
 		for _, to := range []string{"vsr", "raft"} {
 			s, away := r.settle(), "n3"
@@ -253,7 +253,7 @@ func TestReplicaMissesTheSeal(t *testing.T) {
 	})
 }
 
-func TestSwitchIsCalledOff(t *testing.T) {
+func TestSwitchIsCalledOff_extended(t *testing.T) {
 	switching(t, plainKV, func(t *testing.T, r *switchRig) {
 		refuse := func(node string) error {
 			if node == "n2" {
@@ -367,7 +367,7 @@ func (m unopenable) Open(ctx context.Context) (fsm.Opened, error) {
 }
 
 // An engine counts on a snapshot until a machine has read it, and its log does not reach before its era.
-func TestReplicaThatLostItsSnapshotsTakesTheLeadersState(t *testing.T) {
+func TestReplicaThatLostItsSnapshotsTakesTheLeadersState_extended(t *testing.T) {
 	var noMachine atomic.Bool
 	switching(t, func() fsm.Machine { return unopenable{kv.New(), &noMachine} }, func(t *testing.T, r *switchRig) {
 		for _, to := range []string{"vsr", "raft"} {

@@ -94,7 +94,7 @@ func TestBackupOfASwitchedGroupIsOrdinary(t *testing.T) {
 	})
 }
 
-func TestDrainWaitsForASwitch(t *testing.T) {
+func TestDrainWaitsForASwitch_extended(t *testing.T) {
 	switchingWithout(t, func(t *testing.T, r *switchRig, noSnapshots *atomic.Bool) {
 		r.stall(noSnapshots)
 		drain := func(d time.Duration) (service.DrainReport, error) {
@@ -136,7 +136,7 @@ func TestReplicaSaysThatItWaitsForAState(t *testing.T) {
 }
 
 // A replica in memory starts again in the old era, and the leader's state is already of the new one.
-func TestReplicaWithoutAStateFollowsIntoTheNextEra(t *testing.T) {
+func TestReplicaWithoutAStateFollowsIntoTheNextEra_extended(t *testing.T) {
 	switchingWithout(t, func(t *testing.T, r *switchRig, noSnapshots *atomic.Bool) {
 		r.switchTo(service.SwitchRequest{Engine: "vsr", Durability: "memory"})
 		away := "n3"

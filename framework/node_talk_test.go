@@ -169,7 +169,7 @@ func TestTalkingThroughANodeWithoutAReplica(t *testing.T) {
 	})
 }
 
-func TestAnswerThatIsReadyPassesThoseWhoWait(t *testing.T) {
+func TestAnswerThatIsReadyPassesThoseWhoWait_extended(t *testing.T) {
 	atTheDesk(t, []string{"raft", "vsr"}, func(t *testing.T, r *deskRig) {
 		n, first, second := r.node("n4"), deskCalls(r.say("wait")), deskCalls(r.say("wait"))
 		ctx, leave := context.WithCancel(t.Context())
@@ -225,7 +225,7 @@ func TestAnotherReplicaKnowsBetter(t *testing.T) {
 	})
 }
 
-func TestPassedOnWaitsLeaveRoomForOthers(t *testing.T) {
+func TestPassedOnWaitsLeaveRoomForOthers_extended(t *testing.T) {
 	atTheDesk(t, []string{"vsr"}, func(t *testing.T, r *deskRig) {
 		n, q := r.node("n4"), service.EventQuery{Topic: "a", After: service.AfterCommand(r.say(""))}
 		var waits sync.WaitGroup

@@ -33,8 +33,8 @@ var checks = map[string]func(*testing.T, *rig){
 	"CatalogueLearnsOfLostGroup":       checkCatalogueLearnsOfLostGroup,
 }
 
-// TestNodes runs the checks on an engine with a log in shared memory, which is fast.
-func TestNodes(t *testing.T) {
+// TestNodes_extended runs the checks on an engine with a log in shared memory, which is fast.
+func TestNodes_extended(t *testing.T) {
 	for name, check := range checks {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -45,8 +45,8 @@ func TestNodes(t *testing.T) {
 	}
 }
 
-// TestNodesOnRaft runs the checks on a real engine.
-func TestNodesOnRaft(t *testing.T) {
+// TestNodesOnRaft_extended runs the checks on a real engine.
+func TestNodesOnRaft_extended(t *testing.T) {
 	for name, check := range checks {
 		if name == "EachAsyncProposalIsAnsweredOnce" {
 			continue // package enginetest checks this

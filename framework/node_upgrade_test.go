@@ -115,7 +115,7 @@ func TestUpgradeReachesEveryNode(t *testing.T) {
 }
 
 // A trial slows the node that it runs on. A leader that gave way for that would be followed by another that does.
-func TestALeaderThatItsTrialSlowsStays(t *testing.T) {
+func TestALeaderThatItsTrialSlowsStays_extended(t *testing.T) {
 	for _, slowed := range []string{"disk", "machine"} {
 		t.Run(slowed, func(t *testing.T) {
 			withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
@@ -156,7 +156,7 @@ func TestALeaderThatItsTrialSlowsStays(t *testing.T) {
 	}
 }
 
-func TestAnUpgradeOutlivesAStopDuringItsTrial(t *testing.T) {
+func TestAnUpgradeOutlivesAStopDuringItsTrial_extended(t *testing.T) {
 	for _, role := range []string{"leader", "follower"} {
 		t.Run(role, func(t *testing.T) {
 			withHookedGroup(t, func(t *testing.T, g *hookedGroup) {

@@ -146,7 +146,7 @@ func TestRecoverDropsASwitchWithoutSeal(t *testing.T) {
 	})
 }
 
-func TestRecoverFinishesASealedSwitch(t *testing.T) {
+func TestRecoverFinishesASealedSwitch_extended(t *testing.T) {
 	for name, c := range map[string]struct {
 		steps []service.SwitchRequest
 		lost  int64

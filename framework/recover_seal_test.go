@@ -73,7 +73,7 @@ func (c trappedConn) Read(b []byte) (int, error) {
 
 // The survivor's seal was never committed. The next leader has taken another command, and has sealed after it.
 // The survivor has the commands of the new era, but not that one.
-func TestRecoverTrustsNoUncommittedSeal(t *testing.T) {
+func TestRecoverTrustsNoUncommittedSeal_extended(t *testing.T) {
 	switchingWithout(t, func(t *testing.T, r *switchRig, noSnapshots *atomic.Bool) {
 		trap, n1 := new(sealTrap), r.nodes["n1"].Info.ID
 		var next sync.Map // each node's engine of the new era

@@ -180,10 +180,10 @@ func TestLeaderWithoutPluginHandsOver(t *testing.T) {
 	p.mustHold(t, stop())
 }
 
-// TestCommandThatKillsEveryPlugin proposes a command that ends the process of every replica.
+// TestCommandThatKillsEveryPlugin_extended proposes a command that ends the process of every replica.
 // The group must halt before that command. When the command is skipped, or executed by
 // another version, the group must continue.
-func TestCommandThatKillsEveryPlugin(t *testing.T) {
+func TestCommandThatKillsEveryPlugin_extended(t *testing.T) {
 	t.Run("is skipped", func(t *testing.T) {
 		r := resolveDeadly(t, raftengine.Driver(), service.Resolution{Skip: true})
 		if !strings.Contains(r.Err, "was skipped") {
@@ -243,10 +243,10 @@ func resolveDeadly(t *testing.T, driver engine.Driver, how service.Resolution) s
 	return again
 }
 
-// TestPluginsAreUpgradedUnderLoad upgrades to a version that works, and to a version that
+// TestPluginsAreUpgradedUnderLoad_extended upgrades to a version that works, and to a version that
 // cannot restore the state. The failed upgrade must be rolled back. Clients must notice
 // neither upgrade.
-func TestPluginsAreUpgradedUnderLoad(t *testing.T) {
+func TestPluginsAreUpgradedUnderLoad_extended(t *testing.T) {
 	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
 		t.Run(name, func(t *testing.T) {
 			p := startPlugged(t, driver, replica.SnapshotPolicy{}, "kv", "kv-2", "kv-3")

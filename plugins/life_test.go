@@ -371,7 +371,7 @@ func TestHostCloseCancelsAStart(t *testing.T) {
 	}
 }
 
-func TestLargeSnapshot(t *testing.T) {
+func TestLargeSnapshot_extended(t *testing.T) {
 	const size = 64 << 20
 	_, f := factoryOf(t, role(t, "probe"))
 	m, other := open(t, f), open(t, f)

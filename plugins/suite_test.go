@@ -16,7 +16,7 @@ import (
 
 // The built-in machine must also pass the suite as a plugin, in its own process.
 // Packages fsm/kv and plugintest run the same suite in one process.
-func TestBuiltInMachineAsPlugin(t *testing.T) {
+func TestBuiltInMachineAsPlugin_extended(t *testing.T) {
 	options := fsmtest.Options{
 		Corpus:  [][]byte{kv.Put("a", []byte("1"), 0), kv.Add("n", 3), kv.Append("a", []byte("2")), kv.CAS("a", 1, []byte("3"), 0), kv.Delete("b"), kv.Put("ttl", nil, 1)},
 		Queries: [][]byte{kv.GetQuery("a"), kv.GetQuery("n"), kv.ListQuery(kv.List{})},

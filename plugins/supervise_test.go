@@ -132,7 +132,7 @@ func raceDetector() bool {
 	return info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"})
 }
 
-func TestMemoryLimit(t *testing.T) {
+func TestMemoryLimit_extended(t *testing.T) {
 	s := role(t, "probe")
 	s.Limits.MemoryBytes = 192 << 20
 	by := plugins.Options{Specs: []plugins.Spec{s}}

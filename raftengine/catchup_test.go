@@ -46,7 +46,7 @@ func slowFollower(c *cluster, perSecond int) (leader, follower *node) {
 }
 
 // The snapshot takes 10 s to send, and the leader compacts its log every second.
-func TestCatchUpWhileTheLeaderCompacts(t *testing.T) {
+func TestCatchUpWhileTheLeaderCompacts_extended(t *testing.T) {
 	const link = 20_000
 	for name, written := range map[string]int{"slower writes": link * 7 / 10, "faster writes": link * 2} {
 		t.Run(name, func(t *testing.T) {

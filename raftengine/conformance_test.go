@@ -11,9 +11,9 @@ import (
 	"github.com/diarchy/diarchy/raftengine"
 )
 
-// TestConformance runs enginetest's suite on the journal. The tests run in virtual time over an
+// TestConformance_extended runs enginetest's suite on the journal. The tests run in virtual time over an
 // in-memory network, and with ENGINETEST_ALL=1 also over TCP in real time.
-func TestConformance(t *testing.T) {
+func TestConformance_extended(t *testing.T) {
 	t.Run("journal", func(t *testing.T) {
 		options := map[string]string{"log_store": "journal", "trailing_logs": "1000"}
 		enginetest.Run(t, enginetest.Start{Driver: raftengine.Driver(), Options: options, Skip: enginerig.Busiest})

@@ -25,14 +25,14 @@ import (
 
 var contractSeeds = flag.Int("contract-seeds", 4, "how many sequences of calls TestStoresAgainstRaft runs on each store")
 
-// TestStoresAgainstRaft makes the calls that hashicorp/raft v1.8.0 makes, on each of our stores and
+// TestStoresAgainstRaft_extended makes the calls that hashicorp/raft v1.8.0 makes, on each of our stores and
 // on raft's own store in memory, and compares the two after every call. The files are tiny. The
 // replica may restart between any two calls; with the journal, its power may also fail there.
 //
 // Each method of contractRun that has the name of a function of raft makes that function's calls.
 // raft has further callers that this engine never reaches: takeSnapshot, restoreUserSnapshot,
 // RecoverCluster, and compactLogs for stores that are not monotonic.
-func TestStoresAgainstRaft(t *testing.T) {
+func TestStoresAgainstRaft_extended(t *testing.T) {
 	for _, kind := range []string{storeJournal, storeWAL, storeBolt} {
 		t.Run(kind, func(t *testing.T) {
 			t.Parallel()

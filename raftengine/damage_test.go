@@ -8,8 +8,8 @@ import (
 	"github.com/diarchy/diarchy/raftengine"
 )
 
-// TestDamage damages each file of a replica in turn.
-func TestDamage(t *testing.T) { damageStore(t, "journal") }
+// TestDamage_extended damages each file of a replica in turn.
+func TestDamage_extended(t *testing.T) { damageStore(t, "journal") }
 
 func damageStore(t *testing.T, store string, excuses ...enginetest.Excuse) {
 	options := map[string]string{"trailing_logs": "5", "log_store": store}

@@ -9,8 +9,8 @@ import (
 	"github.com/diarchy/diarchy/raftengine"
 )
 
-// TestDifferential checks that the engine behaves the same on the log stores wal and boltdb.
-func TestDifferential(t *testing.T) { differential(t, 0) }
+// TestDifferential_extended checks that the engine behaves the same on the log stores wal and boltdb.
+func TestDifferential_extended(t *testing.T) { differential(t, 0) }
 
 func TestDifferential_long(t *testing.T) { differential(t, 1, 2) }
 
@@ -29,8 +29,8 @@ func differential(t *testing.T, seeds ...uint64) {
 	}
 }
 
-// TestRestoreAcross saves a backup on one log store and restores it on another.
-func TestRestoreAcross(t *testing.T) {
+// TestRestoreAcross_extended saves a backup on one log store and restores it on another.
+func TestRestoreAcross_extended(t *testing.T) {
 	start := func(store string) enginetest.Start {
 		return enginetest.Start{Driver: raftengine.Driver(), Options: map[string]string{"log_store": store}}
 	}

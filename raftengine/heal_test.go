@@ -191,7 +191,7 @@ func TestReplicaWithoutItsLogDoesNotStart(t *testing.T) {
 
 // The journal's scrubber finds damage while the replicas run. The damaged replica then gets the
 // entries from the others, so that it can later start alone.
-func TestDamageIsRepairedWhileRunning(t *testing.T) {
+func TestDamageIsRepairedWhileRunning_extended(t *testing.T) {
 	for _, cached := range []bool{true, false} {
 		bubble(t, 3, func(t *testing.T, c *cluster) {
 			c.Start()

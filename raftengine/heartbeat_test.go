@@ -248,7 +248,7 @@ func (c *cluster) startGroup(number int) (engines []*replica) {
 	return engines
 }
 
-func TestGroupsOfANodeShareALink(t *testing.T) {
+func TestGroupsOfANodeShareALink_extended(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.inMemory().Start()
 		const groups = 20 / race.Fewer

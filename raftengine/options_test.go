@@ -129,8 +129,8 @@ func TestMetrics(t *testing.T) {
 	})
 }
 
-// TestCacheMatchesTheLog compares the log cache with a plain map.
-func TestCacheMatchesTheLog(t *testing.T) {
+// TestCacheMatchesTheLog_extended compares the log cache with a plain map.
+func TestCacheMatchesTheLog_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c := newCache(8, 40)
 		log := map[uint64]*raft.Log{}

@@ -34,7 +34,7 @@ func TestNumbering(t *testing.T) {
 
 // Commands that share a log entry come out unchanged and in order. Each proposer is
 // told its command's position.
-func TestPackedCommandsAreUnchanged(t *testing.T) {
+func TestPackedCommandsAreUnchanged_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		n := rapid.SampledFrom([]numbering{1, packMax}).Draw(t, "numbering")
 		var batch []engine.Proposal

@@ -259,15 +259,15 @@ func failAtEachChange(t *testing.T, err error) {
 	}
 }
 
-// TestPowerCutAtEveryChange checks that acknowledged entries survive a power cut, and that the
+// TestPowerCutAtEveryChange_extended checks that acknowledged entries survive a power cut, and that the
 // replica never reports the result of a power cut as damage.
-func TestPowerCutAtEveryChange(t *testing.T) {
+func TestPowerCutAtEveryChange_extended(t *testing.T) {
 	t.Parallel()
 	failAtEachChange(t, nil)
 }
 
-// TestEveryCallFails checks that one failed write, sync or rename loses no acknowledged entry.
-func TestEveryCallFails(t *testing.T) {
+// TestEveryCallFails_extended checks that one failed write, sync or rename loses no acknowledged entry.
+func TestEveryCallFails_extended(t *testing.T) {
 	for name, err := range map[string]error{"broken": syscall.EIO, "full": syscall.ENOSPC, "descriptors": syscall.EMFILE} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
@@ -286,9 +286,9 @@ func (w *witness) leading() *node {
 	return nil
 }
 
-// TestPowerCutsOfReplicas repeatedly cuts the power of one of three replicas, or of all three. Each cut
+// TestPowerCutsOfReplicas_extended repeatedly cuts the power of one of three replicas, or of all three. Each cut
 // comes at a random change of the replica's disk.
-func TestPowerCutsOfReplicas(t *testing.T) {
+func TestPowerCutsOfReplicas_extended(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(12 / race.Fewer) {
 		withMemoryDisks(t, 3, func(t *testing.T, w *witness) {

@@ -63,7 +63,7 @@ func TestProposeRefusals(t *testing.T) {
 // while proposals go to all replicas. Each proposal must have exactly one outcome (the recorder
 // checks that there is no second outcome). A proposal that was reported as committed must be in
 // the log. A proposal that was reported as "did not happen" must be in no replica's log.
-func TestOutcomesMatchTheLog(t *testing.T) {
+func TestOutcomesMatchTheLog_extended(t *testing.T) {
 	for seed := range uint64(6 / race.Fewer) {
 		t.Run(fmt.Sprint(seed), func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *cluster) {

@@ -194,7 +194,7 @@ func TestLeaderGivesWayIfItsDialsGetNoAnswer(t *testing.T) {
 	})
 }
 
-func TestLossyLinksCostNoLeader(t *testing.T) {
+func TestLossyLinksCostNoLeader_extended(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		l := c.settled()
 		term := l.E.Status().Term

@@ -179,7 +179,7 @@ func snapshotFiles(t *testing.T, n *node, name string) []string {
 }
 
 // The report is exact, and the replica starts with what the report says.
-func TestRecoverDamaged(t *testing.T) {
+func TestRecoverDamaged_extended(t *testing.T) {
 	type result struct {
 		snapshot, last string // the last command in the snapshot, and in the log
 		unusable       uint64

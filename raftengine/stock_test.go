@@ -21,9 +21,9 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestStockHasOnlyMends looks for each addition that is no mend. It must find it in a group with the
+// TestStockHasOnlyMends_extended looks for each addition that is no mend. It must find it in a group with the
 // default options, and must not find it with option stock. All times are virtual.
-func TestStockHasOnlyMends(t *testing.T) {
+func TestStockHasOnlyMends_extended(t *testing.T) {
 	for name, acts := range map[string]func(*cluster) bool{
 		"shared heartbeats": sharesHeartbeats, "silence while idle": isSilentWhileIdle, "steered timers": steersTimers,
 		"write behind": sendsBeforeItsSync, "journal": hasJournal, "cache": hasOurCache, "larger batches": hasLargerBatches,

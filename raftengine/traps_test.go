@@ -180,7 +180,7 @@ func staleSuffix(t *testing.T, dirs []string, servers raft.Configuration, last u
 	}
 }
 
-func TestSnapshotLivelockEnds(t *testing.T) {
+func TestSnapshotLivelockEnds_extended(t *testing.T) {
 	// The follower's log ends at the snapshot's index, or after it.
 	for _, last := range []uint64{15, 20} {
 		t.Run(fmt.Sprint(last), func(t *testing.T) {

@@ -192,7 +192,7 @@ func send(t *testing.T, s pipeEnd, m *pb.StreamRequest) {
 }
 
 // A short message asks for answers of ten times the room, and its client takes its time.
-func TestAnswersAreMadeAsThereIsRoom(t *testing.T) {
+func TestAnswersAreMadeAsThereIsRoom_extended(t *testing.T) {
 	const n = 10 * poolBytes / long
 	for name, c := range map[string]struct{ commands, forwarded, afterShort bool }{
 		"reads": {}, "forwarded reads": {forwarded: true}, "reads after short ones": {afterShort: true}, "commands": {commands: true},

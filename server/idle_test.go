@@ -14,7 +14,7 @@ import (
 
 // After long messages and many answers, an idle stream keeps little memory: a node may have thousands
 // of them.
-func TestIdleStreamsKeepLittleMemory(t *testing.T) {
+func TestIdleStreamsKeepLittleMemory_extended(t *testing.T) {
 	const streams, keptMax = 40, 250_000 // both ends of the stream are in this process
 	s, err := New(Config{Service: servertest.New(1).Node(0)})
 	if err != nil {

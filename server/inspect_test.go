@@ -201,7 +201,7 @@ func TestNoInstanceIsStartedForAMachineWithoutExamples(t *testing.T) {
 	})
 }
 
-func TestAllWhoLookShareOneCapture(t *testing.T) {
+func TestAllWhoLookShareOneCapture_extended(t *testing.T) {
 	whileLooking(t, func(t *testing.T, n *talking, count *captureCount) {
 		n.do("")
 		count.cost.Store(int64(time.Second))

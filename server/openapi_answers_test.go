@@ -238,7 +238,7 @@ func (d describedAnswer) readUntil(t *testing.T, text string) {
 	t.Fatalf("the stream has ended without %s: %v", text, d.lines.Err())
 }
 
-func TestAnswersFitTheOpenAPI(t *testing.T) {
+func TestAnswersFitTheOpenAPI_extended(t *testing.T) {
 	for _, engines := range [][2]string{{"raft", "vsr"}, {"vsr", "raft"}} {
 		t.Run(engines[0], func(t *testing.T) {
 			t.Parallel()

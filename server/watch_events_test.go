@@ -159,9 +159,9 @@ func inBackground[T any](t *testing.T, seq iter.Seq2[T, error], skip func(T) boo
 
 func isProgress(c kv.Change) bool { return c.Kind == kv.Progress }
 
-// TestIdleWatchers: writes and expiries of other keys cause no query, and do not leave a watch behind,
+// TestIdleWatchers_extended: writes and expiries of other keys cause no query, and do not leave a watch behind,
 // although they are more than the machine keeps. That is so for a stored position too.
-func TestIdleWatchers(t *testing.T) {
+func TestIdleWatchers_extended(t *testing.T) {
 	withKeyRig(t, false, func(t *testing.T, r *keyRig) {
 		stored := client.WatchOptions{From: fmt.Sprint(r.put("other", nil, 0).Number)}
 		var watches []func() kv.Change

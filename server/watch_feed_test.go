@@ -18,8 +18,8 @@ func watchFromNow(t *testing.T, k client.KV, keysOnly bool) (next func() kv.Chan
 	return inBackground(t, k.WatchPrefix(t.Context(), "k", client.WatchOptions{From: "now", KeysOnly: keysOnly}), isProgress)
 }
 
-// TestWatchesOfTheSameKeysShareReads, also if they began at different commands, and after reports of progress.
-func TestWatchesOfTheSameKeysShareReads(t *testing.T) {
+// TestWatchesOfTheSameKeysShareReads_extended, also if they began at different commands, and after reports of progress.
+func TestWatchesOfTheSameKeysShareReads_extended(t *testing.T) {
 	withKeyRig(t, false, func(t *testing.T, r *keyRig) {
 		var watches []func() kv.Change
 		for i := range 20 {
@@ -84,9 +84,9 @@ func TestWatchJoinsAFeedThatIsElsewhere(t *testing.T) {
 	})
 }
 
-// TestFeedsKeepEveryChange compares riders with a watch on the node without a replica, which has no feeds. The
+// TestFeedsKeepEveryChange_extended compares riders with a watch on the node without a replica, which has no feeds. The
 // changes come in bursts, some are long or expiries, and one rider reads only at the end.
-func TestFeedsKeepEveryChange(t *testing.T) {
+func TestFeedsKeepEveryChange_extended(t *testing.T) {
 	withKeyRig(t, false, func(t *testing.T, r *keyRig) {
 		k := r.through(r.addrs[0])
 		slow, stop := iter.Pull2(k.WatchPrefix(t.Context(), "k", client.WatchOptions{From: "now"}))

@@ -69,9 +69,9 @@ func (c slowConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// TestCatchUpOverSlowLink: the writes take 70 % of a replica's link, one answer takes longer than
+// TestCatchUpOverSlowLink_extended: the writes take 70 % of a replica's link, one answer takes longer than
 // any timeout, and the others take many snapshots during a transfer. One snapshot must be enough (D26).
-func TestCatchUpOverSlowLink(t *testing.T) {
+func TestCatchUpOverSlowLink_extended(t *testing.T) {
 	for _, durability := range []string{"disk", "memory"} {
 		for _, command := range []int{2 << 10, 72 << 10, 900 << 10} {
 			t.Run(fmt.Sprintf("%s/%dKiB", durability, command>>10), func(t *testing.T) {

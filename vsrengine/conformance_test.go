@@ -37,9 +37,9 @@ func onRaft() enginetest.Start {
 	return enginetest.Start{Driver: raftengine.Driver(), Options: map[string]string{"trailing_logs": "1000"}}
 }
 
-// TestConformance runs the test suite for engines (enginetest) on disk, in virtual
+// TestConformance_extended runs the test suite for engines (enginetest) on disk, in virtual
 // time. It runs the suite once more over TCP and in real time.
-func TestConformance(t *testing.T) {
+func TestConformance_extended(t *testing.T) {
 	t.Run("disk", func(t *testing.T) { enginetest.Run(t, onDisk()) })
 	t.Run("tcp", func(t *testing.T) {
 		s := onDisk()
@@ -51,8 +51,8 @@ func TestConformance(t *testing.T) {
 // TestConformance_long runs the suite in memory mode.
 func TestConformance_long(t *testing.T) { enginetest.Run(t, inMemory()) }
 
-// TestDifferential checks that clients see no difference between the engines.
-func TestDifferential(t *testing.T) { differential(t, 0) }
+// TestDifferential_extended checks that clients see no difference between the engines.
+func TestDifferential_extended(t *testing.T) { differential(t, 0) }
 
 func TestDifferential_long(t *testing.T) { differential(t, 1, 2, 3) }
 
@@ -72,9 +72,9 @@ func differential(t *testing.T, seeds ...uint64) {
 	}
 }
 
-// TestRestoreAcross takes a backup on one engine and restores it on the other engine,
+// TestRestoreAcross_extended takes a backup on one engine and restores it on the other engine,
 // in both directions.
-func TestRestoreAcross(t *testing.T) {
+func TestRestoreAcross_extended(t *testing.T) {
 	for _, mode := range []struct {
 		name  string
 		start enginetest.Start

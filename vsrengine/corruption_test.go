@@ -228,9 +228,9 @@ func (s *savedDisks) run(t *testing.T, seed uint64, f func(t *testing.T, l *ledg
 // damageCount counts the outcomes of corrupted regions.
 type damageCount struct{ reported, repaired, harmless int }
 
-// TestEveryRegionFlippedAtRest corrupts a byte in every region of a directory, one at a
+// TestEveryRegionFlippedAtRest_extended corrupts a byte in every region of a directory, one at a
 // time, while the replica is stopped.
-func TestEveryRegionFlippedAtRest(t *testing.T) {
+func TestEveryRegionFlippedAtRest_extended(t *testing.T) {
 	t.Parallel()
 	s := saveDisks(t, 3)
 	var c damageCount
@@ -246,10 +246,10 @@ func TestEveryRegionFlippedAtRest(t *testing.T) {
 	}
 }
 
-// TestEveryRegionFlippedEverywhere corrupts a different region on each of the three
+// TestEveryRegionFlippedEverywhere_extended corrupts a different region on each of the three
 // replicas at the same time. They must heal each other, because good copies of
 // everything still exist.
-func TestEveryRegionFlippedEverywhere(t *testing.T) {
+func TestEveryRegionFlippedEverywhere_extended(t *testing.T) {
 	t.Parallel()
 	s := saveDisks(t, 3)
 	var all [3][]region

@@ -117,9 +117,9 @@ func (l *ledger) leaveGarbage(on bool) {
 	}
 }
 
-// TestCrashesOneAfterTheOther cuts the power of one replica at a time, at a random change
+// TestCrashesOneAfterTheOther_extended cuts the power of one replica at a time, at a random change
 // of its disk. The others continue.
-func TestCrashesOneAfterTheOther(t *testing.T) {
+func TestCrashesOneAfterTheOther_extended(t *testing.T) {
 	t.Parallel()
 	underLoad(t, 6, 0, func(t *testing.T, s *loadTest) {
 		for range 15 {
@@ -141,9 +141,9 @@ func TestCrashesOneAfterTheOther(t *testing.T) {
 	})
 }
 
-// TestCrashesOfAll cuts the power of all replicas at the same moment, at a random
+// TestCrashesOfAll_extended cuts the power of all replicas at the same moment, at a random
 // change of one of their disks.
-func TestCrashesOfAll(t *testing.T) {
+func TestCrashesOfAll_extended(t *testing.T) {
 	t.Parallel()
 	underLoad(t, 6, 100, func(t *testing.T, s *loadTest) {
 		for range 12 {
@@ -178,9 +178,9 @@ func TestCrashesOfAll(t *testing.T) {
 	})
 }
 
-// TestCrashesWhileStarting cuts the power of replicas while they open their
+// TestCrashesWhileStarting_extended cuts the power of replicas while they open their
 // directories, several times in a row.
-func TestCrashesWhileStarting(t *testing.T) {
+func TestCrashesWhileStarting_extended(t *testing.T) {
 	t.Parallel()
 	died := 0
 	underLoad(t, 4, 200, func(t *testing.T, s *loadTest) {
@@ -224,7 +224,7 @@ type rareOperation struct {
 	after  func(l *ledger) (members []*node)
 }
 
-func TestCrashesDuringRareOperations(t *testing.T) {
+func TestCrashesDuringRareOperations_extended(t *testing.T) {
 	t.Parallel()
 	for _, m := range rareOperations {
 		t.Run(m.name, func(t *testing.T) {

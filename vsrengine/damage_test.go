@@ -7,7 +7,7 @@ import (
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
-// TestDamage corrupts every file that a replica has.
-func TestDamage(t *testing.T) {
+// TestDamage_extended corrupts every file that a replica has.
+func TestDamage_extended(t *testing.T) {
 	enginetest.Damage(t, enginetest.Start{Driver: vsrengine.Driver(), Options: map[string]string{"segment_bytes": "1048576"}})
 }

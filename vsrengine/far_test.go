@@ -151,7 +151,7 @@ func (c *cluster) requireTerm(term uint64) {
 
 var firstTerm = uint64(termOf(0))
 
-func TestLeaderStaysUnderLoss(t *testing.T) { leaderStays(t, 10*time.Second) }
+func TestLeaderStaysUnderLoss_extended(t *testing.T) { leaderStays(t, 10*time.Second) }
 
 func TestLeaderStaysUnderLoss_long(t *testing.T) {
 	onlyMeasures(t)
@@ -174,7 +174,7 @@ func leaderStays(t *testing.T, length time.Duration) {
 
 // Both backups hear nothing for as long as two losses in a row take. The stalls begin at all distances from the
 // last heartbeat or beat.
-func TestLeaderStaysAfterTwoLossesInARow(t *testing.T) {
+func TestLeaderStaysAfterTwoLossesInARow_extended(t *testing.T) {
 	onlyMeasures(t)
 	for name, idle := range map[string]time.Duration{"busy": 0, "resting": 5 * time.Second} {
 		t.Run(name, func(t *testing.T) {
@@ -205,7 +205,7 @@ func (c *cluster) failOver(l *node, fail func()) time.Duration {
 	return took
 }
 
-func TestKilledLeaderIsReplacedAtOnce(t *testing.T) {
+func TestKilledLeaderIsReplacedAtOnce_extended(t *testing.T) {
 	for name, idle := range map[string]time.Duration{"busy": 0, "resting": 5 * time.Second} {
 		t.Run(name, func(t *testing.T) {
 			atEachDistance(t, func(t *testing.T, c *cluster, roundTrip time.Duration) {
@@ -283,7 +283,7 @@ func TestViewChangeEndsOnSlowDisks(t *testing.T) {
 }
 
 // A follower ten times as far away, or with a disk ten times as slow, follows and costs at most 5 %.
-func TestSlowFollowerCostsLittle(t *testing.T) {
+func TestSlowFollowerCostsLittle_extended(t *testing.T) {
 	onlyMeasures(t)
 	const sync = 5 * time.Millisecond
 	for _, roundTrip := range []time.Duration{5 * time.Millisecond, 80 * time.Millisecond} {
@@ -322,7 +322,7 @@ func TestSlowFollowerCostsLittle(t *testing.T) {
 }
 
 // A follower that catches up keeps a long link busy, and the link carries little twice.
-func TestCatchUpFillsTheLink(t *testing.T) {
+func TestCatchUpFillsTheLink_extended(t *testing.T) {
 	onlyMeasures(t)
 	const size, perSecond = 48 << 20, 12 << 20
 	for _, source := range []string{"log", "snapshot"} {

@@ -130,9 +130,9 @@ func TestFullDiskRefusesLargeBatch(t *testing.T) {
 	})
 }
 
-// TestFullDiskAfterPause: a replica pauses while its disk becomes full, and then gets many large
+// TestFullDiskAfterPause_extended: a replica pauses while its disk becomes full, and then gets many large
 // batches at once. It accepts no more of them than the disk has room for, and still votes.
-func TestFullDiskAfterPause(t *testing.T) {
+func TestFullDiskAfterPause_extended(t *testing.T) {
 	withLedger(t, 3, 1, func(t *testing.T, l *ledger) {
 		for _, n := range l.Nodes {
 			n.Config.EntryBytesMax, n.Config.Options = 1<<20, nil

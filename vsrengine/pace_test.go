@@ -88,9 +88,9 @@ func farGroup(t *testing.T, roundTrip, sync time.Duration, f func(t *testing.T, 
 	})
 }
 
-// TestWritesTakeOneRoundTrip: commands that arrive at random do not wait for each other's replies, and
+// TestWritesTakeOneRoundTrip_extended: commands that arrive at random do not wait for each other's replies, and
 // under load they share batches. All times are virtual.
-func TestWritesTakeOneRoundTrip(t *testing.T) {
+func TestWritesTakeOneRoundTrip_extended(t *testing.T) {
 	const ms, commands = time.Millisecond, 600
 	for _, roundTrip := range []time.Duration{2 * ms, 20 * ms, 80 * ms} {
 		for _, syncTakes := range []time.Duration{ms / 4, 5 * ms} {

@@ -31,9 +31,9 @@ func countLeaders(among []*replica) (n int) {
 	return n
 }
 
-// TestGroupsWakeAFewAtATime: the node that leads many resting groups fails. All of them elect a new
+// TestGroupsWakeAFewAtATime_extended: the node that leads many resting groups fails. All of them elect a new
 // leader, but not all at once.
-func TestGroupsWakeAFewAtATime(t *testing.T) {
+func TestGroupsWakeAFewAtATime_extended(t *testing.T) {
 	for name, fail := range map[string]func(lead *node, its []*replica){
 		"unplugged": func(lead *node, _ []*replica) { lead.Cut() },
 		"stopped":   func(lead *node, its []*replica) { lead.c.closeAll(its); lead.Stop() },
@@ -72,9 +72,9 @@ func TestGroupsWakeAFewAtATime(t *testing.T) {
 	}
 }
 
-// TestGroupsWakeWithoutQuorum: a node that leads many resting groups is cut off. Its replicas cannot
+// TestGroupsWakeWithoutQuorum_extended: a node that leads many resting groups is cut off. Its replicas cannot
 // rest again, but each of them gets a slot, and gives up its leadership.
-func TestGroupsWakeWithoutQuorum(t *testing.T) {
+func TestGroupsWakeWithoutQuorum_extended(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		all := c.manyResting()
 		defer c.closeAll(all)

@@ -42,8 +42,8 @@ func agentsWithTokens(t *testing.T) (cl *dev.Cluster, dir string) {
 	return cl, dir
 }
 
-// TestAccess follows docs/operating/access-control.md.
-func TestAccess(t *testing.T) {
+// TestAccess_extended follows docs/operating/access-control.md.
+func TestAccess_extended(t *testing.T) {
 	t.Parallel()
 	cl, dir := agentsWithTokens(t)
 	on := func(n *dev.Node, who string, args ...string) (string, int) {

@@ -14,10 +14,10 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// TestFaultsOfNodes injects network and disk faults into the leader of two groups, one on
+// TestFaultsOfNodes_extended injects network and disk faults into the leader of two groups, one on
 // each engine, and removes the faults again. Another node must take over each time, and all
 // replicas must recover.
-func TestFaultsOfNodes(t *testing.T) {
+func TestFaultsOfNodes_extended(t *testing.T) {
 	t.Parallel()
 	blocks := ""
 	for _, engine := range engineNames() {

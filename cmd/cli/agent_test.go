@@ -99,7 +99,7 @@ func TestAgentDev(t *testing.T) {
 
 // An agent that cannot start reports the reason and exits with code 1. Its data
 // directory can be used afterwards.
-func TestAgentRefusesToStart(t *testing.T) {
+func TestAgentRefusesToStart_extended(t *testing.T) {
 	t.Parallel()
 	dir := tempHere(t)
 	flags, addr := soloFlags(t, dir+"/n1")
@@ -192,7 +192,7 @@ func TestGroupBlockThatDiffers(t *testing.T) {
 
 // Three nodes use TLS certificates, encrypted gossip and access tokens. SIGHUP loads new
 // tokens.
-func TestTLSTokensAndReload(t *testing.T) {
+func TestTLSTokensAndReload_extended(t *testing.T) {
 	t.Parallel()
 	cl, dir := agentsWithTokens(t)
 	first := cl.Nodes[0]
@@ -389,7 +389,7 @@ func tailAndWatch(t *testing.T, addr string) {
 
 // The system group and another group have lost their quorum, because two of three nodes are
 // gone. 'diarchy group recover' restores both groups with the only node that is left.
-func TestRecover(t *testing.T) { onEachEngine(t, recoverLoss) }
+func TestRecover_extended(t *testing.T) { onEachEngine(t, recoverLoss) }
 
 func recoverLoss(t *testing.T, engine string) {
 	cl := agents(t, engine)

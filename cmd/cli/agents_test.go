@@ -221,7 +221,7 @@ func sameState(t *testing.T, cl *dev.Cluster) {
 
 // A node that restarts with an empty disk must not vote, although it was a member before.
 // 'group replace' makes it a member again.
-func TestWipedNodeIsReplaced(t *testing.T) {
+func TestWipedNodeIsReplaced_extended(t *testing.T) {
 	t.Parallel()
 	cl := agents(t, "raft")
 	c := clientOf(t, cl)
@@ -311,10 +311,10 @@ func peersOf(t *testing.T, n *dev.Node) []peer {
 	return out.Members
 }
 
-// TestGroupIsUpgraded adds two new versions of a plugin to running agents, and upgrades the
+// TestGroupIsUpgraded_extended adds two new versions of a plugin to running agents, and upgrades the
 // group under load. One of the two versions cannot run, so the upgrade to this version must be
 // refused. The upgrade to the other version must succeed.
-func TestGroupIsUpgraded(t *testing.T) {
+func TestGroupIsUpgraded_extended(t *testing.T) {
 	t.Parallel()
 	sum, err := filehash.SHA256(binary)
 	if err != nil {

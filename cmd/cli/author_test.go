@@ -17,7 +17,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 )
 
-func TestDevFollowsTheFiles(t *testing.T) {
+func TestDevFollowsTheFiles_extended(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, engine string) {
 		dir, group := tempHere(t), "shop-"+engine
 		save := func(machine, comment string) { // in one step, as editors do

@@ -17,10 +17,10 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// TestLostClusterIsRestored follows the steps of
+// TestLostClusterIsRestored_extended follows the steps of
 // docs/operating/restore-cluster.md: the nodes save the cluster by their schedule, encrypted and under load.
 // Then all nodes are lost, and three new nodes get the data.
-func TestLostClusterIsRestored(t *testing.T) {
+func TestLostClusterIsRestored_extended(t *testing.T) {
 	t.Parallel()
 	store, dir := t.TempDir(), tempHere(t)
 	key, err := agekey.GenerateX25519Identity()

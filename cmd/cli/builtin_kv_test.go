@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-func TestBuiltinKVComparesItsStates(t *testing.T) {
+func TestBuiltinKVComparesItsStates_extended(t *testing.T) {
 	t.Parallel()
 	if o, _ := kv.New().Open(t.Context()); o.Capabilities.CanonicalSnapshots {
 		t.Error("a program that embeds the machine inherits a promise for its own snapshots")

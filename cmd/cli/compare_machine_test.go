@@ -9,7 +9,7 @@ import (
 )
 
 // A plugin of several files must find them while it is verified, and on the nodes.
-func TestComparedPluginHasItsFiles(t *testing.T) {
+func TestComparedPluginHasItsFiles_extended(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	write(t, filepath.Join(dir, "serve.sh"), "exec "+shellQuoted(binary)+" plugin-serve kv\n")

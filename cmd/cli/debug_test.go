@@ -23,7 +23,7 @@ import (
 // The bundle has every file that its index lists, from every node. Only errors.txt may be
 // missing. The bundle contains none of the secrets and data that this test puts into the
 // cluster.
-func TestDebugBundle(t *testing.T) {
+func TestDebugBundle_extended(t *testing.T) {
 	t.Parallel()
 	const token, key, value, environment = "planted-token-0123456789abcdef", "planted-key", "planted-value", "planted-password"
 	dir := t.TempDir()

@@ -125,7 +125,7 @@ func (m *mall) breakOn(groups ...string) {
 	}))
 }
 
-func TestDeployToAPatternStopsAndGoesOn(t *testing.T) {
+func TestDeployToAPatternStopsAndGoesOn_extended(t *testing.T) {
 	inMall(t, func(m *mall) {
 		m.breakOn("shop-a")
 		m.deploy("2", "--group shop-*", `1 failed \(shop-a\), 11 not begun.*failure: group shop-a: .*it is broken`)
@@ -158,7 +158,7 @@ func TestDeployToAPatternStopsAndGoesOn(t *testing.T) {
 	})
 }
 
-func TestDeployToAPatternFollowsTheGroups(t *testing.T) {
+func TestDeployToAPatternFollowsTheGroups_extended(t *testing.T) {
 	inMall(t, func(m *mall) {
 		first, _ := m.node.Programs(m.t.Context(), "shop-a")
 		meanwhile := sync.OnceValue(func() error {

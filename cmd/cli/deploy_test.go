@@ -301,7 +301,7 @@ func TestDeployInTypeScript_long_typescript(t *testing.T) {
 }
 
 // A deploy builds with -trimpath, so it shares no compiled package with the tests. This project imports almost none.
-func TestDevNeedsNoKey(t *testing.T) {
+func TestDevNeedsNoKey_extended(t *testing.T) {
 	t.Parallel()
 	project := tempHere(t)
 	write(t, project+"/go.mod", "module orders\n")

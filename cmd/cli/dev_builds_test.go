@@ -24,7 +24,7 @@ func plantedProgram(t *testing.T, path, machine, comment string) string {
 	return executable(t, path, fmt.Sprintf("%s exec '%s' # %s", strings.Join(served.Env(machine), " "), self, comment))
 }
 
-func TestDevComesBackAfterAnEdit(t *testing.T) {
+func TestDevComesBackAfterAnEdit_extended(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, engine string) {
 		dir, group := tempHere(t), "shop-"+engine
 		args := []string{"dev", "--any-ports", "--nodes", "1", "--engine", engine, "--data-dir", dir + "/my data", "--plugin", dir + "/shop"}
@@ -59,7 +59,7 @@ func TestDevComesBackAfterAnEdit(t *testing.T) {
 	})
 }
 
-func TestBringToABuildThatTheNodesDoNotHaveYet(t *testing.T) {
+func TestBringToABuildThatTheNodesDoNotHaveYet_extended(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, engine string) {
 		dir, ctx := tempHere(t), eventually.Context(t)
 		builds, err := dev.OpenBuilds(dir)

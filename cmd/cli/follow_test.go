@@ -87,9 +87,9 @@ func pick(first bool, a, b string) string {
 	return b
 }
 
-// TestFollowersAreTold has every way to follow a group meet every event. Each subscriber must go on
+// TestFollowersAreTold_extended has every way to follow a group meet every event. Each subscriber must go on
 // without a gap, or end with the documented error.
-func TestFollowersAreTold(t *testing.T) {
+func TestFollowersAreTold_extended(t *testing.T) {
 	// Commands listen for signals. The first to do so starts a goroutine of the runtime, which
 	// must not be in a bubble.
 	_, stop := signal.NotifyContext(t.Context(), os.Interrupt)

@@ -47,7 +47,7 @@ func (m *moody) ClusterHealth(ctx context.Context) (h service.ClusterHealth, _ e
 }
 
 // Nothing moves under the pointer when a problem appears or goes, and updates leave typing alone.
-func TestLivePageStandsStill(t *testing.T) {
+func TestLivePageStandsStill_extended(t *testing.T) {
 	t.Parallel()
 	src := &moody{}
 	p := page.New(page.Config{Source: src})

@@ -126,8 +126,8 @@ func (s *browserPage) text() string {
 	return out
 }
 
-// TestLivePage watches the page of 'diarchy dev' while groups on both engines fail over.
-func TestLivePage(t *testing.T) {
+// TestLivePage_extended watches the page of 'diarchy dev' while groups on both engines fail over.
+func TestLivePage_extended(t *testing.T) {
 	t.Parallel()
 	d := start(t, []string{"TMPDIR=" + tempHere(t)}, "dev", "--any-ports")
 	defer func() {

@@ -49,7 +49,7 @@ func endsWith(t *testing.T, p *started, code int, says string) {
 	}
 }
 
-func TestLock(t *testing.T) {
+func TestLock_extended(t *testing.T) {
 	t.Parallel()
 	a := addresses(t, 3)
 	start(t, []string{"TMPDIR=" + tempHere(t)}, "agent", "-dev", "-gossip-bind="+a[0], "-peer-bind="+a[1], "-client-bind="+a[2])

@@ -55,7 +55,7 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-func TestScripts(t *testing.T) {
+func TestScripts_extended(t *testing.T) {
 	dead, gone := closedPort(t), closedPort(t)
 	testscript.Run(t, testscript.Params{
 		Dir: "testdata/script",

@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-func TestCopiesOfANode(t *testing.T) {
+func TestCopiesOfANode_extended(t *testing.T) {
 	t.Parallel()
 	cl := agents(t, "raft")
 	witness, original := cl.Nodes[0], cl.Nodes[2]

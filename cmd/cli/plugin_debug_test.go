@@ -40,7 +40,7 @@ func executable(t *testing.T, path, script string) string {
 }
 
 // SIGSTOP stands for a breakpoint. The plugin stays there several times as long as its deadlines allow.
-func TestAttachedPluginOutlastsEveryDeadline(t *testing.T) {
+func TestAttachedPluginOutlastsEveryDeadline_extended(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, engine string) {
 		dir := tempHere(t)
 		socket := filepath.Join(dir, "s")
@@ -85,7 +85,7 @@ func TestAttachedPluginOutlastsEveryDeadline(t *testing.T) {
 	})
 }
 
-func TestDevAttachesToOnePluginAfterTheOther(t *testing.T) {
+func TestDevAttachesToOnePluginAfterTheOther_extended(t *testing.T) {
 	t.Parallel()
 	dir := tempHere(t)
 	socket, backup := filepath.Join(dir, "s"), filepath.Join(dir, "backup")
@@ -155,7 +155,7 @@ func debugReplay(t *testing.T, export, program string) {
 	}
 }
 
-func TestDevRunsGoUnderDelve(t *testing.T) {
+func TestDevRunsGoUnderDelve_extended(t *testing.T) {
 	t.Parallel()
 	dir := tempHere(t)
 	env, args := []string{"TMPDIR=" + dir, "PATH=" + dir}, []string{"dev", "--any-ports", "--plugin", binary, "--debug"}

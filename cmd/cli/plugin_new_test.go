@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/sdks/python"
 )
 
-func TestPluginNewTakesAPath(t *testing.T) {
+func TestPluginNewTakesAPath_extended(t *testing.T) {
 	t.Chdir(t.TempDir())
 	if err := os.MkdirAll("My Shop/.git", 0o700); err != nil {
 		t.Fatal(err)

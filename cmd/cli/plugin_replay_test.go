@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
 )
 
-func TestExportReplayAndUndo(t *testing.T) {
+func TestExportReplayAndUndo_extended(t *testing.T) {
 	onEachEngine(t, func(t *testing.T, engine string) {
 		dir := tempHere(t)
 		at := " --addr " + agents(t, engine).Nodes[0].ClientAddr()

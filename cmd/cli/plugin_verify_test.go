@@ -33,7 +33,7 @@ func verifyPlanted(t *testing.T, name string, args ...string) (code int, out str
 
 // The commands that cause a failure are saved in a file. With that file, 'plugin verify'
 // finds the failure again.
-func TestPluginVerifySavesTheFailingCommands(t *testing.T) {
+func TestPluginVerifySavesTheFailingCommands_extended(t *testing.T) {
 	dir := t.TempDir()
 	code, out := verifyPlanted(t, "clock", "--n", "200", "--save", dir)
 	if code != exitRefused || !strings.Contains(out, "FAILED  deterministic") || !strings.Contains(out, "NOT fit") {

@@ -266,7 +266,7 @@ func TestDevKilled(t *testing.T) {
 }
 
 // If the go tool is killed, the program that 'go run' has started must end.
-func TestDevEndsWithGoRun(t *testing.T) {
+func TestDevEndsWithGoRun_extended(t *testing.T) {
 	t.Parallel()
 	needProc(t)
 	tmp := tempHere(t)
@@ -310,7 +310,7 @@ func TestGoRunIsNoticedWhereverItsCacheIs(t *testing.T) {
 	}
 }
 
-func TestDevContinuesFromItsDirectory(t *testing.T) {
+func TestDevContinuesFromItsDirectory_extended(t *testing.T) {
 	t.Parallel()
 	tmp := tempHere(t)
 	for i, want := range []string{"revision 1\n", "revision 2\n"} {

@@ -10,7 +10,7 @@ import (
 )
 
 // A plugin in Python must find the files that --plugin-files lists.
-func TestDevRunsAMachineInPython(t *testing.T) {
+func TestDevRunsAMachineInPython_extended(t *testing.T) {
 	t.Parallel()
 	if err := exec.Command("/usr/bin/python3", "-c", "import grpc, google.protobuf").Run(); err != nil {
 		t.Skipf("needs Debian's python3-grpcio and python3-protobuf: %v", err)

@@ -30,8 +30,8 @@ func followGuide(t *testing.T, language string) {
 // ownNetwork returns the first three parts of addresses on loopback, of which Linux has many.
 func ownNetwork() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)) }
 
-// TestClusterPage follows docs/operating/cluster.md on three nodes. Each "computer" is a directory and an address.
-func TestClusterPage(t *testing.T) {
+// TestClusterPage_extended follows docs/operating/cluster.md on three nodes. Each "computer" is a directory and an address.
+func TestClusterPage_extended(t *testing.T) {
 	t.Parallel()
 	section, _, _ := strings.Cut(strings.ReplaceAll(manual(t, "operating/cluster"), "10.0.0.", ownNetwork()), "\n## Next steps")
 	before, rest, _ := strings.Cut(section, "```hcl\n")

@@ -24,7 +24,7 @@ func manual(t *testing.T, name string) string {
 }
 
 // Every command line in the README and in the pages for operators must be valid.
-func TestReadmeCommands(t *testing.T) {
+func TestReadmeCommands_extended(t *testing.T) {
 	for pattern, least := range map[string]int{
 		"docs/developing/upgrades.md": 4, "docs/developing/rollback.md": 5, "docs/engines/switching.md": 5,
 		"README.md": 5, "docs/operating/cluster.md": 8, "docs/engines/engines.md": 5, "docs/operating/*.md": 50,

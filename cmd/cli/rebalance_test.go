@@ -10,8 +10,8 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// TestZonesFromTheCommandLine takes the steps of docs/operating/zones.md on four nodes in three zones.
-func TestZonesFromTheCommandLine(t *testing.T) {
+// TestZonesFromTheCommandLine_extended takes the steps of docs/operating/zones.md on four nodes in three zones.
+func TestZonesFromTheCommandLine_extended(t *testing.T) {
 	t.Parallel()
 	blocks := func(node int) string { return steady + fmt.Sprintf("zone = \"%c\"\n", "aabc"[node]) }
 	cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: tempHere(t), Nodes: 4, BlocksOf: blocks, OwnTimeouts: true, AnyPorts: true})

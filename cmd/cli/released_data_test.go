@@ -61,7 +61,7 @@ func TestReleasedDataOpens(t *testing.T) {
 }
 
 // A node goes on with the continuous backup of each release that has one, and both parts of it can be restored.
-func TestReleasedArchiveGoesOn(t *testing.T) {
+func TestReleasedArchiveGoesOn_extended(t *testing.T) {
 	for _, release := range releasesWithSQL(t) {
 		t.Run(release, func(t *testing.T) {
 			t.Parallel()

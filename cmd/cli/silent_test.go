@@ -19,7 +19,7 @@ import (
 // The leader's process is stopped with SIGSTOP while clients write over TLS. The clients
 // must continue at the next leader, and a new client must be able to write too. When the
 // old leader's process continues, no write may be lost or executed twice.
-func TestSilentLeader(t *testing.T) { onEachEngine(t, silentLeader) }
+func TestSilentLeader_extended(t *testing.T) { onEachEngine(t, silentLeader) }
 
 func silentLeader(t *testing.T, engine string) {
 	// This time limit is much longer than a write takes. It is shorter than the 15 s after

@@ -51,7 +51,7 @@ func journalOfNode(t *testing.T, n *dev.Node) string {
 // 'journal inspect' must find the journal of a running node, whether the given path is the
 // node's data directory, a directory below that, or a file of the journal. The command must
 // report damage, and never change the files.
-func TestJournalInspect(t *testing.T) {
+func TestJournalInspect_extended(t *testing.T) {
 	t.Parallel()
 	cl := agentsOf(t, onVSR("disk"))
 	n := cl.Nodes[0]
@@ -139,7 +139,7 @@ func filesOf(t *testing.T, dir string) string {
 // Two of three replicas of a group in memory mode restart at the same time, so the group
 // cannot continue. The test saves the state of the third replica and restores it into a new
 // group.
-func TestMemoryModeWithTooManyLost(t *testing.T) {
+func TestMemoryModeWithTooManyLost_extended(t *testing.T) {
 	t.Parallel()
 	cl := agentsOf(t, onVSR("memory"))
 	survivor := cl.Nodes[0]
@@ -216,7 +216,7 @@ func TestBackupsCrossEngines(t *testing.T) {
 
 // The journal of a replica is deleted, but the node keeps all other data. The replica must
 // not vote. The status recommends a command, and that command repairs the replica.
-func TestAWipedJournalDoesNotVote(t *testing.T) {
+func TestAWipedJournalDoesNotVote_extended(t *testing.T) {
 	t.Parallel()
 	cl := agentsOf(t, onVSR("disk"))
 	n, other := cl.Nodes[2], cl.Nodes[0]
@@ -246,7 +246,7 @@ func TestAWipedJournalDoesNotVote(t *testing.T) {
 // All three replicas of a group in memory mode restart at the same time. Only their newest
 // snapshots are left, on disk. One replica is recovered from its snapshot alone, and then
 // the other two replicas join it.
-func TestMemoryModeWithAllLost(t *testing.T) {
+func TestMemoryModeWithAllLost_extended(t *testing.T) {
 	t.Parallel()
 	cl := agentsOf(t, onVSR("memory")+"snapshot {\n  entries = 20\n}\n")
 	left := cl.Nodes[0]

@@ -90,7 +90,7 @@ func wrong() *compare.Result {
 	return w
 }
 
-func TestPageIsSelfContained(t *testing.T) {
+func TestPageIsSelfContained_extended(t *testing.T) {
 	for name, r := range kinds() {
 		page, err := Page(r, nil)
 		if err != nil {

@@ -24,7 +24,7 @@ import (
 )
 
 // TestAlertsFire_monitoring causes a fault of each kind, and waits until a real Prometheus reports it.
-// TestRules checks that no alert is missing in this test.
+// TestRules_extended checks that no alert is missing in this test.
 func TestAlertsFire_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")

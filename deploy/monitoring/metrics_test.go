@@ -162,10 +162,10 @@ func testDashboard(t *testing.T, cl *dev.Cluster) {
 	s.awaitAlert("NodeDown")
 }
 
-// TestRules runs the tests of the alert rules, and checks the example configuration. Each alert
+// TestRules_extended runs the tests of the alert rules, and checks the example configuration. Each alert
 // needs a test, a fault in alerts_test.go that causes the alert, and a link to a runbook that
 // names it.
-func TestRules(t *testing.T) {
+func TestRules_extended(t *testing.T) {
 	t.Parallel()
 	promtool := tool(t, "promtool")
 	for _, args := range [][]string{{"test", "rules", "diarchy.rules.test.yml"}, {"check", "config", "--syntax-only", "prometheus.yml"}} {

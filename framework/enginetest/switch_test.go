@@ -2,6 +2,7 @@ package enginetest
 
 import (
 	"cmp"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -43,8 +44,16 @@ var switchedFirst = map[string]string{
 	"EngineChangeRefused":           "expects the ID of the membership to stay",
 }
 
-// TestSwitched runs the suite on an engine that is switched in the course of each case, in one direction or the other.
-func TestSwitched(t *testing.T) {
+// TestOneCaseRunsOnBothEngines is the quick test of the suite itself. The engines' own tests run all of it.
+func TestOneCaseRunsOnBothEngines(t *testing.T) {
+	replicate := cases[slices.IndexFunc(cases, func(c testCase) bool { return c.name == "Replicate" })]
+	for name, s := range map[string]Start{"raft": onRaft, "vsr": onVSR} {
+		s.run(t, name, func(t *testing.T) { replicate.run(t, s) })
+	}
+}
+
+// TestSwitched_extended runs the suite on an engine that is switched in the course of each case, in one direction or the other.
+func TestSwitched_extended(t *testing.T) {
 	t.Run("raft to vsr", func(t *testing.T) { runSwitched(t, onRaft, onVSR, 0) })
 	t.Run("vsr to raft", func(t *testing.T) { runSwitched(t, onVSR, onRaft, 1) })
 }

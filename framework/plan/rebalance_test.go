@@ -286,7 +286,7 @@ func checkBest(t *testing.T, zones string, g Group) {
 	}
 }
 
-func TestAutomaticMovesEndLoseNothingAndReachTheBest(t *testing.T) {
+func TestAutomaticMovesEndLoseNothingAndReachTheBest_extended(t *testing.T) {
 	purposes := map[service.Purpose]int{}
 	for seed := range uint64(1500) {
 		w, zones := randomSite(t, rand.New(rand.NewPCG(seed, 0)))
@@ -323,7 +323,7 @@ func TestAutomaticMovesEndLoseNothingAndReachTheBest(t *testing.T) {
 	}
 }
 
-func TestRebalancingEndsLosesNothingAndEvensOut(t *testing.T) {
+func TestRebalancingEndsLosesNothingAndEvensOut_extended(t *testing.T) {
 	for seed := range uint64(500) {
 		w, zones := randomSite(t, rand.New(rand.NewPCG(seed, 1)))
 		w.settle(Rebalance, func(before, after Group, p Proposal) { checkMove(t, zones, before, after, p) })

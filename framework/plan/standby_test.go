@@ -17,9 +17,9 @@ func (w *site) setStandby(zones string) {
 	w.tell(0, catalogue.Command{Op: catalogue.OpStandby, Zones: strings.Split(zones, ""), Nodes: w.takers(nil), Tie: catalogue.Tied})
 }
 
-// TestSitesSettle changes the standby at random moments, and fails nodes in the middle of moves. No group may have fewer
+// TestSitesSettle_extended changes the standby at random moments, and fails nodes in the middle of moves. No group may have fewer
 // voters at any step, and the moves must end with the votes on the active site and enough learners on the standby.
-func TestSitesSettle(t *testing.T) {
+func TestSitesSettle_extended(t *testing.T) {
 	for seed := range uint64(100) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		w := newSite(t, "ppqxxy", "vvv...", ".v.v.v", "...v..", "v.l.vv")

@@ -282,7 +282,7 @@ func TestOneExportIsCopiedAtATime(t *testing.T) {
 	})
 }
 
-func TestMemoryOfAPlaybackDoesNotGrowWithTheFile(t *testing.T) {
+func TestMemoryOfAPlaybackDoesNotGrowWithTheFile_extended(t *testing.T) {
 	if race.Enabled {
 		t.Skip("it runs on one goroutine")
 	}

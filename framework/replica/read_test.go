@@ -121,7 +121,7 @@ func TestReadWaitsForTheRestoreOfItsToken(t *testing.T) {
 
 // No query may call a machine after its Close. A query that arrives shortly before the
 // Close either ends before it or gets no machine.
-func TestNoQueryAfterMachineClose(t *testing.T) {
+func TestNoQueryAfterMachineClose_extended(t *testing.T) {
 	payload := payloadOf(t, 10)
 	r := newRig(t, nil)
 	r.mustAdd(1, service.Session{})

@@ -176,7 +176,7 @@ func elapse(d time.Duration) {
 	synctest.Wait()
 }
 
-func TestFaultyStateIsFoundAndMendedOnceADay(t *testing.T) {
+func TestFaultyStateIsFoundAndMendedOnceADay_extended(t *testing.T) {
 	for _, fault := range []string{flippedRow, brokenIndex, zeroedPage} {
 		t.Run(fault, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -532,7 +532,7 @@ func TestWhoIsNotChecked(t *testing.T) {
 	}
 }
 
-func TestMachineInMemoryIsComparedWhileItsCapturesAreShort(t *testing.T) {
+func TestMachineInMemoryIsComparedWhileItsCapturesAreShort_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		c := newCheckedTrio(t, func(_ *rig, d *fakeDisk) { d.inMemory = true })
 		leader := c.trio[0]

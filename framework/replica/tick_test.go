@@ -95,7 +95,7 @@ func TestResolveHaltAtATickByUpgrade(t *testing.T) {
 
 // After a skipped tick the group's time continues. The machine keeps its version, and gets the next
 // tick.
-func TestSkipPoisonTick(t *testing.T) {
+func TestSkipPoisonTick_extended(t *testing.T) {
 	for _, durable := range []bool{false, true} {
 		synctest.Test(t, func(t *testing.T) {
 			v := newHaltedAtTick(t, durable)

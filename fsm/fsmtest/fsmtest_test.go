@@ -94,7 +94,7 @@ func TestLateGiveUpsMayBeNoted(t *testing.T) {
 	}
 }
 
-func TestCorrectLockPasses(t *testing.T) {
+func TestCorrectLockPasses_extended(t *testing.T) {
 	for seed := range uint64(3) {
 		Run(t, InProcess(func() fsm.Machine { return newLock("") }), Options{Seed: seed + 1, LargeBytes: 100})
 	}

@@ -213,8 +213,8 @@ func TestGoldenBytesWithOwners(t *testing.T) {
 	}
 }
 
-// TestLocksAgainstModel: the model of a lock is a queue whose first call holds it.
-func TestLocksAgainstModel(t *testing.T) {
+// TestLocksAgainstModel_extended: the model of a lock is a queue whose first call holds it.
+func TestLocksAgainstModel_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		c, queues := newCallers(t), map[string][]fsm.Call{}
 		for range 40 {

@@ -233,7 +233,7 @@ func (m *model) step(t *rapid.T) (command []byte, want kv.Outcome, refused bool)
 	return txn.Command(), want, refused
 }
 
-func TestAgainstModel(t *testing.T) {
+func TestAgainstModel_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		machine := kv.New()
 		m := &model{items: map[string]kv.Item{}, now: 1e18}

@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
-func TestContract(t *testing.T) {
+func TestContract_extended(t *testing.T) {
 	for _, seed := range []uint64{1, 2, 3} {
 		t.Run(fmt.Sprint("seed", seed), func(t *testing.T) {
 			fsmtest.Run(t, fsmtest.InProcess(func() fsm.Machine { return kv.New() }), fsmtest.Options{

@@ -122,10 +122,10 @@ func (v *view) resume(t *rapid.T, replicas []*kv.Machine, m *model) {
 	}
 }
 
-// TestWatchAgainstModel: a client that applies a watch to an empty map always has what a
+// TestWatchAgainstModel_extended: a client that applies a watch to an empty map always has what a
 // list returns. A watch that continues on another replica neither misses nor repeats a
 // change.
-func TestWatchAgainstModel(t *testing.T) {
+func TestWatchAgainstModel_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		replicas := []*kv.Machine{kv.New(), kv.New()}
 		m := &model{items: map[string]kv.Item{}, now: 1e18}

@@ -106,7 +106,7 @@ func encoded(v any) []byte {
 	return b
 }
 
-func TestContract(t *testing.T) {
+func TestContract_extended(t *testing.T) {
 	t.Parallel()
 	fsmtest.Run(t, fsmtest.InProcess(bank), fsmtest.Options{Commands: 60, Queries: [][]byte{nil}})
 }

@@ -17,10 +17,10 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
-// TestNewProject compiles a new project and its tests without a network. It does not run
+// TestNewProject_extended compiles a new project and its tests without a network. It does not run
 // these tests. The template's own tests run in the directory "project", and a test of
 // cmd/cli runs the tests of a new project.
-func TestNewProject(t *testing.T) { runGo(t, newProject(t), "list", "-export", "-test", ".") }
+func TestNewProject_extended(t *testing.T) { runGo(t, newProject(t), "list", "-export", "-test", ".") }
 
 // With an empty cache, vet first analyses every package that the project imports.
 func TestNewProjectPassesVet_long(t *testing.T) { runGo(t, newProject(t), "vet", ".") }
@@ -60,7 +60,7 @@ func runGo(t *testing.T, dir string, args ...string) string {
 
 // A project with its own copy of Diarchy must contain every package that the project
 // and its tests import.
-func TestProjectWithACopyOfDiarchy(t *testing.T) {
+func TestProjectWithACopyOfDiarchy_extended(t *testing.T) {
 	t.Run("memory", func(t *testing.T) { checkCopyOfDiarchy(t, false) })
 	t.Run("sql", func(t *testing.T) { checkCopyOfDiarchy(t, true) })
 }

@@ -54,7 +54,7 @@ func (m *tally) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) erro
 	return os.Rename(m.path+".new", m.path)
 }
 
-func TestCrashOfADurableMachine(t *testing.T) {
+func TestCrashOfADurableMachine_extended(t *testing.T) {
 	for role, want := range map[string]verify.Verdict{"tally": verify.Passed, "tally-forgetful": verify.Unfit} {
 		r := run(t, []string{roleKey + "=" + role}, verify.Options{Commands: 500, Seed: 1, Only: []string{"deterministic", "crash"}})
 		if r.Verdict != want || r.Accepted != 500 || r.Checks[0].Result != verify.OK {

@@ -106,7 +106,7 @@ var meant = map[string]struct{ check, command, cause string }{
 	"barrier-silent":  {"outputs", "join ", ""},
 }
 
-func TestEveryPlantedFaultIsFound(t *testing.T) {
+func TestEveryPlantedFaultIsFound_extended(t *testing.T) {
 	for _, name := range planted.Names() {
 		if name == planted.Sound || name == planted.Barrier || name == planted.Surroundings { // surroundings_test.go tests planted.Surroundings
 			continue
@@ -159,8 +159,8 @@ const source = "testdata/suspects"
 
 // Machines without a fault must pass. Suspicious lines in the source alone must not fail
 // them, but must be reported as doubts.
-func TestCorrectMachinesPass(t *testing.T)      { correctMachinesPass(t, 500) }
-func TestCorrectMachinesPass_long(t *testing.T) { correctMachinesPass(t, 3000) }
+func TestCorrectMachinesPass_extended(t *testing.T) { correctMachinesPass(t, 500) }
+func TestCorrectMachinesPass_long(t *testing.T)     { correctMachinesPass(t, 3000) }
 
 func correctMachinesPass(t *testing.T, commands int) {
 	only := []string{"deterministic", "random-bytes", "snapshot-beside-apply", "restore-replaces", "memory"}

@@ -20,7 +20,7 @@ import (
 	"github.com/diarchy/diarchy/raftengine/raftfsm"
 )
 
-func TestContract(t *testing.T) {
+func TestContract_extended(t *testing.T) {
 	suite := func(start func() (raft.FSM, raftfsm.Options)) func(*testing.T) {
 		return func(t *testing.T) {
 			factory := func(context.Context) (fsm.Machine, error) { return raftfsm.New(start()) }

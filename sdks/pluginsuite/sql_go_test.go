@@ -15,7 +15,7 @@ var sqlInGo = sqlLanguage{
 	test:  func(t testing.TB, project string) string { return run(t, project, "go", "test", "./...") },
 }
 
-func TestSQLInGo(t *testing.T)                { sqlInGo.suite(t) }
+func TestSQLInGo_extended(t *testing.T)       { sqlInGo.suite(t) }
 func TestNewSQLProjectInGo_long(t *testing.T) { sqlInGo.newProject(t) }
 func TestSQLAmongKillsInGo_long(t *testing.T) { sqlInGo.soak(t) }
 

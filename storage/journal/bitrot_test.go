@@ -148,8 +148,8 @@ func (s *savedDir) checkSnapshot(t testing.TB, o *owner, st *vsr.State) (told bo
 	return false
 }
 
-func TestSomeBytesFlipped(t *testing.T)      { flipBytes(t, 8) }
-func TestEveryByteFlipped_long(t *testing.T) { flipBytes(t, fewer) }
+func TestSomeBytesFlipped_extended(t *testing.T) { flipBytes(t, 8) }
+func TestEveryByteFlipped_long(t *testing.T)     { flipBytes(t, fewer) }
 
 // flipBytes corrupts single bytes, or one in so many of them. Everything must be as before, or be
 // reported as damaged.
@@ -198,8 +198,8 @@ func shouldFlip(data []byte, off int, rng *rand.Rand) bool {
 	return rng.IntN(512) == 0
 }
 
-// TestManyBytesFlipped corrupts random bytes, sectors and blocks.
-func TestManyBytesFlipped(t *testing.T) {
+// TestManyBytesFlipped_extended corrupts random bytes, sectors and blocks.
+func TestManyBytesFlipped_extended(t *testing.T) {
 	s := saveDir(t, 70<<10)
 	s.o.open() // after this opening, the boot file also shows that the whole log is durable
 	s.o.close()

@@ -52,8 +52,8 @@ type crashRun struct {
 	durable vsr.Ticket
 }
 
-func TestPowerCuts(t *testing.T)      { powerCuts(t, min(12, 60/fewer)) }
-func TestPowerCuts_long(t *testing.T) { powerCuts(t, 60/fewer) }
+func TestPowerCuts_extended(t *testing.T) { powerCuts(t, min(12, 60/fewer)) }
+func TestPowerCuts_long(t *testing.T)     { powerCuts(t, 60/fewer) }
 
 func powerCuts(t *testing.T, lives int) {
 	const cuts = 40

@@ -126,12 +126,12 @@ func TestQuorumsMeet(t *testing.T) {
 	}
 }
 
-// TestEverySingleChange (R10) runs every change in the worst case. Only the smallest
+// TestEverySingleChange_extended (R10) runs every change in the worst case. Only the smallest
 // possible quorum of the old voters has the Reconfigure op, called k, and only the
 // primary knows that k is committed. The primary announces the new epoch to only one
 // of the epoch's voters. Then all replicas crash, except a minimal quorum of the new
 // epoch's voters. This quorum must begin the new epoch with k and continue.
-func TestEverySingleChange(t *testing.T) {
+func TestEverySingleChange_extended(t *testing.T) {
 	most := 6
 	if testing.Short() {
 		most = 3

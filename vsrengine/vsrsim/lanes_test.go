@@ -31,7 +31,7 @@ func seeds(t *testing.T, lane Lane) int {
 }
 
 // Every lane must run without a failure. Each event in its list "needs" must happen at least once.
-func TestLanes(t *testing.T) { runLanes(t, seeds) }
+func TestLanes_extended(t *testing.T) { runLanes(t, seeds) }
 
 func TestLanes_long(t *testing.T) { runLanes(t, func(*testing.T, Lane) int { return 200 }) }
 

@@ -11,7 +11,7 @@ import (
 
 // In a lane (a preset for the simulation's options), the same seed gives the same hash and trace.
 // A function that observes the events does not change the hash.
-func TestSameSeedSameRun(t *testing.T) {
+func TestSameSeedSameRun_extended(t *testing.T) {
 	for i, lane := range Lanes() {
 		seed := uint64(i)
 		var traces [2]bytes.Buffer
@@ -33,7 +33,7 @@ func TestSameSeedSameRun(t *testing.T) {
 }
 
 // The pinned seeds once found a defect. Now their runs must pass.
-func TestPinned(t *testing.T) {
+func TestPinned_extended(t *testing.T) {
 	f, err := os.Open("testdata/pinned.txt")
 	if err != nil {
 		t.Fatal(err)

@@ -122,7 +122,7 @@ func TestShortFramesAreRefused(t *testing.T) {
 
 // If any byte of a frame changes, the reader must report it, or return the original
 // messages. It must never return other messages.
-func TestChangedBytesAreNoticed(t *testing.T) {
+func TestChangedBytesAreNoticed_extended(t *testing.T) {
 	r := newReader(sourceSize)
 	for name, items := range sampleFrames() {
 		b := frame(t, items...)

@@ -275,7 +275,7 @@ func TestRulesSuffice(t *testing.T) {
 	}
 }
 
-func TestEachRuleIsNeeded(t *testing.T) {
+func TestEachRuleIsNeeded_extended(t *testing.T) {
 	for _, r := range rules {
 		t.Run(string(r), func(t *testing.T) {
 			for seed := range 20_000 {

@@ -15,7 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/signed"
 )
 
-func TestEveryCommandAndTimeCanBeRestored(t *testing.T) {
+func TestEveryCommandAndTimeCanBeRestored_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		empty := now()
 		r.propose("a", "b")
@@ -39,7 +39,7 @@ func TestEveryCommandAndTimeCanBeRestored(t *testing.T) {
 	})
 }
 
-func TestAnIdleGroupDiffersFromAMissingPiece(t *testing.T) {
+func TestAnIdleGroupDiffersFromAMissingPiece_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -64,7 +64,7 @@ func TestAnIdleGroupDiffersFromAMissingPiece(t *testing.T) {
 	})
 }
 
-func TestAFaultyPieceNamesTheLastPoint(t *testing.T) {
+func TestAFaultyPieceNamesTheLastPoint_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -96,7 +96,7 @@ func TestAFaultyPieceNamesTheLastPoint(t *testing.T) {
 }
 
 // The old leader never reaches the store again, and the logs are gone: only a follower's spool has the entries.
-func TestANewLeaderLeavesNoGap(t *testing.T) {
+func TestANewLeaderLeavesNoGap_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		old := r.leader()
 		old.cutOff.Store(true)
@@ -129,7 +129,7 @@ func TestANodeThatStopsShipsItsLastCommands(t *testing.T) {
 	})
 }
 
-func TestAStoreThatIsAwayForLongLeavesAGap(t *testing.T) {
+func TestAStoreThatIsAwayForLongLeavesAGap_extended(t *testing.T) {
 	pace := testPace
 	pace.Spool.Bytes = 8 << 10
 	onEachEngine(t, pace, func(t *testing.T, r *rig) {
@@ -158,7 +158,7 @@ func TestAStoreThatIsAwayForLongLeavesAGap(t *testing.T) {
 }
 
 // With the smallest pieces, decisions and outcomes are in later ones than what they decide.
-func TestSkipsUpgradesSwitchesAndRestoresArePlayed(t *testing.T) {
+func TestSkipsUpgradesSwitchesAndRestoresArePlayed_extended(t *testing.T) {
 	pace := testPace
 	pace.PieceBytes, pace.Spool.SegmentBytes = 1, 1
 	onEachEngine(t, pace, func(t *testing.T, r *rig) {
@@ -204,7 +204,7 @@ func TestSkipsUpgradesSwitchesAndRestoresArePlayed(t *testing.T) {
 	})
 }
 
-func TestAnotherBuildIsNoticed(t *testing.T) {
+func TestAnotherBuildIsNoticed_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -216,7 +216,7 @@ func TestAnotherBuildIsNoticed(t *testing.T) {
 	})
 }
 
-func TestStatesAreAddedAndOldOnesDeleted(t *testing.T) {
+func TestStatesAreAddedAndOldOnesDeleted_extended(t *testing.T) {
 	pace := testPace
 	pace.Pieces = 4
 	onEachEngine(t, pace, func(t *testing.T, r *rig) {
@@ -260,7 +260,7 @@ func TestStatesAreAddedAndOldOnesDeleted(t *testing.T) {
 	})
 }
 
-func TestAGroupThatIsMadeAgainIsAnother(t *testing.T) {
+func TestAGroupThatIsMadeAgainIsAnother_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		first := now()
@@ -274,7 +274,7 @@ func TestAGroupThatIsMadeAgainIsAnother(t *testing.T) {
 	})
 }
 
-func TestALostClusterReturnsWithItsPrograms(t *testing.T) {
+func TestALostClusterReturnsWithItsPrograms_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.deploy("2")
@@ -303,7 +303,7 @@ func TestALostClusterReturnsWithItsPrograms(t *testing.T) {
 	})
 }
 
-func TestAPlaceThatIsNotSharedIsRefused(t *testing.T) {
+func TestAPlaceThatIsNotSharedIsRefused_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		leader, own := r.leader(), memstore.New()
 		leader.stop()

@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-func TestLatestDoesNotNeedTheFormerMachine(t *testing.T) {
+func TestLatestDoesNotNeedTheFormerMachine_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		_, err := r.node().UpgradeWith(r.ctx, "g", "plugin:list@2", service.UpgradeOptions{})
@@ -25,7 +25,7 @@ func TestLatestDoesNotNeedTheFormerMachine(t *testing.T) {
 	})
 }
 
-func TestANewBuildMakesAStateDue(t *testing.T) {
+func TestANewBuildMakesAStateDue_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		restartWith := func(checksum string, wantStates int) {
 			t.Helper()
@@ -51,7 +51,7 @@ func TestANewBuildMakesAStateDue(t *testing.T) {
 }
 
 // The leader that has seen the restore cannot add the state, and the next one has not seen it.
-func TestARestoreMakesAStateDue(t *testing.T) {
+func TestARestoreMakesAStateDue_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		var saved bytes.Buffer
 		_, err := r.node().Backup(r.ctx, "g", &saved)
@@ -68,7 +68,7 @@ func TestARestoreMakesAStateDue(t *testing.T) {
 	})
 }
 
-func TestAcceptingMakesAStateDue(t *testing.T) {
+func TestAcceptingMakesAStateDue_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.process.Store(&fsm.Process{SHA256: "one"})
 		r = r.image()(r.store)

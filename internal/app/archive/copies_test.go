@@ -26,7 +26,7 @@ func (r *rig) withCopy() (real, staging *rig) {
 	return real, staging
 }
 
-func TestAChoiceOutlivesTheLineThatItLeft(t *testing.T) {
+func TestAChoiceOutlivesTheLineThatItLeft_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		real, staging := r.withCopy()
 		real.choose()
@@ -79,7 +79,7 @@ func backUpAtOnce(t *testing.T, clusters ...*rig) int {
 	return len(files)
 }
 
-func TestACopyDoesNotDisplaceScheduledBackups(t *testing.T) {
+func TestACopyDoesNotDisplaceScheduledBackups_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		real, staging := r.withCopy()
 		if n := backUpAtOnce(t, real, staging); n != 2 {
@@ -92,7 +92,7 @@ func TestACopyDoesNotDisplaceScheduledBackups(t *testing.T) {
 	})
 }
 
-func TestTheGroupsOfACopyStayApart(t *testing.T) {
+func TestTheGroupsOfACopyStayApart_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		real, staging := r.withCopy()
 		real.must(staging.node().DestroyGroup(staging.ctx, "g", "g"))

@@ -50,7 +50,7 @@ func TestStatusSaysThatObjectsHaveVanished_long(t *testing.T) {
 	}
 }
 
-func TestStatusSaysThatStatesFail(t *testing.T) {
+func TestStatusSaysThatStatesFail_extended(t *testing.T) {
 	onEachEngine(t, manyStates(), func(t *testing.T, r *rig) {
 		allow := r.store.Refuse("/states/")
 		r.propose("a")
@@ -64,7 +64,7 @@ func TestStatusSaysThatStatesFail(t *testing.T) {
 	})
 }
 
-func TestStatusSaysWhatALockedBucketLoses(t *testing.T) {
+func TestStatusSaysWhatALockedBucketLoses_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		allow := r.store.Refuse("progress.json")
 		r.propose("a")
@@ -80,7 +80,7 @@ func TestStatusSaysWhatALockedBucketLoses(t *testing.T) {
 	})
 }
 
-func TestAVerificationLoadsWhatItHasPlayed(t *testing.T) {
+func TestAVerificationLoadsWhatItHasPlayed_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -95,7 +95,7 @@ func TestAVerificationLoadsWhatItHasPlayed(t *testing.T) {
 }
 
 // The followers get the new place first, and hear how far the leader has come in the old one.
-func TestNothingVanishesWhenTheNodesMoveToAnotherPlace(t *testing.T) {
+func TestNothingVanishesWhenTheNodesMoveToAnotherPlace_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.store = memstore.New()
 		leader := r.leader()

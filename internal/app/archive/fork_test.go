@@ -82,7 +82,7 @@ func (r *rig) expectIn(line string, until service.Until, want string) {
 	r.must(r.node().DestroyGroup(r.ctx, out.Name, out.Name))
 }
 
-func TestARestartIsNoFork(t *testing.T) {
+func TestARestartIsNoFork_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -100,7 +100,7 @@ func TestARestartIsNoFork(t *testing.T) {
 }
 
 // The log that was put back is shorter than the archive, or has overtaken it while the store was away.
-func TestAClusterThatIsPutBackBeginsAnotherLine(t *testing.T) {
+func TestAClusterThatIsPutBackBeginsAnotherLine_extended(t *testing.T) {
 	for _, meanwhile := range []int{0, 30} {
 		onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 			r.propose("a")
@@ -154,7 +154,7 @@ func TestAClusterThatIsPutBackBeginsAnotherLine(t *testing.T) {
 	}
 }
 
-func TestACopyThatWritesToThePlaceIsNoticed(t *testing.T) {
+func TestACopyThatWritesToThePlaceIsNoticed_extended(t *testing.T) {
 	for _, idle := range []bool{true, false} {
 		onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 			r.propose("a")
@@ -184,7 +184,7 @@ func TestACopyThatWritesToThePlaceIsNoticed(t *testing.T) {
 }
 
 // The copy finds that the real cluster has gone on, and forks. The real one stays on its line.
-func TestALeaderLearnsOfAForkWithItsNextPiece(t *testing.T) {
+func TestALeaderLearnsOfAForkWithItsNextPiece_extended(t *testing.T) {
 	pace := testPace
 	pace.Every = 8 * time.Second // so that no overview comes in between
 	onEachEngine(t, pace, func(t *testing.T, r *rig) {
@@ -200,7 +200,7 @@ func TestALeaderLearnsOfAForkWithItsNextPiece(t *testing.T) {
 }
 
 // Two copies have appended at the same moment, or were of a release that did not look.
-func TestARestoreDoesNotJoinTwoPasts(t *testing.T) {
+func TestARestoreDoesNotJoinTwoPasts_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -254,7 +254,7 @@ func TestLatestIsTheRecoveryThatTheClusterLastHad(t *testing.T) {
 	}
 }
 
-func TestAClusterThatIsPutBackBeforeARecoveryHasForked(t *testing.T) {
+func TestAClusterThatIsPutBackBeforeARecoveryHasForked_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()

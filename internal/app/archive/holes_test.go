@@ -15,7 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/app/backup"
 )
 
-func TestAStoreThatWasEmptiedIsFilledAgain(t *testing.T) {
+func TestAStoreThatWasEmptiedIsFilledAgain_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -28,7 +28,7 @@ func TestAStoreThatWasEmptiedIsFilledAgain(t *testing.T) {
 	})
 }
 
-func TestAGroupThatIsCreatedWhileTheStoreIsAwayLosesNothing(t *testing.T) {
+func TestAGroupThatIsCreatedWhileTheStoreIsAwayLosesNothing_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.must(r.node().DestroyGroup(r.ctx, "g", "g"))
 		r.rest()
@@ -47,7 +47,7 @@ func TestAGroupThatIsCreatedWhileTheStoreIsAwayLosesNothing(t *testing.T) {
 	})
 }
 
-func TestAHoleInTheCatalogueDoesNotHideAGroup(t *testing.T) {
+func TestAHoleInTheCatalogueDoesNotHideAGroup_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		create := func(name string) {
 			_, err := r.node().CreateGroup(r.ctx, service.GroupSpec{Name: name, Engine: r.engine, Machine: "plugin:list@1", Replicas: 3})
@@ -81,7 +81,7 @@ func TestAHoleInTheCatalogueDoesNotHideAGroup(t *testing.T) {
 	})
 }
 
-func TestDamagedProgressIsNotTakenForNone(t *testing.T) {
+func TestDamagedProgressIsNotTakenForNone_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -100,7 +100,7 @@ func TestDamagedProgressIsNotTakenForNone(t *testing.T) {
 	})
 }
 
-func TestAGroupThatTheCatalogueLacksIsNamed(t *testing.T) {
+func TestAGroupThatTheCatalogueLacksIsNamed_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.rest()
 		early := r.store.Keys("/groups/system_")
@@ -149,7 +149,7 @@ func (s troubled) Open(ctx context.Context, key string) (io.ReadCloser, error) {
 	return r, err
 }
 
-func TestAStoresTroubleIsNoHole(t *testing.T) {
+func TestAStoresTroubleIsNoHole_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.deploy("2")

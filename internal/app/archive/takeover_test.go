@@ -136,7 +136,7 @@ func TestATimeAfterATakeOverIsOneOfTheNewSite(t *testing.T) {
 }
 
 // A copy of the cluster stands for the old site, and a recovery of the catalogue for the take-over.
-func TestTheOldSiteTakesNoTokenOfTheNewOneAway(t *testing.T) {
+func TestTheOldSiteTakesNoTokenOfTheNewOneAway_extended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, memstore.New(), testPace)
 		r.rest()

@@ -30,7 +30,7 @@ func manyStates() archive.Pace {
 	return pace
 }
 
-func TestARestoreDoesNotNeedTheProgramOfTheCreation(t *testing.T) {
+func TestARestoreDoesNotNeedTheProgramOfTheCreation_extended(t *testing.T) {
 	onEachEngine(t, manyStates(), func(t *testing.T, r *rig) {
 		const former = signed.Key("bob")
 		r.signers.Store(new(append(former.Allowed("list*"), deployer.Allowed("list*")...)))
@@ -93,7 +93,7 @@ func TestATimeBeforeARecoveryDoesNotLackWhatThatHasLost(t *testing.T) {
 	}
 }
 
-func TestTheCatalogueOfTheLastMinuteOutlivesItsRecovery(t *testing.T) {
+func TestTheCatalogueOfTheLastMinuteOutlivesItsRecovery_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		between := now()
@@ -131,7 +131,7 @@ func (n stopsEarly) Play(ctx context.Context, group string, export io.Reader, _ 
 	return n.Node.Play(ctx, group, export, number(1), backup)
 }
 
-func TestAPlayThatStopsEarlyIsRefused(t *testing.T) {
+func TestAPlayThatStopsEarlyIsRefused_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a", "b")
 		r.rest()
@@ -144,7 +144,7 @@ func TestAPlayThatStopsEarlyIsRefused(t *testing.T) {
 	})
 }
 
-func TestADestroyedGroupReturnsAfterALongRest(t *testing.T) {
+func TestADestroyedGroupReturnsAfterALongRest_extended(t *testing.T) {
 	onEachEngine(t, manyStates(), func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -162,7 +162,7 @@ func TestADestroyedGroupReturnsAfterALongRest(t *testing.T) {
 }
 
 // Its replicas go on until they hear of it, so its last commands are newer than its end in the catalogue.
-func TestAGroupThatIsDestroyedUnderLoadReturns(t *testing.T) {
+func TestAGroupThatIsDestroyedUnderLoadReturns_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.cluster.SetRoundTrip("n1", "n2", 20*time.Millisecond)
 		r.cluster.SetRoundTrip("n1", "n3", 20*time.Millisecond)
@@ -190,7 +190,7 @@ func TestAGroupThatIsDestroyedUnderLoadReturns(t *testing.T) {
 	})
 }
 
-func TestFollowersReportALeaderThatDoesNotArchive(t *testing.T) {
+func TestFollowersReportALeaderThatDoesNotArchive_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		leader := r.leader()
 		leader.stop()
@@ -210,7 +210,7 @@ func TestFollowersReportALeaderThatDoesNotArchive(t *testing.T) {
 	})
 }
 
-func TestStatusSaysWhyTheArchiveLags(t *testing.T) {
+func TestStatusSaysWhyTheArchiveLags_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.rest()
 		comeBack := r.store.Leave()
@@ -225,7 +225,7 @@ func TestStatusSaysWhyTheArchiveLags(t *testing.T) {
 	})
 }
 
-func TestMendedSettingsKeepTheSpool(t *testing.T) {
+func TestMendedSettingsKeepTheSpool_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		moveTo := func(store memstore.Store) {
 			for _, n := range r.nodes {
@@ -249,7 +249,7 @@ func TestMendedSettingsKeepTheSpool(t *testing.T) {
 	})
 }
 
-func TestTheAdviceForAFormerGroupLeadsToIt(t *testing.T) {
+func TestTheAdviceForAFormerGroupLeadsToIt_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
@@ -284,7 +284,7 @@ func TestARestoreUnderATakenNameFails(t *testing.T) {
 	})
 }
 
-func TestARestoreToAnEarlierTimeLeavesRemovedTokensOut(t *testing.T) {
+func TestARestoreToAnEarlierTimeLeavesRemovedTokensOut_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		grant := func(name string, token byte) {
 			rules := []service.AccessRule{{Right: "read", Groups: "g"}}
@@ -347,7 +347,7 @@ func (s withoutKey) Open(ctx context.Context, key string) (io.ReadCloser, error)
 	return s.Store.Open(ctx, key)
 }
 
-func TestARestoreOfTheCatalogueAloneLeavesNoGroupWaiting(t *testing.T) {
+func TestARestoreOfTheCatalogueAloneLeavesNoGroupWaiting_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		m := backup.Moment{Archive: r.archive()}
 		r.image()
@@ -372,7 +372,7 @@ func (c asClient) Groups(ctx context.Context) ([]service.GroupInfo, error) {
 	return groups, err
 }
 
-func TestAGroupThatAwaitsItsRestoreIsNotBackedUpAsEmpty(t *testing.T) {
+func TestAGroupThatAwaitsItsRestoreIsNotBackedUpAsEmpty_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.must(r.node().DestroyGroup(r.ctx, "g", "g"))
 		_, err := r.node().CreateGroup(r.ctx, service.GroupSpec{Name: "g", Machine: "plugin:list@1", Replicas: 3, ForRestore: true})
@@ -386,7 +386,7 @@ func TestAGroupThatAwaitsItsRestoreIsNotBackedUpAsEmpty(t *testing.T) {
 	})
 }
 
-func TestAGroupThatARestoreCreatesRefusesCommandsUntilItIsLoaded(t *testing.T) {
+func TestAGroupThatARestoreCreatesRefusesCommandsUntilItIsLoaded_extended(t *testing.T) {
 	for _, only := range [][]string{nil, {"g"}} { // the restore of the catalogue creates it, or its own
 		onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 			r.propose("a")

@@ -78,7 +78,7 @@ func check(t *testing.T, set *token.FileSet, files []*ast.File) []string {
 	return impure(set, files, info)
 }
 
-func TestPurePackages(t *testing.T) {
+func TestPurePackages_extended(t *testing.T) {
 	all, set := tree(t)
 	for _, dir := range pure {
 		p := all[dir]

@@ -27,10 +27,10 @@ type kind struct {
 
 var kinds = []kind{{"log/", true}, {"record", false}, {"snap/", true}, {"boot", false}, {"format", false}}
 
-// TestFlippedByte flips one bit in every kind of file of a VSR replica, one at a time, while the
+// TestFlippedByte_extended flips one bit in every kind of file of a VSR replica, one at a time, while the
 // node is stopped. 'journal inspect' must report the damage, and the node must repair it with the
 // other replicas' data. Clients must not see wrong answers.
-func TestFlippedByte(t *testing.T) {
+func TestFlippedByte_extended(t *testing.T) {
 	onVSR(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 200, smallFiles: true, builtin: true})
 		l := startLoad(t, c.addresses())

@@ -135,11 +135,11 @@ func report(t *testing.T, what string, all []time.Duration) {
 	t.Logf("%s, %d times: p50 %s, p99 %s, max %s", what, len(all), at(50), at(99), at(100))
 }
 
-// TestFailover measures the time from a kill -9 of the leader to the next acknowledged
+// TestFailover_extended measures the time from a kill -9 of the leader to the next acknowledged
 // write. It also measures the longest time without acknowledgements during a leadership
 // transfer. The clients know all nodes. With the flag -long, the nodes use the default
 // gossip timing.
-func TestFailover(t *testing.T) {
+func TestFailover_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: either("local", ""), builtin: true})
 		p := startProber(t, c.addresses())

@@ -7,9 +7,9 @@ import (
 	"testing"
 )
 
-// TestKilled kills the leader, and later all nodes at once. The nodes must recover by
+// TestKilled_extended kills the leader, and later all nodes at once. The nodes must recover by
 // themselves from their files, and keep every acknowledged write.
-func TestKilled(t *testing.T) {
+func TestKilled_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 100})
 		l := startLoad(t, c.addresses())

@@ -15,10 +15,10 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
-// TestMachineKilledAndStopped kills the process of the leader's machine, or stops it until
+// TestMachineKilledAndStopped_extended kills the process of the leader's machine, or stops it until
 // the node detects a hang. The node itself keeps running. Another replica becomes the
 // leader, and the node rebuilds the machine from the snapshot and the log.
-func TestMachineKilledAndStopped(t *testing.T) {
+func TestMachineKilledAndStopped_extended(t *testing.T) {
 	onEngines(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 1000, batchDeadline: 3 * time.Second})
 		l := startLoad(t, c.addresses())

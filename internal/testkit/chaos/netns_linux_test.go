@@ -116,9 +116,9 @@ func (w *network) heal() {
 	}
 }
 
-// TestCutBetweenNamespaces drops all packets between the leader and the other nodes, including
+// TestCutBetweenNamespaces_extended drops all packets between the leader and the other nodes, including
 // gossip. The other two must keep answering, and the leader must come back.
-func TestCutBetweenNamespaces(t *testing.T) {
+func TestCutBetweenNamespaces_extended(t *testing.T) {
 	onVSRFirst(t, func(t *testing.T, engine string) {
 		w := newNetwork(t)
 		o := options{engine: engine, gossip: "local", snapshotEntries: 1000}

@@ -9,10 +9,10 @@ import (
 	"time"
 )
 
-// TestStopped stops the leader's process for a while, and then a follower's, as if their
+// TestStopped_extended stops the leader's process for a while, and then a follower's, as if their
 // virtual machines were paused. Each process continues without knowing that time has
 // passed.
-func TestStopped(t *testing.T) {
+func TestStopped_extended(t *testing.T) {
 	onVSRFirst(t, func(t *testing.T, engine string) {
 		c := startAgents(t, options{engine: engine, gossip: "local", snapshotEntries: 1000, builtin: true})
 		l := startLoad(t, c.addresses())

@@ -38,7 +38,7 @@ func through(t *testing.T, retried, plan string, flags ...string) (g *gate, prin
 	return g, out.String(), len(counted)
 }
 
-func TestWhatCounts(t *testing.T) {
+func TestWhatCounts_extended(t *testing.T) {
 	const test = "TestFickle in " + fickle
 	for _, c := range []struct {
 		plan    string
@@ -72,7 +72,7 @@ func TestWhatCounts(t *testing.T) {
 	}
 }
 
-func TestOnlyListedFailuresAreRetried(t *testing.T) {
+func TestOnlyListedFailuresAreRetried_extended(t *testing.T) {
 	for _, c := range []struct {
 		retried, plan string
 		runs          int

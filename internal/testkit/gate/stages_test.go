@@ -87,7 +87,7 @@ func (c checkout) expectStatus(lines ...string) {
 	}
 }
 
-func TestEachStageHasItsExitCode(t *testing.T) {
+func TestEachStageHasItsExitCode_extended(t *testing.T) {
 	for _, c := range []struct {
 		fails, vulnCode string
 		code            int
@@ -100,6 +100,7 @@ func TestEachStageHasItsExitCode(t *testing.T) {
 		{"generated", "0", 12, "repeat it with: make generated\n"},
 		{"", "3", 13, "repeat it with: make vuln\n"},
 		{"test", "0", 14, "FAILED TestIt\nthe stage test has FAILED; repeat it with: make test\n"},
+		{"test-extended", "0", 14, "repeat it with: make test-extended\n"},
 		{"test-race-core", "0", 15, "repeat it with: make test-race-core\n"},
 		{"test-released", "0", 16, "repeat it with: make test-released\n"},
 		{"test-simulated", "0", 17, "repeat it with: make test-simulated\n"},
@@ -114,7 +115,7 @@ func TestEachStageHasItsExitCode(t *testing.T) {
 	}
 }
 
-func TestTheNightGoesOnAfterAFailure(t *testing.T) {
+func TestTheNightGoesOnAfterAFailure_extended(t *testing.T) {
 	c := newCheckout(t)
 	out, code := c.run("nightly", "FAILS=procedures")
 	_, after, _ := strings.Cut(out, "made procedures.")
@@ -132,7 +133,7 @@ func TestTheNightGoesOnAfterAFailure(t *testing.T) {
 	c.expectStatus("procedures bbbb", "monitoring aaaa, and then FAILED on bbbb")
 }
 
-func TestTheNightGoesOnWhereItStopped(t *testing.T) {
+func TestTheNightGoesOnWhereItStopped_extended(t *testing.T) {
 	all := newCheckout(t).night()
 	at := slices.Index(all, "monitoring")
 	for commit, want := range map[string][]string{"aaaa": all[at:], "bbbb": slices.Concat(all[at:], all[:at])} {
@@ -145,7 +146,7 @@ func TestTheNightGoesOnWhereItStopped(t *testing.T) {
 	}
 }
 
-func TestOnlyAWholeStageOnUnchangedFilesCounts(t *testing.T) {
+func TestOnlyAWholeStageOnUnchangedFilesCounts_extended(t *testing.T) {
 	for variable, status := range map[string]string{
 		"ONLY=./server": "never", "FAILS=tools-typescript": "never", "CHANGES= M file": "aaaa+", "EDITS=monitoring": "aaaa+",
 	} {

@@ -52,7 +52,7 @@ func TestReleasedProgramsCompile_long(t *testing.T) {
 	}
 }
 
-func TestReleasedPluginRuns(t *testing.T)             { pluginsRun(t, Newest(t)) }
+func TestReleasedPluginRuns_extended(t *testing.T)    { pluginsRun(t, Newest(t)) }
 func TestEarlierReleasedPluginsRun_long(t *testing.T) { pluginsRun(t, Earlier(t)) }
 
 // pluginsRun checks that a plugin that was built with a release's SDK runs in today's

@@ -53,7 +53,7 @@ func parts(b []byte) mem.BufferSlice {
 	return mem.BufferSlice{mem.SliceBuffer(b[:len(b)/2]), mem.SliceBuffer(b[len(b)/2:])}
 }
 
-func TestBatchEncodingMatchesGeneratedCode(t *testing.T) {
+func TestBatchEncodingMatchesGeneratedCode_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		entries := rapid.SliceOfN(anyEntry, 0, 20).Draw(t, "entries")
 		out := &batchOut{
@@ -103,7 +103,7 @@ func TestBatchEncodingMatchesGeneratedCode(t *testing.T) {
 	})
 }
 
-func TestResultEncodingMatchesGeneratedCode(t *testing.T) {
+func TestResultEncodingMatchesGeneratedCode_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		results := rapid.SliceOfN(anyResult, 0, 20).Draw(t, "results")
 		out := &resultsOut{batch: rapid.Uint64().Draw(t, "batch"), results: results, last: rapid.Bool().Draw(t, "last")}

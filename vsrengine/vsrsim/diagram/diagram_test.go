@@ -24,7 +24,7 @@ func draw(t *testing.T, seed uint64, lane vsrsim.Lane, o Options) string {
 
 // Every picture is well-formed SVG, whatever the run and the window. The same run gives
 // the same picture.
-func TestPictures(t *testing.T) {
+func TestPictures_extended(t *testing.T) {
 	for _, lane := range vsrsim.Lanes() {
 		for _, o := range []Options{{Title: "a < b & c"}, {From: 5, To: 9}, {From: 100_000, To: 100_001}, {Heartbeats: true}} {
 			svg := draw(t, 3, lane, o)

@@ -29,7 +29,7 @@ func FuzzEntry(f *testing.F) {
 	})
 }
 
-func TestHeaderWithAnOwnerIsNoLonger(t *testing.T) {
+func TestHeaderWithAnOwnerIsNoLonger_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		s := service.Session{ID: service.SessionID{1}, Seq: rapid.Uint64().Draw(t, "seq"), Owner: service.OwnerOf("ann")}
 		s.AckedBelow = rapid.Uint64Max(s.Seq).Draw(t, "acked")

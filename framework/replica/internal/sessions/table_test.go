@@ -59,7 +59,7 @@ func (m *tableModel) add(id service.SessionID, owner service.Owner) {
 // The model remembers every executed command. While a session exists, the table must not
 // execute the same sequence number twice, and must serve only its owner. A decoded table must
 // behave like the original.
-func TestSessionTableAgainstAModel(t *testing.T) {
+func TestSessionTableAgainstAModel_extended(t *testing.T) {
 	owners := []service.Owner{0, ann, ann, bob, service.OwnerOf("cat")}
 	rapid.Check(t, func(t *rapid.T) {
 		table, model := New(smallLimits), tableModel{}

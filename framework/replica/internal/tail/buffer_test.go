@@ -8,9 +8,23 @@ import (
 	"pgregory.net/rapid"
 )
 
+func TestTailDropsItsOldestCommands(t *testing.T) {
+	tail := New(3 * (1000 + service.EntryOverhead))
+	for i := range uint64(5) {
+		tail.Add([]fsm.Entry{{Index: i + 1, Time: 1, Data: make([]byte, 1000)}})
+	}
+	buf := make([]service.TailEntry, 5)
+	if _, oldest := tail.From(1, buf); oldest != 3 {
+		t.Errorf("the oldest command is %d, expected 3", oldest)
+	}
+	if n, _ := tail.From(3, buf); n == 0 || buf[0].Number != 3 {
+		t.Errorf("%d commands from number %d on, expected command 3", n, buf[0].Number)
+	}
+}
+
 // The tail keeps the newest commands without gaps. It never has more than its limit, and drops at most
 // one block more than it must.
-func TestTailKeepsItsNewestCommands(t *testing.T) {
+func TestTailKeepsItsNewestCommands_extended(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		limit := rapid.IntRange(1, 100_000).Draw(t, "limit")
 		tail := New(limit)
