@@ -157,7 +157,7 @@ func (t *Tree) Close(ctx context.Context) error {
 	all := t.close()
 	defer t.release()
 	for _, p := range all {
-		_ = p.Signal(syscall.SIGTERM)
+		p.terminate()
 	}
 	var err error
 	for _, p := range all {
@@ -213,6 +213,13 @@ func (p *Process) Err() error {
 // Signal sends a signal. It fails if the process has exited.
 func (p *Process) Signal(s os.Signal) error { return p.cmd.Process.Signal(s) }
 
+// terminate asks the process to exit. Windows has no SIGTERM, but the end of its input has the same effect.
+func (p *Process) terminate() {
+	if p.Signal(syscall.SIGTERM) != nil {
+		_ = p.alive.Close()
+	}
+}
+
 // Kill sends SIGKILL and waits until the process has exited.
 func (p *Process) Kill() {
 	_ = p.cmd.Process.Kill()
@@ -222,7 +229,7 @@ func (p *Process) Kill() {
 // Stop sends SIGTERM and waits until the process has exited. When ctx ends, it kills the
 // process.
 func (p *Process) Stop(ctx context.Context) error {
-	_ = p.Signal(syscall.SIGTERM)
+	p.terminate()
 	select {
 	case <-p.done:
 		return p.err
