@@ -5,3 +5,6 @@ func WithoutControlGroups(o Options) Options {
 	o.noGroups = true
 	return o
 }
+
+// SocketPathMax is the longest path of a Unix socket on this system.
+var SocketPathMax = socketPathMax()

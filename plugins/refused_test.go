@@ -10,6 +10,7 @@ import (
 	"os"
 	"path/filepath"
 	"runtime"
+	"strconv"
 	"strings"
 	"testing"
 	"time"
@@ -283,7 +284,7 @@ func TestRunDirectoryIsChecked(t *testing.T) {
 	if found := plugins.Check(plugins.Options{RunDir: long, Specs: specs}); found == nil || err == nil || found.Error() != err.Error() {
 		t.Errorf("New: %v, Check: %v", err, found)
 	}
-	if err == nil || !strings.Contains(err.Error(), long) || !strings.Contains(err.Error(), "107") {
+	if err == nil || !strings.Contains(err.Error(), long) || !strings.Contains(err.Error(), strconv.Itoa(plugins.SocketPathMax)) {
 		t.Errorf("a long path: %v", err)
 	}
 	if _, err := os.Stat(long); !errors.Is(err, os.ErrNotExist) {
@@ -302,7 +303,7 @@ func TestRunDirectoryIsChecked(t *testing.T) {
 	}
 	// The longest allowed path works.
 	base := runDir(t)
-	fits := filepath.Join(base, strings.Repeat("d", 107-len("/p999/s999999/plugin4294967295")-len(base)-1))
+	fits := filepath.Join(base, strings.Repeat("d", plugins.SocketPathMax-len("/p999/s999999/plugin4294967295")-len(base)-1))
 	h := newHost(t, plugins.Options{RunDir: fits, Specs: specs})
 	f, err := h.Factory("probe")
 	if err != nil {

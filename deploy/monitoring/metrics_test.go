@@ -7,6 +7,7 @@ import (
 	"maps"
 	"os/exec"
 	"regexp"
+	"runtime"
 	"strings"
 	"testing"
 
@@ -151,6 +152,9 @@ func testDashboard(t *testing.T, cl *dev.Cluster) {
 	asked := 0
 	for _, p := range dashboard.Panels {
 		for _, target := range p.Targets {
+			if runtime.GOOS != "linux" && strings.Contains(target.Expr, "process_") {
+				continue // only Linux has all the metrics of a process
+			}
 			asked++
 			s.await("panel "+p.Title, variables.Replace(target.Expr))
 		}

@@ -44,7 +44,8 @@ func TestAspectsAreIndependent(t *testing.T) {
 	for _, a := range p.alike {
 		t.Logf("not tried: %s", a)
 	}
-	seen := map[string]bool{"processors": runtime.NumCPU() == 1}
+	// Only the systems that move clocks also hide processors. The others just set GOMAXPROCS.
+	seen := map[string]bool{"processors": runtime.NumCPU() == 1 || !movesClocks}
 	for i := nothing; i < len(p.aspects); i++ {
 		p.only = &experiment{i}
 		one, other := lookAround(t, p, placeA), lookAround(t, p, placeB)

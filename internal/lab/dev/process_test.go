@@ -12,6 +12,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"runtime"
 	"strconv"
 	"strings"
 	"syscall"
@@ -144,7 +145,9 @@ func TestPauseResumeKillRestart(t *testing.T) {
 	if err := p.Pause(); err != nil {
 		t.Fatal(err)
 	}
-	eventually.True(t, "paused", func() bool { return eventually.ProcessState(p.PID()) == "T" })
+	if runtime.GOOS == "linux" { // other systems do not tell
+		eventually.True(t, "paused", func() bool { return eventually.ProcessState(p.PID()) == "T" })
+	}
 	if err := p.Resume(); err != nil {
 		t.Fatal(err)
 	}

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"io"
 	"net"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -16,6 +17,7 @@ import (
 	"google.golang.org/grpc/credentials/insecure"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
@@ -45,7 +47,11 @@ type connected struct {
 // connect serves a machine on unix sockets and opens it.
 func connect(t testing.TB, query func(ctx context.Context, q fsm.Query) ([]byte, error)) *connected {
 	t.Helper()
-	dir := t.TempDir()
+	dir, err := shorttemp.Mkdir("wire")
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
 	listen := func(name string) net.Listener {
 		l, err := net.Listen("unix", filepath.Join(dir, name))
 		if err != nil {
