@@ -23,7 +23,7 @@ Nothing is deleted: the command recovers a copy of the replica, and keeps the or
 beside it. If it is interrupted, run it again.
 
 The cluster's catalogue is a group too, called "system". If it has lost its quorum as
-well, recover it with the same peers.`
+well, recover it too. Its peers are the survivors that have a replica of it.`
 
 func groupRecoverCommand() *cobra.Command {
 	var dir string
