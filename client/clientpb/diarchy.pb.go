@@ -3630,8 +3630,10 @@ type ReplicaStatus struct {
 	StatesAgreedAt     int64  `protobuf:"varint,29,opt,name=states_agreed_at,json=statesAgreedAt,proto3" json:"states_agreed_at,omitempty"`
 	StatesAgreedNumber uint64 `protobuf:"varint,30,opt,name=states_agreed_number,json=statesAgreedNumber,proto3" json:"states_agreed_number,omitempty"`
 	StatesCheckedAt    int64  `protobuf:"varint,31,opt,name=states_checked_at,json=statesCheckedAt,proto3" json:"states_checked_at,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// Why this replica's state is not compared with the others'. Empty if it is. Not set by earlier releases.
+	StatesNotCompared string `protobuf:"bytes,32,opt,name=states_not_compared,json=statesNotCompared,proto3" json:"states_not_compared,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *ReplicaStatus) Reset() {
@@ -3879,6 +3881,13 @@ func (x *ReplicaStatus) GetStatesCheckedAt() int64 {
 		return x.StatesCheckedAt
 	}
 	return 0
+}
+
+func (x *ReplicaStatus) GetStatesNotCompared() string {
+	if x != nil {
+		return x.StatesNotCompared
+	}
+	return ""
 }
 
 type ListGroupsRequest struct {
@@ -7052,7 +7061,10 @@ type RevertRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Only report what would happen.
-	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The state machine to leave, as in GroupSpec. If set, the revert is refused while the group runs another.
+	// Earlier releases ignore it: compare from_machine in the response to a dry run.
+	FromMachine   string `protobuf:"bytes,3,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7101,6 +7113,13 @@ func (x *RevertRequest) GetDryRun() bool {
 	return false
 }
 
+func (x *RevertRequest) GetFromMachine() string {
+	if x != nil {
+		return x.FromMachine
+	}
+	return ""
+}
+
 type RevertResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// As in GroupSpec.
@@ -7112,7 +7131,12 @@ type RevertResponse struct {
 	// How many commands have come since; -1 after a restore or a recovery, where the numbers jump.
 	Discarded int64 `protobuf:"varint,5,opt,name=discarded,proto3" json:"discarded,omitempty"`
 	// The state with which the new history begins. Absent in a dry run.
-	Begins        *Token `protobuf:"bytes,6,opt,name=begins,proto3" json:"begins,omitempty"`
+	Begins *Token `protobuf:"bytes,6,opt,name=begins,proto3" json:"begins,omitempty"`
+	// The backup of the discarded state as NODE:PATH, and its last command; or why there is none.
+	// Not set in a dry run, nor by earlier releases.
+	Kept          string `protobuf:"bytes,7,opt,name=kept,proto3" json:"kept,omitempty"`
+	KeptNumber    uint64 `protobuf:"varint,8,opt,name=kept_number,json=keptNumber,proto3" json:"kept_number,omitempty"`
+	NotKept       string `protobuf:"bytes,9,opt,name=not_kept,json=notKept,proto3" json:"not_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7187,6 +7211,27 @@ func (x *RevertResponse) GetBegins() *Token {
 		return x.Begins
 	}
 	return nil
+}
+
+func (x *RevertResponse) GetKept() string {
+	if x != nil {
+		return x.Kept
+	}
+	return ""
+}
+
+func (x *RevertResponse) GetKeptNumber() uint64 {
+	if x != nil {
+		return x.KeptNumber
+	}
+	return 0
+}
+
+func (x *RevertResponse) GetNotKept() string {
+	if x != nil {
+		return x.NotKept
+	}
+	return ""
 }
 
 type RebuildRequest struct {
@@ -10787,7 +10832,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04file\x18\x03 \x01(\tR\x04file\x12\x14\n" +
 	"\x05cause\x18\x04 \x01(\tR\x05cause\x12\x12\n" +
 	"\x04tick\x18\x05 \x01(\bR\x04tick\x12\x18\n" +
-	"\arestore\x18\x06 \x01(\bR\arestore\"\x9c\a\n" +
+	"\arestore\x18\x06 \x01(\bR\arestore\"\xcc\a\n" +
 	"\rReplicaStatus\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x1c\n" +
@@ -10821,7 +10866,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0ecapture_lasted\x18\x1c \x01(\x03R\rcaptureLasted\x12(\n" +
 	"\x10states_agreed_at\x18\x1d \x01(\x03R\x0estatesAgreedAt\x120\n" +
 	"\x14states_agreed_number\x18\x1e \x01(\x04R\x12statesAgreedNumber\x12*\n" +
-	"\x11states_checked_at\x18\x1f \x01(\x03R\x0fstatesCheckedAt\"\x13\n" +
+	"\x11states_checked_at\x18\x1f \x01(\x03R\x0fstatesCheckedAt\x12.\n" +
+	"\x13states_not_compared\x18  \x01(\tR\x11statesNotCompared\"\x13\n" +
 	"\x11ListGroupsRequest\"C\n" +
 	"\x12ListGroupsResponse\x12-\n" +
 	"\x06groups\x18\x01 \x03(\v2\x15.diarchy.v1.GroupInfoR\x06groups\"@\n" +
@@ -11026,10 +11072,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"KeptStatus\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\">\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"a\n" +
 	"\rRevertRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"\xc9\x01\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12!\n" +
+	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\"\x99\x02\n" +
 	"\x0eRevertResponse\x12!\n" +
 	"\ffrom_machine\x18\x01 \x01(\tR\vfromMachine\x12\x1d\n" +
 	"\n" +
@@ -11037,7 +11084,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06number\x18\x03 \x01(\x04R\x06number\x12\x14\n" +
 	"\x05saved\x18\x04 \x01(\x03R\x05saved\x12\x1c\n" +
 	"\tdiscarded\x18\x05 \x01(\x03R\tdiscarded\x12)\n" +
-	"\x06begins\x18\x06 \x01(\v2\x11.diarchy.v1.TokenR\x06begins\":\n" +
+	"\x06begins\x18\x06 \x01(\v2\x11.diarchy.v1.TokenR\x06begins\x12\x12\n" +
+	"\x04kept\x18\a \x01(\tR\x04kept\x12\x1f\n" +
+	"\vkept_number\x18\b \x01(\x04R\n" +
+	"keptNumber\x12\x19\n" +
+	"\bnot_kept\x18\t \x01(\tR\anotKept\":\n" +
 	"\x0eRebuildRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"\x11\n" +

@@ -3087,9 +3087,11 @@ func (x *PayloadRequest) GetHash() []byte {
 }
 
 type RevertRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	DryRun        bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Group  []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	DryRun bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	// The state machine to leave, or empty. Earlier releases ignore it.
+	FromMachine   string `protobuf:"bytes,3,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3136,6 +3138,13 @@ func (x *RevertRequest) GetDryRun() bool {
 		return x.DryRun
 	}
 	return false
+}
+
+func (x *RevertRequest) GetFromMachine() string {
+	if x != nil {
+		return x.FromMachine
+	}
+	return ""
 }
 
 type StageRequest struct {
@@ -3677,10 +3686,11 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"acceptLoss\":\n" +
 	"\x0ePayloadRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\fR\x04hash\">\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\"a\n" +
 	"\rRevertRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x17\n" +
-	"\adry_run\x18\x02 \x01(\bR\x06dryRun\"R\n" +
+	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12!\n" +
+	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\"R\n" +
 	"\fStageRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x18\n" +
