@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"log"
+	"strings"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/conn"
@@ -177,6 +178,9 @@ func textOf(err error) string { return cmp.Or(err.Error(), "refused without a re
 
 // report writes to the plugin's output. It prints a panic as the runtime does, so the node makes one record of it.
 func report(failure error, what string) {
+	if strings.Contains(fmt.Sprint(failure), "levels of trigger recursion") {
+		what += " (recursive triggers are on: limit one that updates its own table with UPDATE OF)"
+	}
 	if p, ok := errors.AsType[*panicked](failure); ok {
 		log.Printf("%s:\n%v\n\n%s", what, p, p.stack)
 	} else {

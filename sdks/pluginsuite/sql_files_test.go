@@ -258,6 +258,21 @@ func findsDamage(t *testing.T, path probeProgram) {
 	}
 }
 
+// findsOnlyRealNulls has a table in which SQLite 3.40 finds a NULL for each row.
+func findsOnlyRealNulls(t *testing.T, path probeProgram) {
+	const blank = "/*none*/"
+	p := path.start(t, all{`create table "a.b" (k text, "v""" real not null, at integer, primary key (k, at)) strict, without rowid;
+		create table u (k, v ` + blank + `, at, primary key (k, at)) without rowid`})
+	p.run("", numbers(50)+`insert into "a.b" select 'k', 2.5, i from n`, "insert into u values (1, 1, 1), (2, null, 2)")
+	if found := p.findings(); found != "" {
+		t.Errorf("a healthy file has the findings %q", found)
+	}
+	p.damage("CREATE TABLE u (", func(page []byte, at int) { copy(page[at+bytes.Index(page[at:], []byte(blank)):], "not null") })
+	if found := p.findings(); !strings.Contains(found, "NULL value in u.v") || strings.Contains(found, "a.b") {
+		t.Errorf("with a NULL in u.v, the findings are %q", found)
+	}
+}
+
 // checksBesideCommands has a check that would take minutes: it computes a costly column for each row.
 func checksBesideCommands(t *testing.T, path probeProgram) {
 	costly := "instr(hex(zeroblob(5000 + v % 2)), hex(zeroblob(2500)) || '1')" + strings.Repeat(" + v", 150)

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/app/sqlimport"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 const shopTables = `
@@ -132,6 +133,31 @@ func warnsOfIDs(t *testing.T, path probeProgram) {
 	inShell(t, source, "insert into sqlite_sequence values ('guests', 9); delete from log where id is null;")
 	if got := warnings(); strings.Contains(got, counter) || strings.Contains(got, "NULL") {
 		t.Errorf("with the advice followed, the warnings are %q", got)
+	}
+}
+
+func warnsOfEndlessTriggers(t *testing.T, path probeProgram) {
+	source := madeInShell(t, "create table notes (id, body, updated_at); insert into notes values (7, x'0102', null);")
+	for event, isEndless := range map[string]bool{
+		"update on Notes":                           true,
+		"update of body on notes":                   false,
+		"update on notes when new.body <> old.body": false,
+	} {
+		p := path.start(t, all{`create table notes (id integer primary key, body blob check (length(body) > 1), updated_at text) strict;
+			create trigger logs after insert on notes begin insert into t (v) values (new.id); end;
+			create trigger stamp after ` + event + ` begin update notes set updated_at = current_timestamp where id = new.id; end`})
+		report, err := p.importFile(source)
+		check(t, err)
+		if got := strings.Join(report.Warnings, " "); matches(got, "…notes: updates will fail…stamp…UPDATE OF…") != isEndless {
+			t.Errorf("after %s, the warnings are %q", event, got)
+		}
+		p.ask("7 0", "select id from notes", "select count(*) from t")
+		if !isEndless {
+			p.run("", "update notes set body = x'0304'")
+			continue
+		}
+		p.run(thrown, "update notes set body = x'0304'") // a replay must give the result that earlier libraries gave
+		eventually.True(t, "the log names UPDATE OF", func() bool { return strings.Contains(readFile(t, p.logFile), "UPDATE OF") })
 	}
 }
 

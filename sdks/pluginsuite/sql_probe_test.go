@@ -8,7 +8,10 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
+	"os"
 	"os/exec"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -74,6 +77,7 @@ type probe struct {
 	t       testing.TB
 	factory fsm.Factory
 	dir     string
+	logFile string
 	cmd     *exec.Cmd
 	opened  fsm.Opened
 	// hasNoReaders: only one process at a time starts.
@@ -115,7 +119,11 @@ func (path probeProgram) prepare(t testing.TB, dir string, migrations all, env .
 		}
 		return cmd.Start()
 	}
-	host, err := plugins.New(plugins.Options{RunDir: shortDir(t), Specs: []plugins.Spec{spec}})
+	p.logFile = filepath.Join(t.TempDir(), "log")
+	log, err := os.Create(p.logFile)
+	check(t, err)
+	t.Cleanup(func() { log.Close() })
+	host, err := plugins.New(plugins.Options{RunDir: shortDir(t), Specs: []plugins.Spec{spec}, Logger: slog.New(slog.NewTextHandler(log, nil))})
 	check(t, err)
 	t.Cleanup(func() { host.Close() })
 	p.factory, err = host.Factory("m")

@@ -71,6 +71,8 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"files: the longest row is loaded":        loadsTheLongestRow,
 	"files: equal states give equal bytes":    writesEqualBytes,
 	"files: damage is found":                  findsDamage,
+	"files: only a real NULL is a finding":    findsOnlyRealNulls,
+	"import: a trigger that never ends":       warnsOfEndlessTriggers,
 	"files: a check holds up no command":      checksBesideCommands,
 	"import: a plain file goes in":            importsAFile,
 	"import: what came out goes in":           importsWhatCameOut,

@@ -110,7 +110,11 @@ func (j *job) fill(drop []string) error {
 	if err := j.checkSources(f.copies); err != nil {
 		return err
 	}
-	j.report.Warnings = f.warnings
+	endless, err := j.reviewTriggers(state)
+	if err != nil {
+		return err
+	}
+	j.report.Warnings = append(f.warnings, endless...)
 	counts := state.find(sequenceTable) != nil
 	definitions, err := j.dropAllButTables()
 	if err != nil {

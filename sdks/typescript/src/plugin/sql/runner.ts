@@ -189,6 +189,8 @@ export class SqlRunner extends Runner<Hooks> {
   }
 
   #report(error: unknown, what: string): void {
+    if (sqliteCode(error) && String(error).includes("levels of trigger recursion"))
+      what += " (recursive triggers are on: limit one that updates its own table with UPDATE OF)";
     if (this.#isTest) this.#thrown.push(error instanceof Error ? Object.assign(error, { onANode: what }) : error);
     else if (error instanceof Error) log(`${what}: ${String(error)}`, error.stack);
     else log(`${what}: ${inspect(error)}`, undefined);

@@ -1,6 +1,7 @@
 """SQLite's own check of the file. It has its own connection, and SQLite works without Python's lock, so commands go on."""
 
 import contextlib
+import functools
 import itertools
 import sqlite3
 from collections.abc import Callable, Iterator
@@ -18,6 +19,10 @@ _HARMLESS = ("*** in database", "NUMERIC value in ", "TEXT value in ")
 # Each generated column that is not stored, with a statement that computes it for all rows.
 _VIRTUAL_COLUMNS = """select t.name || '.' || c.name, printf('select count("%w") from "%w"', c.name, t.name)
     from sqlite_master t, pragma_table_xinfo(t.name) c where t.type = 'table' and c.hidden = 2"""
+# For the columns that a finding can mean, a statement that looks for a NULL. With "is null", SQLite would trust the constraint.
+_NULL_SEARCHES = """select printf('select 1 from "%w" not indexed where typeof("%w") = ''null'' limit 1', t.name, c.name)
+    from sqlite_master t, pragma_table_xinfo(t.name) c
+    where t.type = 'table' and 'NULL value in ' || t.name || '.' || c.name = ?"""
 
 
 def check_file(
@@ -49,8 +54,16 @@ def _is_mistake(error: sqlite3.Error) -> bool:
 
 
 def _findings(db: sqlite3.Connection) -> Iterator[str]:
+    @functools.cache  # SQLite repeats the finding for each row
+    def is_false_null(finding: str) -> bool:
+        """SQLite 3.40 finds NULLs in a healthy WITHOUT ROWID table whose key is not its first columns."""
+        searches = db.execute(_NULL_SEARCHES, (finding,)).fetchall()
+        return bool(searches) and not any(db.execute(search).fetchall() for (search,) in searches)
+
     try:
         for (text,) in db.execute("pragma main.integrity_check(2147483647)"):  # harmless lines would use up a lower limit
+            if text.startswith("NULL value in ") and is_false_null(text):
+                continue
             yield from (line for line in text.split("\n") if line != "ok" and not line.startswith(_HARMLESS))
     except sqlite3.Error as error:
         if not _is_mistake(error):
