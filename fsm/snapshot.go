@@ -38,7 +38,8 @@ func RestoreJSON[T any](r io.Reader) (T, error) {
 
 // SnapshotGob is like [SnapshotJSON], in the format of encoding/gob. A gob snapshot is
 // smaller, and faster to write, if much of the state is []byte. It writes the entries of a
-// map in a random order, so equal states do not give equal bytes.
+// map in a random order, so equal states do not give equal bytes: with a map, leave
+// [Capabilities].CanonicalSnapshots unset.
 func SnapshotGob(state any) (Snapshot, error) {
 	var b bytes.Buffer
 	if err := gob.NewEncoder(&b).Encode(state); err != nil {

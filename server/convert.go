@@ -150,6 +150,7 @@ func replicaPB(r service.ReplicaStatus) *pb.ReplicaStatus {
 		Warning: r.Warning, Error: r.Err, SnapshotProgress: r.SnapshotProgress, Skipped: r.Skipped, Era: eraPB(r.Era),
 		ArchiveLine: archiveLine(r.Archived), CaptureFor: r.Capture.For, CaptureLasted: int64(r.Capture.Lasted),
 		StatesAgreedAt: unixNano(states.Agreed.Time), StatesAgreedNumber: states.Agreed.Number, StatesCheckedAt: unixNano(states.Last.Time),
+		StatesNotCompared: r.States.NotCompared,
 	}
 }
 

@@ -184,7 +184,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 		s.Leader = names(a.GetLeader())
 	}
 	s.Problems = append(s.Problems, a.GetProblems()...)
-	s.Health, s.Usage, s.States = groupHealthOf(a.GetHealth()), groupUsage(a), statesRowOf(a.GetReplicas())
+	s.Health, s.Usage, s.States = groupHealthOf(a.GetHealth()), groupUsage(a), statesRowOf(a)
 	for _, r := range a.GetReplicas() {
 		problems := slices.DeleteFunc([]string{r.GetError(), r.GetWarning(), r.GetMachine().GetError()}, func(p string) bool { return p == "" })
 		s.Replicas = append(s.Replicas, replicaRow{

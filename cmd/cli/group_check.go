@@ -9,6 +9,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/spf13/cobra"
 )
 
@@ -76,12 +77,17 @@ type statesRow struct {
 	CheckedAt    time.Time `json:"checked_at,omitzero"`
 	AgreedAt     time.Time `json:"agreed_at,omitzero"`
 	AgreedNumber uint64    `json:"agreed_number,omitempty"`
+	// NotCompared is the leader's reason for not comparing them.
+	NotCompared string `json:"not_compared,omitempty"`
 }
 
 // statesRowOf takes the word of the replica that knows the newest check.
-func statesRowOf(replicas []*pb.ReplicaStatus) (row statesRow) {
+func statesRowOf(s *pb.GroupStatusResponse) (row statesRow) {
 	var newest *pb.ReplicaStatus
-	for _, r := range replicas {
+	for _, r := range s.GetReplicas() {
+		if r.GetNode() == s.GetLeader() && !s.GetInfo().GetSystem() {
+			row.NotCompared = r.GetStatesNotCompared()
+		}
 		if r.GetStatesCheckedAt() > newest.GetStatesCheckedAt() {
 			newest = r
 		}
@@ -95,8 +101,16 @@ func statesRowOf(replicas []*pb.ReplicaStatus) (row statesRow) {
 	return row
 }
 
-// text is a line for the status, or "" for a group that was never checked.
+// text returns the lines for the status.
 func (s statesRow) text() string {
+	if s.NotCompared == "" {
+		return s.lastCheck()
+	}
+	return s.lastCheck() + "the states are not compared: " + display.Cell(s.NotCompared) + "\n"
+}
+
+// lastCheck is "" for a group that was never checked.
+func (s statesRow) lastCheck() string {
 	ago := func(t time.Time) string { return max(time.Since(t), 0).Round(time.Second).String() + " ago" }
 	switch {
 	case !s.AgreedAt.IsZero():

@@ -114,8 +114,25 @@ func (c *stateChecker) status() service.StateStatus {
 
 func (s *shared) stateStatus(es *engine.Status) service.StateStatus {
 	status := s.checker.status()
-	status.Checkable = s.whyNotCheckable(es) == nil
+	status.Checkable, status.NotCompared = s.whyNotCheckable(es) == nil, s.whyNotCompared(es)
 	return status
+}
+
+// whyNotCompared returns service.StateStatus.NotCompared. The file may be checked all the same.
+func (s *shared) whyNotCompared(es *engine.Status) string {
+	opened, _ := s.state.openedAs()
+	switch err := s.whyNotHashed(&opened.Capabilities, es); {
+	case !s.life().IsSound():
+	case err == errCheckNotPromised:
+		return "the state machine does not promise equal snapshots for equal states (CanonicalSnapshots)"
+	case err == errCheckAlone:
+		return "the group has only one replica"
+	case err != nil:
+		return engine.AsError(err).Message
+	case s.lacksRoomToCheck(&opened.Capabilities):
+		return engine.AsError(errCheckNoRoom).Message
+	}
+	return ""
 }
 
 // stateVerdict returns the newest verdict, which must not be modified.

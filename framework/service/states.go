@@ -17,6 +17,8 @@ type StateStatus struct {
 	CopiedAt engine.Position `json:"copied_at,omitempty"`
 	// Checkable is true if the replica would take part in a check now.
 	Checkable bool `json:"checkable,omitempty"`
+	// NotCompared says why its state would not be compared with the others' now. It is empty while no state machine runs.
+	NotCompared string `json:"not_compared,omitempty"`
 	// Checking is the position of the check that it works on, or 0.
 	Checking engine.Position `json:"checking,omitempty"`
 	// Result is that of the last check that it has finished.

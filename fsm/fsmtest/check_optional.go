@@ -37,7 +37,7 @@ func checkDigest(r *rig) error {
 		if err != nil {
 			return err
 		}
-		if !r.o.SnapshotsDiffer && !bytes.Equal(is.snapshot, was.snapshot) && bytes.Equal(is.digest, was.digest) {
+		if r.comparesSnapshot(is) && !bytes.Equal(is.snapshot, was.snapshot) && bytes.Equal(is.digest, was.digest) {
 			return fmt.Errorf("between commands %d and %d the snapshot changes, but the digest does not", b[0].Index-1, s.index)
 		}
 		was = is

@@ -46,7 +46,7 @@ func checkSnapshotBesideApply(r *rig) error {
 	if err != nil {
 		return err
 	}
-	if !r.o.SnapshotsDiffer && !bytes.Equal(written, want.snapshot) {
+	if r.comparesSnapshot(want) && !bytes.Equal(written, want.snapshot) {
 		return fmt.Errorf("the snapshot has %d bytes if commands are applied meanwhile, %d otherwise; they differ from byte %d on",
 			len(written), len(want.snapshot), firstDifference(written, want.snapshot))
 	}

@@ -58,7 +58,8 @@ type Options struct {
 	// LargeBytes is the size of a large command; 0 means 1 MiB.
 	LargeBytes int
 	// SnapshotsDiffer says that equal states may write different snapshots. The checks
-	// then compare only queries, digests and results.
+	// then compare only queries, digests and results. It is ignored for a machine with
+	// Capabilities.CanonicalSnapshots.
 	SnapshotsDiffer bool
 	// Timeout is the time limit for each call; 0 means 30 s.
 	Timeout time.Duration

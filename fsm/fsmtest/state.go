@@ -17,11 +17,13 @@ type state struct {
 	snapshot []byte
 	queries  [][]byte
 	answers  []answer
+	// isCanonical: the machine has Capabilities.CanonicalSnapshots.
+	isCanonical bool
 }
 
 // observe reads the state of s.
 func (s *subject) observe() (state, error) {
-	var st state
+	st := state{isCanonical: s.opened.Capabilities.CanonicalSnapshots}
 	var err error
 	if s.opened.Capabilities.Digest {
 		if st.digest, err = s.digest(); err != nil {
@@ -58,6 +60,9 @@ func (s *subject) digest() (digest []byte, err error) {
 	return digest, err
 }
 
+// comparesSnapshot reports whether an equal state must have the same snapshot.
+func (r *rig) comparesSnapshot(s state) bool { return s.isCanonical || !r.o.SnapshotsDiffer }
+
 // sameState returns an error if two states differ.
 func (r *rig) sameState(a, b state) error {
 	if len(a.answers) != len(b.answers) {
@@ -71,9 +76,14 @@ func (r *rig) sameState(a, b state) error {
 	if (a.snapshot == nil) != (b.snapshot == nil) {
 		return errors.New("one machine supports snapshots, the other does not")
 	}
-	if !r.o.SnapshotsDiffer && !bytes.Equal(a.snapshot, b.snapshot) {
-		return fmt.Errorf("the snapshots differ, of %d and %d bytes, from byte %d on",
+	if r.comparesSnapshot(a) && !bytes.Equal(a.snapshot, b.snapshot) {
+		err := fmt.Errorf("the snapshots differ, of %d and %d bytes, from byte %d on",
 			len(a.snapshot), len(b.snapshot), firstDifference(a.snapshot, b.snapshot))
+		if r.o.SnapshotsDiffer {
+			return fmt.Errorf("%w, although the state machine promises CanonicalSnapshots: write equal states as equal bytes, "+
+				"or clear that capability", err)
+		}
+		return err
 	}
 	if !bytes.Equal(a.digest, b.digest) {
 		return fmt.Errorf("the digests differ: %x and %x", a.digest, b.digest)

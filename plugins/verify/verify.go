@@ -290,7 +290,7 @@ type verifier struct {
 	commands  [][]byte
 	queries   [][]byte
 	// unequal: equal states write different snapshots, so the checks do not compare
-	// snapshots.
+	// snapshots, unless the machine promises canonical ones.
 	unequal bool
 	report  Report
 }

@@ -64,7 +64,9 @@ func New() *Machine {
 func (m *Machine) Open(context.Context) (fsm.Opened, error) {
 	return fsm.Opened{
 		Name: "yourplugin", Version: "1",
-		Commands: fsm.Draw(example), Queries: fsm.Draw(exampleQuery), Invariant: m.invariant,
+		// Equal states write equal snapshots, so the replicas can compare them. The tests check this.
+		Capabilities: fsm.Capabilities{CanonicalSnapshots: true},
+		Commands:     fsm.Draw(example), Queries: fsm.Draw(exampleQuery), Invariant: m.invariant,
 	}, nil
 }
 
