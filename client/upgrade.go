@@ -2,6 +2,7 @@ package client
 
 import (
 	"context"
+	"fmt"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
@@ -29,7 +30,7 @@ func (g *Group) UpgradeWith(ctx context.Context, machine string, o UpgradeOption
 
 // Revert returns the group to the machine and the state from before its last upgrade. That discards all commands
 // since, and ends the group's sessions, as a restore does. The error has CodeConflict if no member has that state,
-// which is also so after a revert.
+// which is also so after a revert, or if a later build was sent and never ran. Prefer [Group.RevertFrom].
 func (g *Group) Revert(ctx context.Context) (*pb.RevertResponse, error) {
 	return unary(ctx, g.c, false, &pb.RevertRequest{Group: g.name}, pb.DiarchyClient.Revert)
 }
@@ -37,4 +38,23 @@ func (g *Group) Revert(ctx context.Context) (*pb.RevertResponse, error) {
 // TryRevert says what [Group.Revert] would do, and changes nothing.
 func (g *Group) TryRevert(ctx context.Context) (*pb.RevertResponse, error) {
 	return read(ctx, g.c, &pb.RevertRequest{Group: g.name, DryRun: true}, pb.DiarchyClient.Revert)
+}
+
+// RevertFrom is [Group.Revert] with the state machine to leave, as in GroupSpec. The error has CodeConflict if the group
+// runs another, so it never undoes an upgrade that the caller did not mean.
+func (g *Group) RevertFrom(ctx context.Context, machine string) (*pb.RevertResponse, error) {
+	if _, err := g.TryRevertFrom(ctx, machine); err != nil {
+		return nil, err
+	}
+	return unary(ctx, g.c, false, &pb.RevertRequest{Group: g.name, FromMachine: machine}, pb.DiarchyClient.Revert)
+}
+
+// TryRevertFrom says what [Group.RevertFrom] would do, and changes nothing.
+func (g *Group) TryRevertFrom(ctx context.Context, machine string) (*pb.RevertResponse, error) {
+	r, err := read(ctx, g.c, &pb.RevertRequest{Group: g.name, FromMachine: machine, DryRun: true}, pb.DiarchyClient.Revert)
+	if err == nil && r.GetFromMachine() != machine { // earlier releases ignore the name
+		text := fmt.Sprintf("group %q runs %s, not %q; nothing was changed", g.name, r.GetFromMachine(), machine)
+		return nil, &Error{Code: pb.CodeConflict, Happened: No, Message: text}
+	}
+	return r, err
 }

@@ -6,6 +6,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/donor"
@@ -16,10 +17,18 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-var _ service.Reverter = (*Node)(nil)
+var (
+	_ service.Reverter      = (*Node)(nil)
+	_ service.NamedReverter = (*Node)(nil)
+)
 
 // Revert implements service.Reverter.
 func (n *Node) Revert(ctx context.Context, group string, dryRun bool) (rep service.RevertReport, err error) {
+	return n.RevertFrom(ctx, group, "", dryRun)
+}
+
+// RevertFrom implements service.NamedReverter.
+func (n *Node) RevertFrom(ctx context.Context, group, machine string, dryRun bool) (rep service.RevertReport, err error) {
 	t, err := n.catalogue.resolve(ctx, group)
 	if err != nil {
 		return rep, err
@@ -29,9 +38,11 @@ func (n *Node) Revert(ctx context.Context, group string, dryRun bool) (rep servi
 	}
 	rep, err = route(ctx, n.router, t,
 		func(g *replica.Group) (service.RevertReport, error) {
-			return n.coordinator.revert(ctx, t.info, g, dryRun)
+			return n.coordinator.revert(ctx, t.info, g, machine, dryRun)
 		},
-		func(p *peer.Peer) (service.RevertReport, error) { return p.RevertGroup(ctx, t.info.ID, dryRun) })
+		func(p *peer.Peer) (service.RevertReport, error) {
+			return p.RevertGroupFrom(ctx, t.info.ID, machine, dryRun)
+		})
 	return rep, n.router.clientError(err)
 }
 
@@ -42,13 +53,15 @@ func (s *peerService) Revert(ctx context.Context, q *peerpb.RevertRequest) (*pee
 		if err != nil {
 			return nil, err
 		}
-		return reportReply(s.coordinator.revert(ctx, t.info, g, q.DryRun))
+		return reportReply(s.coordinator.revert(ctx, t.info, g, q.FromMachine, q.DryRun))
 	})
 }
 
 // revert runs on the leader. It takes the kept state from the first member that has a whole one, beginning with its own.
 // Those come last with which a check has found fault. They are not left out, because the upgrade may be what makes all differ.
-func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *replica.Group, dry bool) (service.RevertReport, error) {
+func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *replica.Group,
+	from string, dry bool,
+) (service.RevertReport, error) {
 	var none service.RevertReport
 	s := g.EngineStatus()
 	if s.Role != engine.RoleLeader {
@@ -57,6 +70,10 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 	m, err := g.ConfirmedMachine(ctx)
 	if err != nil {
 		return none, err
+	}
+	if from != "" && from != m.Machine {
+		return none, engine.ErrConflict.Because("group %q runs %s, not %.200s; nothing was changed",
+			info.Name, buildName(m.Machine), buildName(from))
 	}
 	if m.UpgradedAt == 0 {
 		return none, engine.ErrConflict.Because("group %q has never been upgraded, so there is nothing to revert", info.Name)
@@ -74,6 +91,11 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 			r, err = g.PlanRevert(m.Machine, file)
 			return err
 		})
+		if err == nil && from == "" {
+			if err := co.checkNoFailedDeploy(ctx, info.Name, r.RevertReport); err != nil {
+				return none, err
+			}
+		}
 		if err == nil {
 			if err := co.admitEarlier(ctx, info, r.To); err != nil || dry {
 				return r.RevertReport, err
@@ -97,9 +119,30 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 		reasons[i] = fmt.Sprintf("on %s: %s", strings.Join(slices.Sorted(slices.Values(nodesWith[why])), ", "), why)
 	}
 	return none, engine.ErrConflict.Because("group %q has no state to return to, and goes on with %s (%s). "+
-		"A revert goes back one step only, and keeps nothing; nor does an upgrade of a group without a command or without a disk. "+
+		"A revert goes back one step only, and an upgrade keeps no state of a group without a command or without a disk. "+
 		"'diarchy deploy --back BUILD' changes the build alone, and 'diarchy group snapshot restore' loads a backup",
-		info.Name, strings.TrimPrefix(m.Machine, service.DeployedPrefix), strings.Join(reasons, "; "))
+		info.Name, buildName(m.Machine), strings.Join(reasons, "; "))
+}
+
+func buildName(machine string) string { return strings.TrimPrefix(machine, service.DeployedPrefix) }
+
+// checkNoFailedDeploy refuses a revert whose caller may mean a deploy that has changed nothing.
+func (co *coordinator) checkNoFailedDeploy(ctx context.Context, group string, r service.RevertReport) error {
+	co.catalogue.fetch(ctx) // the deploy may have failed a moment ago
+	s := co.views.Get().State
+	running := s.Program(group, r.From)
+	for _, p := range slices.Backward(s.ProgramsOf(group)) {
+		isLater := p.Sent >= r.Saved.Unix()
+		if running != nil { // the catalogue's order needs no clock
+			isLater = p.Changed > running.Changed
+		}
+		if isLater && p.Until == 0 {
+			return engine.ErrConflict.Because("the last build that was sent to group %q, %s, never ran, so it needs no revert; "+
+				"nothing was changed. To undo the deploy before it and discard all commands since %s, add --from %s",
+				group, buildName(p.Machine), r.Saved.UTC().Format(time.RFC3339), buildName(r.From))
+		}
+	}
+	return nil
 }
 
 // admitEarlier refuses a deployed program that the cluster no longer has, or no longer trusts.
@@ -125,6 +168,9 @@ func (co *coordinator) commitRevert(ctx context.Context, info *service.GroupInfo
 	}
 	if err := r.Commit(ctx, g, hash); err != nil {
 		return err
+	}
+	if r.Kept != "" {
+		r.Kept = co.cfg.Name + ":" + r.Kept
 	}
 	co.catalogue.tellUpgrade(ctx, info, g.Status().Machine)
 	return nil

@@ -58,8 +58,10 @@ func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 			}
 			return nil
 		})
-		_, err := g.revert(false)
-		g.must(err)
+		r, err := g.revert(false)
+		if g.must(err); r.Kept != "" || r.NotKept == "" {
+			t.Errorf("of a state that cannot be written, the report is %+v", r)
+		}
 		g.propose(g.leader, "notes", "on")
 		g.stop(g.followers[1].name)
 		g.followers[1] = g.start(g.followers[1].name)
@@ -67,6 +69,52 @@ func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 		if _, err := g.revert(false); !errors.Is(err, ErrConflict) {
 			t.Errorf("a second revert: %v", err)
 		}
+	})
+}
+
+func TestRevertKeepsWhatItDiscards(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		var files []string
+		for range 3 {
+			g.upgraded()
+			r, err := g.revert(false)
+			g.must(err)
+			g.allRun("builtin:notes", "saved")
+			files = append(files, strings.TrimPrefix(r.Kept, g.leader.name+":"))
+		}
+		if _, err := os.Stat(files[0]); err == nil {
+			t.Error("more than two backups stay")
+		}
+		backup, err := os.ReadFile(files[1])
+		g.must(err)
+		g.must(g.restore(g.leader, backup))
+		g.allHave("saved later")
+	})
+}
+
+func TestRevertAfterAFailedDeployNeedsTheBuild(t *testing.T) {
+	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
+		ctx, first := r.ctx(time.Hour), r.deploy("one")
+		_, err := r.put(ann, "notes", "given up")
+		r.must(err)
+		second := r.deploy("two")
+		_, err = r.nodes[0].Revert(ctx, "notes", true)
+		r.must(err)
+
+		failed, err := r.put(ann, "notes", "three")
+		r.must(err)
+		for _, n := range r.nodes {
+			_, err = n.Revert(ctx, "notes", false)
+			r.expectError(err, ErrConflict, "never ran")
+			_, err = n.RevertFrom(ctx, "notes", failed.Machine, false)
+			r.expectError(err, ErrConflict, ", not notes@1")
+		}
+		if got := r.read(r.nodes[0], "notes"); got != "one two" {
+			t.Fatalf("after the refusals, the group has %q", got)
+		}
+		_, err = r.nodes[0].RevertFrom(ctx, "notes", second, false)
+		r.must(err)
+		r.runs(first, r.nodes...)
 	})
 }
 

@@ -35,6 +35,7 @@ type adapters struct {
 	rebalancer    optional[service.Rebalancer]
 	releaseStatus optional[service.Releases]
 	reverter      optional[service.Reverter]
+	namedReverter optional[service.NamedReverter]
 	selector      optional[service.Selector]
 	shrinker      optional[service.Shrinker]
 	sites         optional[service.Sites]
@@ -71,6 +72,7 @@ func adapt(s service.Service) adapters {
 		rebalancer:    orRefuse[service.Rebalancer](s, "this node cannot rebalance"),
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),
 		reverter:      orRefuse[service.Reverter](s, "this node cannot revert an upgrade"),
+		namedReverter: orRefuse[service.NamedReverter](s, "this node cannot revert a named build"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),
 		shrinker:      orRefuse[service.Shrinker](s, "this node cannot shrink files"),
 		sites:         orRefuse[service.Sites](s, "this node knows nothing of sites"),

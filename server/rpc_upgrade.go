@@ -41,19 +41,31 @@ func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (*pb.ResolveRes
 }
 
 func (p *rpc) Revert(ctx context.Context, m *pb.RevertRequest) (*pb.RevertResponse, error) {
-	reverter, err := p.opt.reverter.get()
-	if err != nil {
-		return nil, toConnect(err)
-	}
-	rep, err := reverter.Revert(ctx, m.Group, m.DryRun)
+	rep, err := p.revert(ctx, m)
 	if err != nil {
 		return nil, toConnect(err)
 	}
 	out := &pb.RevertResponse{FromMachine: rep.From, ToMachine: rep.To, Number: rep.Number, Saved: unixNano(rep.Saved), Discarded: rep.Discarded}
 	if !m.DryRun {
 		out.Begins = tokenPB(rep.Begins)
+		out.Kept, out.KeptNumber, out.NotKept = service.ValidText(rep.Kept), rep.KeptNumber, service.ValidText(rep.NotKept)
 	}
 	return out, nil
+}
+
+func (p *rpc) revert(ctx context.Context, m *pb.RevertRequest) (none service.RevertReport, _ error) {
+	if m.FromMachine != "" {
+		named, err := p.opt.namedReverter.get()
+		if err != nil {
+			return none, err
+		}
+		return named.RevertFrom(ctx, m.Group, m.FromMachine, m.DryRun)
+	}
+	reverter, err := p.opt.reverter.get()
+	if err != nil {
+		return none, err
+	}
+	return reverter.Revert(ctx, m.Group, m.DryRun)
 }
 
 func trialPB(t *service.TrialStatus) *pb.TrialStatus {

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -19,44 +20,68 @@ import (
 )
 
 const groupRevertLong = `Return a group to the build and the state from before its last deploy or upgrade, on all
-replicas at once. That DISCARDS EVERY COMMAND SINCE: to keep what they have done, first run
-'diarchy group snapshot save'. As after a restore, the group's sessions end, and its history
-gets a new id. Without --confirm, it says how many commands would be discarded.
+replicas at once. That DISCARDS EVERY COMMAND SINCE. The leader first saves the present state as
+a backup, if it can. As after a restore, the group's sessions end, and its history gets a new
+id. Without --confirm, it says how many commands would be discarded.
+
+--from names the build to leave, and the revert is refused if the group runs another. Without
+it, the revert is refused after a deploy that has failed, because that has changed nothing.
 
 To return only to the build, and keep the state, use 'diarchy deploy --back'.`
 
 func groupRevertCommand() *cobra.Command {
-	var confirm string
+	var confirm, from string
 	cmd := &cobra.Command{
-		Use: "revert GROUP --confirm GROUP", Short: "Return to the build and the state from before the last deploy", Long: groupRevertLong,
-		Example: "  diarchy group revert orders\n  diarchy group revert orders --confirm orders", Args: exactly("GROUP"),
+		Use: "revert GROUP [--from BUILD] --confirm GROUP", Short: "Return to the build and the state from before the last deploy", Long: groupRevertLong,
+		Example: "  diarchy group revert orders\n  diarchy group revert orders --from plugin:orders@2 --confirm orders", Args: exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return follow(cmd, func(ctx context.Context, t *target) error { return revert(ctx, cmd, t, args[0], confirm == args[0]) })
+			if from == "" && cmd.Flags().Changed("from") {
+				return usagef("--from is empty: expected the build to leave")
+			}
+			if from != "" && !strings.Contains(from, ":") {
+				from = machineOfBuild(from)
+			}
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				return revert(ctx, cmd, t, args[0], from, confirm == args[0])
+			})
 		},
 	}
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the group's name, to confirm")
+	cmd.Flags().StringVar(&from, "from", "", "the build to leave, as in 'diarchy deploy --history', or plugin:NAME")
 	return cmd
 }
 
-func revert(ctx context.Context, cmd *cobra.Command, t *target, group string, confirmed bool) error {
+func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from string, confirmed bool) (err error) {
 	limited, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	r, err := t.Group(group).TryRevert(limited)
+	var r *pb.RevertResponse
+	if from == "" {
+		r, err = t.Group(group).TryRevert(limited)
+	} else {
+		r, err = t.Group(group).TryRevertFrom(limited, from)
+	}
 	if err != nil {
 		return err
 	}
 	if !confirmed {
-		return usagef("group %s would return to %s; that discards %s. To go on, repeat its name: --confirm %[1]s",
-			group, revertedTo(r), discarded(r))
+		return usagef("group %s would return to %s; that discards %s. To go on, repeat with --from %s --confirm %[1]s",
+			group, revertedTo(r), discarded(r), buildName(r.GetFromMachine()))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "returning to %s\n", revertedTo(r))
 	if cmd.Flags().Changed("timeout") { // otherwise it may take as long as the state needs, like a restore
 		ctx = limited
 	}
-	if r, err = t.Group(group).Revert(ctx); err != nil {
+	if r, err = t.Group(group).RevertFrom(ctx, r.GetFromMachine()); err != nil {
 		return err
 	}
-	return done(cmd, r, "group %s has returned to %s; that has discarded %s", group, revertedTo(r), discarded(r))
+	return done(cmd, r, "group %s has returned to %s; that has discarded %s. %s", group, revertedTo(r), discarded(r), keptByRevert(r))
+}
+
+func keptByRevert(r *pb.RevertResponse) string {
+	if r.GetKept() == "" {
+		return "The discarded state was NOT kept: " + cmp.Or(r.GetNotKept(), "a node runs an earlier release")
+	}
+	return fmt.Sprintf("The discarded state, up to command %d, is kept in %s", r.GetKeptNumber(), r.GetKept())
 }
 
 func revertedTo(r *pb.RevertResponse) string {

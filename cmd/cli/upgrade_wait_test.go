@@ -61,8 +61,11 @@ func TestUpgradeWaitsWhileThereIsProgress(t *testing.T) {
 		expect("group upgrade g --plugin slow --dry-run", false, "commands will wait for about 45s")
 		expect("group upgrade g --plugin slow", false, "n1: copying the state", "n1: switching", "runs slow", "is kept in n1:")
 		expect("kv put k w --group g", false, "")
-		expect("group revert g", true, "discards 1 command.", "--confirm g")
-		expect("group revert g --confirm g", false, "has returned to builtin:kv")
+		expect("group revert g", true, "discards 1 command.", "--from plugin:slow --confirm g")
+		expect("group status g", false, "the states are not compared: ")
+		expect("group revert g --from= --confirm g", true, "--from is empty")
+		expect("group revert g --from other@2 --confirm g", true, "runs plugin:slow, not other@2")
+		expect("group revert g --confirm g", false, "has returned to builtin:kv", "up to command 2, is kept in n1:")
 		expect("group revert g --confirm g", true, "A revert goes back one step only")
 	})
 }

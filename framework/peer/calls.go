@@ -163,8 +163,13 @@ func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine 
 
 // RevertGroup asks the peer, which leads the group, to revert its last upgrade.
 func (p *Peer) RevertGroup(ctx context.Context, group engine.UUID, dryRun bool) (rep service.RevertReport, err error) {
+	return p.RevertGroupFrom(ctx, group, "", dryRun)
+}
+
+// RevertGroupFrom is RevertGroup with the state machine to leave, which a peer of an earlier release ignores.
+func (p *Peer) RevertGroupFrom(ctx context.Context, group engine.UUID, from string, dryRun bool) (rep service.RevertReport, err error) {
 	ctx, sent := WatchSent(ctx)
-	reply, err := p.Revert(ctx, &peerpb.RevertRequest{Group: group[:], DryRun: dryRun})
+	reply, err := p.Revert(ctx, &peerpb.RevertRequest{Group: group[:], DryRun: dryRun, FromMachine: from})
 	if err != nil {
 		return rep, p.CallError(err, !dryRun, sent.Load())
 	}

@@ -6,10 +6,12 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -87,7 +89,7 @@ func (g *Group) StageReverted(ctx context.Context, hash [32]byte, r io.Reader) e
 }
 
 // Commit is [Group.RestoreStaged] for a revert, and completes its report. It returns ErrConflict if the group no
-// longer runs the machine From.
+// longer runs the machine From. It first saves the state that it discards, if it can, and sets Kept to that file's path.
 func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error) {
 	if err := g.readyForRestore(ctx, hash); err != nil {
 		return err
@@ -95,11 +97,47 @@ func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error
 	if !g.a.allRead(level.Reverts) {
 		return engine.ErrUnsupported.Because("a revert needs feature level %d: see 'diarchy upgrade status'", level.Reverts)
 	}
+	if err := r.keepDiscarded(ctx, g); err != nil {
+		r.NotKept = engine.AsError(err).Message
+		g.a.log.Warn("the state that a revert discards is not kept", "err", err)
+	}
 	r.countDiscarded(g)
 	entry := codec.Restore{Hash: hash, History: drawHistory(), TriedOn: &r.From, Machine: r.To}
 	receipt, err := g.proposer.control(ctx, entry.Encode())
 	r.Begins = receipt.Token
+	if err == nil { // an attempt that fails deletes nothing
+		pruneKept(g.a.home, discardedName)
+	}
 	return err
+}
+
+// discardedName has the number of the state's last command, and its position.
+const discardedName = "before-revert-%d-%d.backup"
+
+// keepDiscarded saves a backup beside later commands. It leaves half of the caller's time for the revert, whose reason may be
+// that the state machine cannot write its state.
+func (r *Revert) keepDiscarded(ctx context.Context, g *Group) error {
+	if g.a.snapshotsFail() { // another try could crash the leader's state machine
+		return errors.New("the state machine cannot write its state")
+	}
+	ctx, cancel := context.WithTimeout(ctx, withinHalf(ctx, 24*time.Hour))
+	defer cancel()
+	file, err := g.a.staged.Temp(staging.KeptState)
+	if err != nil {
+		return err
+	}
+	defer file.Remove()
+	saved, err := g.Backup(ctx, statefile.Within(ctx, file))
+	if err != nil {
+		return file.Blame(err)
+	}
+	path := g.a.home.path(fmt.Sprintf(discardedName, saved.Number, saved.Position))
+	if err := file.KeepAs(path); err != nil {
+		return err
+	}
+	r.Kept, r.KeptNumber = path, saved.Number
+	g.a.log.Info("the state that a revert discards is kept", "file", path)
+	return nil
 }
 
 // announce names the machine of a revert before it serves. So no status has the new history with the machine that is gone.

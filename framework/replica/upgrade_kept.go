@@ -90,7 +90,7 @@ func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 		s.log.Info("the state from before the upgrade is kept", "file", path)
 	}
 	k.path = path
-	pruneKept(s.home)
+	pruneKept(s.home, keptName)
 }
 
 func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefile.Info) error {
@@ -112,19 +112,19 @@ func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefil
 	return file.KeepAs(path)
 }
 
-// pruneKept removes the older backups. What it cannot remove stays until the next upgrade.
-func pruneKept(h home) {
+// pruneKept removes the older backups whose names have a format. What it cannot remove stays until the next call.
+func pruneKept(h home, format string) {
 	files, _ := h.fs.List(h.dir)
 	var all [][]uint64
 	for _, f := range files {
 		var number, at uint64
-		if _, err := fmt.Sscanf(f.Name(), keptName+"\n", &number, &at); err == nil {
+		if _, err := fmt.Sscanf(f.Name(), format+"\n", &number, &at); err == nil {
 			all = append(all, []uint64{at, number})
 		}
 	}
 	slices.SortFunc(all, slices.Compare)
 	for _, old := range all[:max(0, len(all)-keptMax)] {
-		_ = h.fs.Remove(h.path(fmt.Sprintf(keptName, old[1], old[0])))
+		_ = h.fs.Remove(h.path(fmt.Sprintf(format, old[1], old[0])))
 	}
 }
 

@@ -81,8 +81,16 @@ type KeptStatus struct {
 // Reverter is an optional interface of a Service. *Node implements it.
 type Reverter interface {
 	// Revert returns a group to the machine and the state from before its last upgrade, which discards all commands
-	// since. Otherwise it is like a restore. A dry run only reports. It returns ErrConflict if no member has that state.
+	// since. Otherwise it is like a restore. A dry run only reports. It returns ErrConflict if no member has that state,
+	// or if a later build was sent and never ran: the caller may mean that failed deploy.
 	Revert(ctx context.Context, group string, dryRun bool) (RevertReport, error)
+}
+
+// NamedReverter is an optional interface of a Service. *Node implements it.
+type NamedReverter interface {
+	// RevertFrom is Revert for a caller that names the state machine to leave, as in GroupSpec. It returns ErrConflict if
+	// the group runs another. A failed deploy does not stop it.
+	RevertFrom(ctx context.Context, group, machine string, dryRun bool) (RevertReport, error)
 }
 
 // A RevertReport describes a return to the time before an upgrade.
@@ -97,4 +105,9 @@ type RevertReport struct {
 	Discarded int64 `json:"discarded"`
 	// Begins is the state with which the new history begins. It is zero in a dry run.
 	Begins Token `json:"begins,omitzero"`
+	// Kept is the backup of the discarded state, as NODE:PATH, and KeptNumber its last command. Otherwise NotKept says why
+	// there is none. All are empty in a dry run.
+	Kept       string `json:"kept,omitempty"`
+	KeptNumber uint64 `json:"kept_number,omitempty"`
+	NotKept    string `json:"not_kept,omitempty"`
 }
