@@ -11,6 +11,7 @@ import (
 
 	. "github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -179,6 +180,37 @@ func TestAllNodesReturnToTheirImages_extended(t *testing.T) {
 		r.expectWell()
 		if got := r.read(r.nodes[0], "notes"); got != "first after-image after-image accepted accepted" {
 			t.Errorf("the group has %q", got)
+		}
+	})
+}
+
+// The drill has images of n1 and n2. Its n1 then meets the real n2 and n3.
+func TestAnAcceptedNodeOfADrillClosesNothing(t *testing.T) {
+	withRollRig(t, func(t *testing.T, r *rollRig) {
+		images, drill := []string{r.image(0), r.image(1)}, newRig(t, r.driver)
+		var clone *rigNode
+		for i, image := range images {
+			_, err := AcceptDataDir(nil, image)
+			r.must(err)
+			clone, err = drill.tryStart(r.nodes[i].name, image)
+			r.must(err)
+		}
+		drill.eventually("the drill serves", func() bool {
+			_, err := clone.Query(drill.ctx(time.Second), "notes", ReadQuery{})
+			return err == nil
+		})
+		drill.propose(clone, "notes", "drill")
+		drill.stop("n1")
+		drill.stop("n2")
+
+		r.restart(0, func() { r.exchange(0, images[0]) })
+		r.eventually("n2 reports the meeting", func() bool { return r.nodes[1].Self().Copy != nil })
+		r.restart(0, func() { r.exchange(0, images[0]) })
+		r.propose(r.nodes[0], "notes", "real")
+		for _, n := range r.nodes {
+			if c, got := n.Self().Copy, r.read(n, "notes"); c != nil && c.Refused || got != "first after-image after-image real" {
+				t.Errorf(mark.Unsafe+"%s has %+v, and reads %q", n.name, c, got)
+			}
 		}
 	})
 }

@@ -15,8 +15,8 @@ groups have their quorum, 'diarchy group replace GROUP NODE NODE' loses nothing.
 
 This command is for when they have not, as when all nodes were put back to their images.
 Stop the node, run the command on its data directory, and start the node. Its groups may
-then lose commands that were acknowledged after the copy was made. Any other directory of
-this node is refused from then on, also the original.`
+then lose commands that were acknowledged after the copy was made. The other nodes follow
+this directory once the original no longer runs, and refuse the original from then on.`
 
 func nodeAcceptCommand() *cobra.Command {
 	var dir string

@@ -18,6 +18,10 @@
 //
 // Two processes that run with one id are twins. They show each other their stamps, and the one that is behind ends.
 //
+// An operator's choice of a directory does not say for which cluster it was made: it may be a clone's, in a restore drill.
+// So a chosen directory ends no twin, and is no witness against a node whose mark of it it has skipped. It takes the
+// original's place only with nodes that no longer hear from that, and a minority of those closes nothing (contacts.go).
+//
 // The package knows no replica, file or connection. Read past.go first, then record.go, which has what an operator
 // can change. keeper.go judges what other nodes show, run.go makes the marks, and twins.go decides between twins.
 package lineage

@@ -61,6 +61,7 @@ type Keeper struct {
 	witnessed Mark                     // the newest mark of this node that another is known to have, or else the newest at its start
 	told      map[engine.NodeID]uint64 // the count of this node that each other one has
 	calling   map[engine.NodeID]bool   // a call of Tell is under way
+	contacts  contacts
 	// unsaved is why the record could not be written since unsavedSince, or nil.
 	unsaved      error
 	unsavedSince time.Time
@@ -94,7 +95,7 @@ func (k *Keeper) Open(stored Record) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	k.record, k.saved, k.began = stored, stored, k.cfg.Now()
-	k.witnessed = stored.Past.Newest()
+	k.witnessed, k.contacts = stored.Past.Newest(), newContacts(k.cfg.Tick)
 	return stored.CheckStart()
 }
 
@@ -123,19 +124,35 @@ func (k *Keeper) Check(from engine.NodeID, shown []byte) error {
 	name := k.cfg.NameOf(from)
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	ownLacks, theyLack := !k.record.Past.Has(theirs.yours), !theirs.follows(k.record.Others[from])
+	known := k.record.Others[from]
+	ownLacks, theyLack, theySkipped := !k.record.Past.Has(theirs.yours), !theirs.follows(known), theirs.past.skipped(known)
+	restsOnLeap := theirs.past.leaptSince(known) || k.record.Past.isLeapAhead(theirs.yours)
 	switch {
-	case ownLacks && theyLack:
+	case ownLacks && (theyLack || theySkipped):
 		// Both have run on apart. If such a witness counted, one stray node of a cloned cluster could close all
 		// replicas of the real one.
 		k.noteConflict("and node " + name + " have each seen a state of the other that it lacks, so one of them is a copy: " +
 			"they do not replicate to each other")
 		return errors.New("each of the two nodes has seen a state of the other that it lacks")
+	case ownLacks && restsOnLeap && k.contacts.outvote(from):
+		k.noteConflict("is taken for a copy by node " + name + " since a 'node accept' that the majority does not know of: " +
+			"they do not replicate to each other")
+		return errors.New("node " + name + " follows a 'node accept' that the majority does not know of")
 	case ownLacks:
 		k.refuse(Refusal{Proof: "node " + name + " has seen a later state of this node", Count: theirs.yours.Count})
 	case theyLack, theirs.standing != sound:
+		if theirs.standing == refused { // beside its original it would end, so an operator's choice need not wait for that
+			delete(k.contacts.passed, from)
+		}
 		return errors.New("node " + name + " runs on " + service.OldCopy)
+	case theySkipped && k.contacts.mayRun(from):
+		k.contacts.contested[from] = time.Now()
+		return errors.New("node " + name + " runs on an accepted copy, and its original may still be running")
 	default:
+		if _, contested := k.contacts.contested[from]; contested && !theySkipped {
+			k.noteConflict("has met an accepted copy of node " + name + " while the original runs: stop one of the two")
+		}
+		delete(k.contacts.contested, from)
 		k.keep(from, theirs)
 	}
 	if k.record.isRefused() {
@@ -149,7 +166,7 @@ func (k *Keeper) keep(from engine.NodeID, theirs stamp) {
 	if _, known := k.told[from]; !known && len(k.told) >= othersMax {
 		return
 	}
-	k.told[from] = theirs.yours.Count
+	k.told[from], k.contacts.passed[from] = theirs.yours.Count, time.Now()
 	if theirs.yours.Count > k.witnessed.Count {
 		k.witnessed = theirs.yours
 	}

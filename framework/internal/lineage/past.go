@@ -31,8 +31,11 @@ func (p Past) Newest() Mark {
 }
 
 // Has reports whether the directory has gone through a mark.
-func (p Past) Has(m Mark) bool {
-	return m.Count <= p.Floor || slices.ContainsFunc(p.Starts, func(last Mark) bool {
+func (p Past) Has(m Mark) bool { return m.Count <= p.Floor || p.made(m) }
+
+// made reports whether the directory remembers making a mark.
+func (p Past) made(m Mark) bool {
+	return m.Count == 0 || slices.ContainsFunc(p.Starts, func(last Mark) bool {
 		return last.Start == m.Start && m.Count <= last.Count
 	})
 }
@@ -44,7 +47,7 @@ func (p Past) next(start uint64) Past {
 	case len(earlier) > 0 && newest.Start == start:
 		earlier = earlier[:len(earlier)-1]
 	case len(earlier) >= startsMax:
-		p.Floor, earlier = earlier[0].Count, earlier[1:]
+		p.Floor, earlier = max(p.Floor, earlier[0].Count), earlier[1:]
 	}
 	p.Starts = append(slices.Clip(earlier), Mark{start, newest.Count + 1})
 	return p
@@ -54,8 +57,19 @@ func (p Past) next(start uint64) Past {
 const leapBy = 1 << 32
 
 // leap returns a past that has every mark of every copy, and whose own mark no copy has. The count must be near
-// the highest that a copy has reached, or above it.
+// the highest that a copy has reached, or above it. The earlier starts stay, and tell the marks that it has made from the rest.
 func (p Past) leap(start, count uint64) Past {
 	floor := max(p.Newest().Count, count) + leapBy
-	return Past{Floor: floor, Starts: []Mark{{start, floor + 1}}}
+	earlier := p.Starts[max(0, len(p.Starts)-startsMax+1):]
+	return Past{Floor: floor, Starts: append(slices.Clip(earlier), Mark{start, floor + 1})}
 }
+
+// leaptSince reports whether an operator has chosen the directory after a mark. It errs toward yes for a mark that is too
+// old to be remembered.
+func (p Past) leaptSince(m Mark) bool { return p.Floor >= leapBy && m.Count <= p.Floor }
+
+// skipped reports whether the directory has a mark only because an operator has chosen it.
+func (p Past) skipped(m Mark) bool { return p.leaptSince(m) && !p.made(m) }
+
+// isLeapAhead reports whether a mark is further ahead than the directory could have come without a leap.
+func (p Past) isLeapAhead(m Mark) bool { return m.Count > p.Newest().Count+leapBy/2 }

@@ -86,6 +86,7 @@ func (k *Keeper) mayMark() bool {
 func (k *Keeper) forgetGone() {
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.contacts.sweep()
 	maps.DeleteFunc(k.told, func(node engine.NodeID, _ uint64) bool { return k.cfg.Gone(node) })
 	for node := range k.record.Others {
 		if k.cfg.Gone(node) {
@@ -103,6 +104,7 @@ func (k *Keeper) toTell() (nodes []engine.NodeID) {
 	witnesses := k.cfg.Witnesses()
 	k.mu.Lock()
 	defer k.mu.Unlock()
+	k.contacts.witnesses = witnesses
 	for _, node := range witnesses {
 		count, met := k.told[node]
 		if !k.record.isRefused() && !k.calling[node] && (!met || count < k.record.Past.Newest().Count) {

@@ -7,7 +7,8 @@ package lineage
 // of the two can be behind the other, and one that has yielded makes no more marks and says so in its stamps.
 //
 // If each has a mark that the other lacks, neither yields: the number of marks does not tell a node from its
-// double in a cloned cluster. The other nodes know, and the one that they refuse yields then.
+// double in a cloned cluster. The other nodes know, and the one that they refuse yields then. The same holds for a
+// twin that is ahead by a leap, because the operator may have accepted it for a cloned cluster.
 func (s stamp) yieldsTo(twin stamp) bool {
 	lacks, twinLacks := !s.past.Has(twin.yours), !twin.past.Has(s.yours)
 	switch {
@@ -16,7 +17,7 @@ func (s stamp) yieldsTo(twin stamp) bool {
 	case s.standing != twin.standing:
 		return s.standing != sound
 	case lacks || twinLacks:
-		return !twinLacks
+		return !twinLacks && !twin.past.leaptSince(s.yours)
 	case s.began != twin.began:
 		return s.began > twin.began
 	}
