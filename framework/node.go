@@ -148,7 +148,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	serving, stopServing := context.WithCancel(context.Background())
 	n := newNode(running, &c)
 	followers := &followers{nodeEnv: n.nodeEnv, replicas: n.replicas}
-	unregister := newNodeMetrics(n.replicas).register(c.Metrics, n.log)
+	unregister := newNodeMetrics(n.replicas, n.survey).register(c.Metrics, n.log)
 	release := func() {
 		n.others.Peers.Close()
 		unregister()

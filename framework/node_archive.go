@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// This file has the node's two doors for the continuous backup, which internal/app/archive keeps.
+// This file has the node's doors for the continuous backup, which internal/app/archive keeps.
 
 var _ service.Player = (*Node)(nil)
 
@@ -25,6 +25,9 @@ func (n *Node) Replicas() (running []*replica.Group) {
 	}
 	return running
 }
+
+// ReportTakenOver sets [service.NodeInfo].TakenOver, which the cluster's health shows as a critical problem.
+func (n *Node) ReportTakenOver(is bool) { n.survey.takenOver.Store(is) }
 
 // Play implements service.Player. A node plays one export at a time, because each takes the room of a replica.
 func (n *Node) Play(ctx context.Context, group string, export io.Reader, until service.Until, backup io.Writer) error {

@@ -1,6 +1,7 @@
 package framework
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -120,6 +121,33 @@ func (n *Node) ReportUnloadable(groups []service.UnloadableBackup) {
 
 // ReportBackupFailures sets [service.NodeInfo].BackupFailures, which the cluster's health shows as a problem.
 func (n *Node) ReportBackupFailures(inARow int) { n.survey.backupFailures.Store(int64(inARow)) }
+
+// ReportPruneFailures sets [service.NodeInfo].PruneFailures, which the cluster's health shows as a problem.
+func (n *Node) ReportPruneFailures(inARow int) { n.survey.pruneFailures.Store(int64(inARow)) }
+
+// SetBackupStreak publishes the counts of the node that takes the backups, under a new version.
+func (n *Node) SetBackupStreak(s service.BackupStreak) {
+	s.Version = max(n.cfg.Now().UnixMilli(), n.survey.knownStreak().Version+1)
+	n.survey.backupStreak.Store(&s)
+}
+
+// BackupStreak returns the newest streak among the nodes of the system group, and remembers it. Other nodes ask nobody.
+func (n *Node) BackupStreak(ctx context.Context) service.BackupStreak {
+	ask := map[engine.NodeID][]engine.UUID{}
+	for _, id := range memberIDs(n.replicas.membership(n.identity.systemID())) {
+		ask[id] = nil
+	}
+	for _, a := range n.survey.askEach(ctx, ask) {
+		if s := a.Info.BackupStreak; s.Version > n.survey.knownStreak().Version {
+			n.survey.backupStreak.Store(&s)
+		}
+	}
+	return n.survey.knownStreak()
+}
+
+func (sv *survey) knownStreak() service.BackupStreak {
+	return *cmp.Or(sv.backupStreak.Load(), &service.BackupStreak{})
+}
 
 // ReportBackupSchedule sets [service.NodeInfo].HasBackups. It is a problem if only some nodes have a schedule.
 func (n *Node) ReportBackupSchedule(has bool) { n.survey.hasBackups.Store(has) }

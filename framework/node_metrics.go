@@ -19,6 +19,7 @@ import (
 // package replica.
 type nodeMetrics struct {
 	nodeEnv
+	survey   *survey
 	replicas *replicaSet
 	all      []*prometheus.Desc
 
@@ -38,14 +39,14 @@ type series struct {
 	kind prometheus.ValueType
 }
 
-func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
+func newNodeMetrics(replicas *replicaSet, sv *survey) *nodeMetrics {
 	var all []*prometheus.Desc
 	gauge := func(name, help string, labels ...string) series {
 		all = append(all, prometheus.NewDesc("diarchy_"+name, help, labels, nil))
 		return series{all[len(all)-1], prometheus.GaugeValue}
 	}
 	m := &nodeMetrics{
-		nodeEnv: replicas.nodeEnv, replicas: replicas,
+		nodeEnv: replicas.nodeEnv, replicas: replicas, survey: sv,
 
 		info:      gauge("replica_info", "Always 1; the labels describe the group that this node has a replica of.", "group", "engine", "machine"),
 		era:       gauge("group_era", "How often the group has switched its engine, as far as this node's replica has come.", "group"),
@@ -84,7 +85,7 @@ func newNodeMetrics(replicas *replicaSet) *nodeMetrics {
 		left:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
 		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
 		copied:   gauge("copy_conflict", "1 while the node counts as an old copy of itself, has lately met one, or cannot store the marks that tell them apart."),
-		split:    gauge("cluster_split", "1 while a node that has left the cluster runs with a later recovery of the catalogue."),
+		split:    gauge("cluster_split", "1 while a former node, or a standby that does not answer, runs with a later recovery of the catalogue."),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
 
 		narrowLink:    gauge("link_narrow", "1 while this node finds that its link to another is narrow.", "node"),
@@ -120,7 +121,7 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	send(m.diskSync, disk.Sync.Seconds())
 	send(m.diskHangs, oneIf(disk.Hangs > 0))
 	send(m.copied, oneIf(m.lineage.Status() != nil))
-	send(m.split, oneIf(len(m.rollCall.Rivals()) > 0))
+	send(m.split, oneIf(len(m.rollCall.Rivals()) > 0 || m.survey.takenOver.Load()))
 	send(m.level, float64(v.State.FeatureLevel()))
 	for id, ahead := range m.others.Heard.Clocks() {
 		send(m.clock, ahead.Seconds(), v.NodeName(id))

@@ -28,6 +28,9 @@ type survey struct {
 
 	unloadable     atomic.Pointer[[]service.UnloadableBackup] // never modified
 	backupFailures atomic.Int64
+	pruneFailures  atomic.Int64
+	backupStreak   atomic.Pointer[service.BackupStreak] // never modified
+	takenOver      atomic.Bool
 	hasBackups     atomic.Bool
 }
 
@@ -47,6 +50,7 @@ func (sv *survey) self() service.NodeInfo {
 	}
 	info.StandsAside, info.Deploy = !sv.dir.Volatile, sv.deploy.Load()
 	info.HasBackups, info.BackupFailures = sv.hasBackups.Load(), int(sv.backupFailures.Load())
+	info.PruneFailures, info.BackupStreak, info.TakenOver = int(sv.pruneFailures.Load()), sv.knownStreak(), sv.takenOver.Load()
 	if groups := sv.unloadable.Load(); groups != nil {
 		info.Unloadable = *groups
 	}

@@ -1,25 +1,29 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"strings"
 
 	"github.com/spf13/cobra"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/app/backup"
 )
 
 func backupChooseCommand() *cobra.Command {
-	return &cobra.Command{
+	var acceptLoss bool
+	cmd := &cobra.Command{
 		Use: "choose [PLACE]", Short: "Say that this cluster is the real one, after its continuous backup has forked",
 		Long: "A continuous backup forks when its cluster is put back to an image, or a copy of the cluster\n" +
 			"writes to the same place. It then has two lines for a group, and no backup is deleted.\n\n" +
 			"This command keeps the lines that the cluster at --addr writes. Restores then take those, and\n" +
 			"old backups are deleted again. The other lines can be restored with --line, until they are\n" +
 			"older than what is kept. Give a copy another place first. To undo the choice, choose the\n" +
-			"other cluster. The command needs keys that may write to the place.",
+			"other cluster. The command needs keys that may write to the place.\n\n" +
+			"If the backup shows a take-over by a standby that does not answer, it needs --i-accept-loss.",
 		Example: "  diarchy backup choose -c /etc/diarchy/node.hcl", Args: between(nil, []string{"PLACE"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := placeOf(cmd, args)
@@ -35,6 +39,11 @@ func backupChooseCommand() *cobra.Command {
 				if err != nil {
 					return fmt.Errorf("%s: %w", p.location, err)
 				}
+				if !acceptLoss {
+					if isOld, err := a.IsOldSite(ctx, clusterClient{t}); err != nil || isOld {
+						return cmp.Or[error](err, errChoosesOldSite)
+					}
+				}
 				choices, err := a.Choose(ctx, clusterClient{t})
 				if err != nil {
 					return err
@@ -43,7 +52,13 @@ func backupChooseCommand() *cobra.Command {
 			})
 		},
 	}
+	cmd.Flags().BoolVar(&acceptLoss, "i-accept-loss", false, "choose this site although its standby has taken over")
+	return cmd
 }
+
+var errChoosesOldSite = engine.ErrDenied.Because("nothing was changed: the continuous backup shows that the standby has taken over " +
+	"from these nodes, and the standby does not answer. After this choice, restores would lack all that it has acknowledged since. " +
+	"If that was a drill, or you give that site up, repeat with --i-accept-loss")
 
 func printChoices(cmd *cobra.Command, choices []archive.Choice) error {
 	if len(choices) == 0 {

@@ -50,6 +50,9 @@ func (c clusterClient) GroupStatus(ctx context.Context, group string) (service.G
 		return service.GroupStatus{}, nodeError(err)
 	}
 	out := service.GroupStatus{Leader: engine.NodeID(s.GetLeader())}
+	if out.GroupInfo, err = groupInfoOf(s.GetInfo()); err != nil {
+		return out, err
+	}
 	for _, r := range s.GetReplicas() {
 		out.Replicas = append(out.Replicas, service.ReplicaStatus{
 			Node: engine.NodeID(r.GetNode()), Reachable: r.GetReachable(), Number: r.GetNumber(),
@@ -61,6 +64,12 @@ func (c clusterClient) GroupStatus(ctx context.Context, group string) (service.G
 		}
 	}
 	return out, nil
+}
+
+func (c clusterClient) ClusterHealth(ctx context.Context) (service.ClusterHealth, error) {
+	ctx, cancel := c.short(ctx)
+	defer cancel()
+	return c.askHealth(ctx)
 }
 
 func (c clusterClient) CreateGroup(ctx context.Context, s service.GroupSpec) (service.GroupInfo, error) {

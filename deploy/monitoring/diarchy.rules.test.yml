@@ -430,3 +430,10 @@ tests:
       - expr: ALERTS{alertstate="firing",alertname="DiarchyNoRoom"}
         eval_time: 2m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoRoom", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'diarchy_backup_prune_failing{job="diarchy",instance="n1"}', values: '1+0x10'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupFails", alertstate="firing", job="diarchy", severity="warning"}', value: 1}]

@@ -254,7 +254,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: 'The cluster is split in two, and both parts may acknowledge writes'
-          description: 'Nodes that it has drained have taken over, or were recovered. ''diarchy status'' names them.'
+          description: 'Its standby or nodes that it has drained have taken over, or were recovered. ''diarchy status'' says which.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/split-brain.md
       - alert: DiarchyLinkNarrow
         expr: 'diarchy_link_narrow > 0'
@@ -305,12 +305,12 @@ groups:
           description: 'For 26 hours no node has known of a complete backup. The nodes have no schedule, no backup has succeeded, or no group has data.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/backup-missing.md
       - alert: DiarchyBackupFails
-        expr: 'sum by (job) (increase(diarchy_backup_failures_total[6h])) > 2'
+        expr: 'sum by (job) (increase(diarchy_backup_failures_total[6h])) > 2 or max by (job) (diarchy_backup_prune_failing) > 0'
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'Backups fail'
-          description: '{{ $value | humanize }} scheduled backups have failed within 6 hours, or lack a group.'
+          description: '{{ $value | humanize }} scheduled backups have failed within 6 hours, lack a group, or could not delete old ones.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/backup-missing.md
       - alert: DiarchyBackupUnloadable
         expr: 'max by (job, group) (diarchy_backup_unloadable) > 0'

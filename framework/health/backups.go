@@ -15,10 +15,25 @@ const backupUnloadable = "backup-unloadable"
 // backupProblems are those that a node has found while it took the scheduled backups.
 func backupProblems(s *catalogue.State, a *Answer) (found []service.Problem) {
 	// One failure may be a group's election. The cause is left to the log, because it may quote the machine of any group.
-	if n := a.Info.BackupFailures; n > 1 {
+	if n := a.Info.BackupFailures; n > 1 && a.Reached {
 		found = append(found, service.Problem{
 			Name: "backups-fail", Severity: service.Warning, Node: a.Info.Name, Command: "diarchy backup list -c node.hcl",
-			Text: fmt.Sprintf("the scheduled backup has failed %d times in a row: the log of node %s says why", n, a.Info.Name),
+			Text: fmt.Sprintf("the scheduled backup has failed %d times in a row: the log of node %s, or of an earlier leader of the "+
+				"group system, says why", n, a.Info.Name),
+		})
+	}
+	if a.Info.PruneFailures > 0 && a.Reached {
+		found = append(found, service.Problem{
+			Name: "backups-unpruned", Severity: service.Warning, Node: a.Info.Name, Command: "diarchy backup list -c node.hcl",
+			Text: "old backups could not be deleted, so the backup destination grows: the log of node " + a.Info.Name +
+				", or of an earlier leader of the group system, says why",
+		})
+	}
+	if a.Info.TakenOver && a.Reached {
+		found = append(found, service.Problem{
+			Name: "taken-over", Severity: service.Critical, Command: "diarchy backup list -c node.hcl",
+			Text: "the continuous backup shows that the standby has taken over, and the standby does not answer: unless that was a " +
+				"drill on clones, all writes that these nodes acknowledge will be lost. Keep clients away from them, and repair the link",
 		})
 	}
 	for _, u := range a.Info.Unloadable {

@@ -222,6 +222,8 @@ type MachineStatus struct {
 	Started time.Time `json:"started,omitzero"`
 	// Interpreter is what runs the plugin, such as "CPython 3.11.2", if the plugin reports it.
 	Interpreter string `json:"interpreter,omitempty"`
+	// LibraryBug names a known bug that can lose data, in the copy of Diarchy's library that the plugin was built with.
+	LibraryBug string `json:"library_bug,omitempty"`
 	// Build is that of the last machine that the replica has opened, even if none runs now. Earlier releases leave it out.
 	Build *Build `json:"build,omitempty"`
 	// Replay is set if the machine has changed or computes differently, until that is mended or accepted.
@@ -321,8 +323,13 @@ type NodeInfo struct {
 	HasBackups bool `json:"has_backups,omitempty"`
 	// Unloadable is set on the node that takes the scheduled backups.
 	Unloadable []UnloadableBackup `json:"unloadable,omitempty"`
-	// BackupFailures is how many of that node's attempts in a row have failed.
+	// BackupFailures and PruneFailures are set on that node too. They are the counts of its BackupStreak.
 	BackupFailures int `json:"backup_failures,omitempty"`
+	PruneFailures  int `json:"prune_failures,omitempty"`
+	// BackupStreak is the newest that the node knows. It keeps that for the next leader.
+	BackupStreak BackupStreak `json:"backup_streak,omitzero"`
+	// TakenOver is true if the continuous backup shows a take-over by the standby, which does not answer.
+	TakenOver bool `json:"taken_over,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

@@ -10,6 +10,7 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+	"unicode"
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -68,6 +69,32 @@ func TestTheOldSiteOfATakeOverKeepsOutOfThePlace(t *testing.T) {
 		expect("the new site", next, true, nil)
 		old.standby = nil
 		expect("an image from before a recovery", old, false, nil)
+	}
+}
+
+// A watchedSite has a letter for each node, which is its zone. The standby is "s", and nodes in capitals do not answer.
+type watchedSite struct {
+	idleSite
+	nodes string
+}
+
+func (s watchedSite) ClusterHealth(context.Context) (service.ClusterHealth, error) {
+	h := service.ClusterHealth{Standby: &service.StandbyHealth{Zones: []string{"s"}}}
+	for _, letter := range s.nodes {
+		h.Nodes = append(h.Nodes, service.NodeHealth{Zone: string(unicode.ToLower(letter)), Reachable: unicode.IsLower(letter)})
+	}
+	return h, nil
+}
+
+func TestATakeOverBesideAStandbyThatAnswersWasADrill(t *testing.T) {
+	t.Parallel()
+	a, old, next := archive.Archive{Store: memstore.New()}, idleSite{number: 100}, idleSite{incarnation: 1 << 16, number: 9000}
+	(&namedLine{Archive: a, group: old.identity()}).state(10, old.number, 100)
+	(&namedLine{Archive: a, group: next.identity()}).state(20, next.number, 200)
+	for nodes, want := range map[string]bool{"aaAs": false, "aaassS": false, "aaasSS": true, "aaaS": true, "aaA": false} {
+		if got, err := a.IsOldSite(t.Context(), watchedSite{old, nodes}); err != nil || got != want {
+			t.Errorf("%s: %v, %v", nodes, got, err)
+		}
 	}
 }
 

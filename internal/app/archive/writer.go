@@ -29,6 +29,8 @@ type Node interface {
 	GroupStatus(ctx context.Context, group string) (service.GroupStatus, error)
 	LocalStatus(group string) (service.ReplicaStatus, error)
 	GetProgram(ctx context.Context, group, machine string, w io.Writer) error
+	ClusterHealth(ctx context.Context) (service.ClusterHealth, error)
+	ReportTakenOver(bool)
 }
 
 // A Pace has the constants of a Writer, which only tests change.
@@ -142,6 +144,7 @@ func (w *Writer) Run(ctx context.Context) {
 	var running sync.WaitGroup
 	running.Go(func() { w.admit(ctx) })
 	running.Go(func() { w.recordProgress(ctx) })
+	running.Go(func() { w.watchForTakeOver(ctx) })
 	for known := map[*replica.Group]bool{}; ctx.Err() == nil; {
 		changed, before := w.Node.Changed(), known
 		known = map[*replica.Group]bool{}

@@ -2,6 +2,7 @@ package backup
 
 import (
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/prometheus/client_golang/prometheus"
@@ -20,7 +21,8 @@ type Metrics struct {
 	unpruned int
 	untried  int
 
-	unloadable []service.UnloadableBackup // empty unless this node takes the backups
+	unloadable   []service.UnloadableBackup // empty unless this node takes the backups
+	pruneFailing atomic.Int64               // 0 likewise
 }
 
 var (
@@ -30,6 +32,8 @@ var (
 	failMetric  = prometheus.NewDesc("diarchy_backup_failures_total", "Scheduled backups of this node that failed or lack a group.", nil, nil)
 	pruneMetric = prometheus.NewDesc("diarchy_backup_prune_failures_total", "Scheduled backups of this node after which old backups could not be deleted.", nil, nil)
 
+	pruneFailingMetric = prometheus.NewDesc("diarchy_backup_prune_failing",
+		"Scheduled backups in a row after which deleting old ones has failed. 0 unless this node takes the backups.", nil, nil)
 	untriedMetric = prometheus.NewDesc("diarchy_backup_untried_total",
 		"Scheduled backups of this node with a group that no node has tried to load.", nil, nil)
 	unloadableMetric = prometheus.NewDesc("diarchy_backup_unloadable",
@@ -41,6 +45,7 @@ func (m *Metrics) Describe(c chan<- *prometheus.Desc) {
 	for _, d := range []*prometheus.Desc{takenMetric, sizeMetric, tookMetric, failMetric, pruneMetric, untriedMetric, unloadableMetric} {
 		c <- d
 	}
+	c <- pruneFailingMetric
 }
 
 // Collect implements prometheus.Collector.
@@ -49,6 +54,7 @@ func (m *Metrics) Collect(c chan<- prometheus.Metric) {
 	defer m.mu.Unlock()
 	c <- prometheus.MustNewConstMetric(failMetric, prometheus.CounterValue, float64(m.failures))
 	c <- prometheus.MustNewConstMetric(pruneMetric, prometheus.CounterValue, float64(m.unpruned))
+	c <- prometheus.MustNewConstMetric(pruneFailingMetric, prometheus.GaugeValue, float64(m.pruneFailing.Load()))
 	c <- prometheus.MustNewConstMetric(untriedMetric, prometheus.CounterValue, float64(m.untried))
 	for _, u := range m.unloadable {
 		c <- prometheus.MustNewConstMetric(unloadableMetric, prometheus.GaugeValue, 1, u.Group)

@@ -42,9 +42,13 @@ type Schedule struct {
 	Report func([]service.UnloadableBackup)
 	// ReportFailures is nil, or is told how many attempts in a row have failed. It gets 0 while this node does not lead.
 	ReportFailures func(int)
+	// Streaks may be nil. Then each leader counts from 0.
+	Streaks Streaks
 
-	store   Store        // nil until Open has succeeded
-	running atomic.Int32 // calls of the function "watched" whose work has not returned
+	streak   service.BackupStreak
+	recalled time.Time    // when the streak was last asked for
+	store    Store        // nil until Open has succeeded
+	running  atomic.Int32 // calls of the function "watched" whose work has not returned
 }
 
 // lookEvery is the pause between two calls of Schedule.Leads.
@@ -74,32 +78,46 @@ var errNotLeading = errors.New("this node no longer leads the group system: the 
 
 // Run takes the scheduled backups until ctx ends.
 func (s *Schedule) Run(ctx context.Context) {
-	var due, retry time.Time // due is zero until the store was listed
-	failures := 0
-	defer s.setUnloadable(nil)
-	defer s.setFailures(0)
 	for ctx.Err() == nil {
-		s.setFailures(failures)
-		if !s.Leads() {
-			due, retry, failures = time.Time{}, time.Time{}, 0
-			s.setUnloadable(nil)
-			notify.Sleep(ctx, lookEvery)
-			continue
+		if s.Leads() {
+			s.lead(ctx)
+		} else if time.Since(s.recalled) >= recallEvery {
+			s.recallStreak(ctx)
 		}
+		notify.Sleep(ctx, lookEvery)
+	}
+}
+
+// lead takes the backups while this node leads.
+func (s *Schedule) lead(ctx context.Context) {
+	var due, retry time.Time // due is zero until the store was listed
+	failures := 0            // of this leader
+	defer s.setUnloadable(nil)
+	defer s.reportStreak(service.BackupStreak{})
+	s.recallStreak(ctx)
+	inherited := s.streak.Failures > 0
+	for ctx.Err() == nil && s.Leads() {
+		s.reportStreak(s.streak)
 		if wait := max(time.Until(due), time.Until(retry)); wait > 0 {
 			notify.Sleep(ctx, min(wait, lookEvery))
 			continue
 		}
-		next, err := s.step(ctx, due)
+		next, err := s.step(ctx, due, inherited)
 		switch {
 		case err == nil:
+			if !due.IsZero() || next.After(time.Now()) { // a listing alone does not make up for a missing backup
+				s.streak.Failures = 0
+			}
 			due, failures = next, 0
+			s.publishStreak()
 		case ctx.Err() != nil || errors.Is(err, errNotLeading):
 			s.Logger.Info("the backup was stopped", "why", err)
 		default:
 			pause := min(retryMin<<min(failures, 10), retryMax)
 			retry = time.Now().Add(pause)
 			failures++
+			s.streak.Failures++
+			s.publishStreak()
 			s.Metrics.failed()
 			s.Logger.Error("the backup failed", "err", err, "next_attempt_in", pause)
 		}
@@ -107,8 +125,8 @@ func (s *Schedule) Run(ctx context.Context) {
 }
 
 // step takes a backup. If the argument "due" is zero, step takes none, and only finds out when the
-// next one is due. It returns the time at which the next backup is due.
-func (s *Schedule) step(ctx context.Context, due time.Time) (time.Time, error) {
+// next one is due. It returns the time at which the next backup is due. That is now, if an earlier leader has failed to take the first.
+func (s *Schedule) step(ctx context.Context, due time.Time, hasFailed bool) (time.Time, error) {
 	if s.running.Load() >= hungMax {
 		return time.Time{}, fmt.Errorf("%d earlier attempts still hang in calls to a disk: repair the disk, or restart the node", hungMax)
 	}
@@ -122,15 +140,12 @@ func (s *Schedule) step(ctx context.Context, due time.Time) (time.Time, error) {
 	if due.IsZero() {
 		found, err := watched(ctx, s, "list the groups", s.takeOver)
 		s.setUnloadable(found.unloadable)
+		if hasFailed && !found.hasBackup {
+			found.due = time.Now()
+		}
 		return found.due, err
 	}
 	return s.runOnce(ctx)
-}
-
-func (s *Schedule) setFailures(inARow int) {
-	if s.ReportFailures != nil {
-		s.ReportFailures(inARow)
-	}
 }
 
 func (s *Schedule) setUnloadable(groups []service.UnloadableBackup) {
@@ -144,6 +159,7 @@ func (s *Schedule) setUnloadable(groups []service.UnloadableBackup) {
 // standing is what a new leader learns from the store.
 type standing struct {
 	due        time.Time // of the next backup
+	hasBackup  bool
 	unloadable []service.UnloadableBackup
 }
 
@@ -156,9 +172,9 @@ func (s *Schedule) takeOver(ctx context.Context) (standing, error) {
 	if err != nil {
 		return standing{}, err
 	}
-	found := standing{firstTime(s.Times, time.Now().UTC()), unloadableIn(ctx, s.store, files, groups)}
+	found := standing{due: firstTime(s.Times, time.Now().UTC()), unloadable: unloadableIn(ctx, s.store, files, groups)}
 	if f, ok := Newest(files); ok { // also one that cannot be loaded: another attempt would not mend that
-		found.due = s.Times.Next(f.Taken)
+		found.due, found.hasBackup = s.Times.Next(f.Taken), true
 	}
 	if f, ok := Newest(slices.DeleteFunc(files, func(f File) bool { return f.Load == Unloadable })); ok {
 		s.Metrics.found(f)
@@ -284,6 +300,12 @@ func (s *Schedule) prune(ctx context.Context, cluster string, now time.Time) int
 		})
 		if s.Continuous != nil {
 			err = errors.Join(err, s.pruneArchive(ctx, cluster, now))
+		}
+		// What MayDelete refuses does not count: the continuous backup reports that.
+		if err == nil {
+			s.streak.PruneFailures = 0
+		} else if ctx.Err() == nil {
+			s.streak.PruneFailures++
 		}
 	}
 	if err != nil && ctx.Err() == nil {

@@ -96,7 +96,7 @@ func (b *Jobs) Set(c config.Backup) error {
 		return nil
 	}
 	node := b.node
-	s.Cluster, s.Logger, s.Metrics = node, b.log, &b.metrics
+	s.Cluster, s.Streaks, s.Logger, s.Metrics = node, node, b.log, &b.metrics
 	s.Leads = func() bool { return takesBackups(node) }
 	s.Save.Try, s.Report, s.ReportFailures = node.TryBackup, node.ReportUnloadable, node.ReportBackupFailures
 	if c.Continuous {
