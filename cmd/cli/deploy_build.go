@@ -54,6 +54,9 @@ func (f *buildFlags) make(ctx context.Context, path string, systems []string, sa
 	}
 	systems = slices.Compact(slices.Sorted(slices.Values(slices.Concat(systems, f.systems))))
 	b := &builder{Build: programs.Build{Name: filepath.Base(path), Language: programs.Native}, say: say}
+	if warning := libraryWarning(path); warning != "" {
+		say("%s", warning)
+	}
 	language, isInterpreted := languageOf(path)
 	switch info, statErr := os.Stat(path); {
 	case statErr != nil:

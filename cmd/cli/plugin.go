@@ -36,7 +36,8 @@ func pluginCommand(stdio) *cobra.Command {
 		}),
 	}
 	return parent(&cobra.Command{Use: "plugin", Short: "Create, verify, replay and list plugins (state machines in their own processes)", Example: "  diarchy plugin new orders\n  diarchy plugin verify ./orders\n  diarchy plugin list"},
-		pluginNewCommand(), pluginBuildCommand(), pluginVerifyCommand(), pluginReplayCommand(), targetFlags(list), targetFlags(info))
+		pluginNewCommand(), pluginRenewCommand(), pluginBuildCommand(),
+		pluginVerifyCommand(), pluginReplayCommand(), targetFlags(list), targetFlags(info))
 }
 
 type pluginRow struct {

@@ -40,6 +40,9 @@ func pluginBuildCommand() *cobra.Command {
 			if !ok {
 				return usagef("%s has neither machine.py nor machine.ts: expected a project in Python or TypeScript; one in Go is built by 'go build'", dir)
 			}
+			if warning := libraryWarning(dir); warning != "" {
+				fmt.Fprintln(cmd.ErrOrStderr(), warning)
+			}
 			name := pluginName(language.projectName(dir))
 			file, err := filepath.Abs(cmp.Or(out, filepath.Join(dir, "bin", name)))
 			if err != nil {

@@ -50,6 +50,19 @@ func (e *examination) checkReplays() {
 	}
 }
 
+const libraryUnsafe = "library-unsafe"
+
+func (e *examination) checkLibrary() {
+	for i := range e.Replicas {
+		if m := &e.Replicas[i].Machine; m.LibraryBug != "" {
+			p := e.add(service.Warning, libraryUnsafe, "", "the build %s has an outdated copy of Diarchy's library: %s",
+				strings.TrimPrefix(m.Machine, service.DeployedPrefix), m.LibraryBug)
+			mention(p, ". Renew the project's copy and deploy it again: see '%s'", "diarchy plugin renew --help")
+			return
+		}
+	}
+}
+
 // checkInterpreters notes a difference that may make the replicas diverge.
 func (e *examination) checkInterpreters() {
 	nodes := map[string][]string{}

@@ -46,6 +46,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkStates(leader)
 	e.checkReplays()
 	e.checkInterpreters()
+	e.checkLibrary()
 	e.checkHalted()
 	e.checkSkips()
 	e.checkSnapshots()

@@ -334,6 +334,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 	m.Upgrade, m.SnapshotFailure = s.upgrade.Load().status(), s.unsaved.last.Load().status()
 	if p := s.opened.Process; p != nil && l.IsServing() {
 		m.PID, m.SHA256, m.Started, m.Interpreter = p.PID, p.SHA256, p.Started, p.Interpreter
+		m.LibraryBug = libraryBug(&s.opened)
 	}
 	if s.opened.Name != "" || s.opened.Process != nil {
 		m.Build = new(buildOf(&s.opened))

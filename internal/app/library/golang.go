@@ -1,0 +1,118 @@
+package library
+
+import (
+	"bytes"
+	"errors"
+	"go/version"
+	"io/fs"
+	"os"
+	"path"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"golang.org/x/mod/modfile"
+	"golang.org/x/mod/semver"
+)
+
+const module = "github.com/diarchy/diarchy"
+
+// InGo is [In] for a project in Go, whose go.mod must use the copy. The source is that of the module's root package.
+func InGo(project string, source fs.FS) *Copy {
+	isCopy := func(r *modfile.Replace) bool { return r.Old.Path == module && path.Clean(r.New.Path) == dirName }
+	if mod, err := readMod(project); err != nil || !slices.ContainsFunc(mod.Replace, isCopy) {
+		return nil
+	}
+	files := map[string][]byte{}
+	_ = fs.WalkDir(source, ".", func(name string, e fs.DirEntry, _ error) error { // embedded files cannot fail
+		if !e.IsDir() && !strings.HasSuffix(name, "_test.go") {
+			files[dirName+"/"+name], _ = fs.ReadFile(source, name)
+		}
+		return nil
+	})
+	return In(project, files)
+}
+
+// GoGet returns the command that gives a project in Go a release, such as "0.2.0", if it requires an earlier published
+// version. Otherwise it returns "".
+func GoGet(project, release string) string {
+	mod, err := readMod(project)
+	if err != nil || strings.HasSuffix(release, "-dev") ||
+		slices.ContainsFunc(mod.Replace, func(r *modfile.Replace) bool { return r.Old.Path == module }) {
+		return ""
+	}
+	if have := required(mod, module); have == "" || semver.Compare(have, "v"+release) >= 0 {
+		return ""
+	}
+	return "go get " + module + "@v" + release
+}
+
+func readMod(project string) (*modfile.File, error) {
+	name := filepath.Join(project, "go.mod")
+	text, err := os.ReadFile(name)
+	if err != nil {
+		return nil, err
+	}
+	return modfile.Parse(name, text, nil)
+}
+
+// required returns the version of a module that a go.mod requires, or "".
+func required(mod *modfile.File, path string) string {
+	if i := slices.IndexFunc(mod.Require, func(r *modfile.Require) bool { return r.Mod.Path == path }); i >= 0 {
+		return mod.Require[i].Mod.Version
+	}
+	return ""
+}
+
+// raiseRequirements gives a project in Go the dependencies of the new library, and lowers none of its own.
+func (c *Copy) raiseRequirements() error {
+	text := c.files[dirName+"/go.mod"]
+	if text == nil {
+		return nil
+	}
+	ours, err := modfile.Parse("go.mod", text, nil)
+	if err != nil {
+		return err
+	}
+	mod, err := readMod(c.project)
+	if err != nil {
+		return err
+	}
+	if mod.Go == nil || version.Compare("go"+mod.Go.Version, "go"+ours.Go.Version) < 0 {
+		err = mod.AddGoStmt(ours.Go.Version)
+	}
+	for _, r := range ours.Require {
+		if have := required(mod, r.Mod.Path); have == "" {
+			mod.AddNewRequire(r.Mod.Path, r.Mod.Version, true)
+		} else if semver.Compare(have, r.Mod.Version) < 0 {
+			err = errors.Join(err, mod.AddRequire(r.Mod.Path, r.Mod.Version))
+		}
+	}
+	if err = errors.Join(err, c.addSums()); err != nil {
+		return err
+	}
+	mod.SortBlocks()
+	mod.Cleanup()
+	return replaceFile(filepath.Join(c.project, "go.mod"), modfile.Format(mod.Syntax))
+}
+
+func (c *Copy) addSums() error {
+	name := filepath.Join(c.project, "go.sum")
+	have, err := os.ReadFile(name)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	lines := bytes.FieldsFunc(slices.Concat(c.files[dirName+"/go.sum"], have), func(r rune) bool { return r == '\n' || r == '\r' })
+	slices.SortFunc(lines, bytes.Compare)
+	return replaceFile(name, append(bytes.Join(slices.CompactFunc(lines, bytes.Equal), []byte("\n")), '\n'))
+}
+
+// replaceFile leaves the former content if the disk is full.
+func replaceFile(name string, content []byte) error {
+	temp := name + ".renewed"
+	defer os.Remove(temp)
+	if err := os.WriteFile(temp, content, 0o644); err != nil {
+		return err
+	}
+	return os.Rename(temp, name)
+}
