@@ -41,6 +41,14 @@ func change(op engine.ChangeOp, id engine.NodeID) Step {
 // Next returns the next step of a move. The old replica goes only when the new one has its place,
 // and works.
 func (g Group) Next(m *catalogue.Move, a Attempt) Step {
+	step := g.next(m, a)
+	if held, is := g.heldByStates(m, step.Change); is {
+		return held
+	}
+	return step
+}
+
+func (g Group) next(m *catalogue.Move, a Attempt) Step {
 	if err := g.CheckSteady(); err != nil {
 		return Step{Wait: err}
 	}

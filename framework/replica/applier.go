@@ -143,6 +143,7 @@ type shared struct {
 	newestSnapshot atomic.Pointer[cadence.Snapshot] // never nil, and never modified
 	trail          digests.Trail
 	checker        stateChecker
+	former         formerBuild
 
 	// These are for those who look at the machine (service.Inspector).
 	showcase showcase

@@ -38,6 +38,7 @@ func (s *shared) loadAudit() audit {
 			s.log.Warn("cannot read which build has run this replica's log: the present one counts as that", "err", err)
 		}
 	}
+	s.former.published.Store(&r.Origin)
 	return audit{Audit: digests.Audit{Record: r}, saved: r, endAtOpen: s.source.status().Last}
 }
 
@@ -52,7 +53,7 @@ func (a *applier) discardRewrittenData() error {
 }
 
 // beginAudit is called when a machine has loaded a state, which may have come from another replica.
-func (a *applier) beginAudit(foreign bool) error {
+func (a *applier) beginAudit(snapshot engine.Position, foreign bool) error {
 	if a.audit.Found.Rewrites() {
 		if a.machineStoredTo != 0 {
 			return fmt.Errorf("another build has rewritten the data that machine %q keeps outside its directory, and no snapshot can replace it: delete that data", a.opened.Name)
@@ -63,6 +64,7 @@ func (a *applier) beginAudit(foreign bool) error {
 	a.audit.begun = true
 	a.audit.Begin(digests.Start{
 		Number: a.st.number, Epoch: ds.Epoch, Marked: ds.Marked, Foreign: foreign, End: max(a.audit.endAtOpen, a.progress.position()),
+		Snapshot: snapshot, StoredTo: a.machineStoredTo,
 	})
 	return nil
 }
@@ -75,6 +77,9 @@ func (a *applier) meetBuild() {
 	a.audit.Meet(digests.Machine{Name: a.st.active.Name, Build: buildOf(&a.opened)}, a.st.active.Since)
 	if a.audit.Holds() {
 		a.state.on(life.MetNewProgram)
+	}
+	if o := a.audit.Origin; o.Kept && a.at < o.FormerTo {
+		a.schedule.Urge(o.FormerTo) // see former_build.go
 	}
 	a.applyAudit()
 }
@@ -114,6 +119,7 @@ func (a *applier) applyAudit() {
 	}
 	// One attempt for each change: the next replay finds the same again.
 	a.audit.saved = a.audit.Record
+	a.former.published.Store(new(a.audit.Origin))
 	if err := storage.WriteJSON(a.home.fs, a.home.path(buildsFile), a.audit.Record); err != nil {
 		a.log.Warn("cannot save which build runs this replica's log", "err", err)
 	}

@@ -32,7 +32,7 @@ func (a *applier) reload() error {
 		return err
 	}
 	foreign := at > max(a.progress.position(), a.snapshotAtOpen)
-	if err := a.beginAudit(foreign); err != nil {
+	if err := a.beginAudit(at, foreign); err != nil {
 		return err
 	}
 	if foreign {

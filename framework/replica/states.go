@@ -115,6 +115,8 @@ func (c *stateChecker) status() service.StateStatus {
 func (s *shared) stateStatus(es *engine.Status) service.StateStatus {
 	status := s.checker.status()
 	status.Checkable, status.NotCompared = s.whyNotCheckable(es) == nil, s.whyNotCompared(es)
+	o := s.former.origin()
+	status.FormerBuildTo, status.UnconfirmedFrom = o.FormerTo, o.Unconfirmed
 	return status
 }
 
@@ -365,6 +367,10 @@ func (a *applier) judgeStates(h *codec.Header, d *codec.Decoder, at engine.Posit
 		return nil
 	}
 	a.checker.stop()
+	if a.audit.begun {
+		a.audit.Origin.Confirm(&ds.States, a.checker.status().Result.At)
+		a.applyAudit()
+	}
 	if a.isNew(at) {
 		a.logVerdict(before)
 	}

@@ -11,10 +11,14 @@ import (
 // A check of the states begins at an entry of the log. There each replica hashes its machine's whole state, and then has
 // the machine check its file. The leader writes the results to the log, and every replica derives the same verdict.
 
-// StateStatus is one replica's own part in the checks. All but CopiedAt begins anew with each machine.
+// StateStatus is one replica's own part in the checks. All but the first three fields begins anew with each machine.
 type StateStatus struct {
 	// CopiedAt is the position at which the replica has last got its whole state from another, or 0.
 	CopiedAt engine.Position `json:"copied_at,omitempty"`
+	// FormerBuildTo is the position up to which another build has run the replica's log, or 0.
+	FormerBuildTo engine.Position `json:"former_build_to,omitempty"`
+	// UnconfirmedFrom is the first position that it has executed after loading a state, or 0 if all hashes have been equal since.
+	UnconfirmedFrom engine.Position `json:"unconfirmed_from,omitempty"`
 	// Checkable is true if the replica would take part in a check now.
 	Checkable bool `json:"checkable,omitempty"`
 	// NotCompared says why its state would not be compared with the others' now. It is empty while no state machine runs.

@@ -17,6 +17,7 @@ type Record struct {
 	// Found is nil if there is nothing to report. FoundAt is the position at which it was found.
 	Found   *service.Replay `json:"found,omitempty"`
 	FoundAt engine.Position `json:"found_at,omitempty"`
+	Origin  Origin          `json:"origin,omitzero"`
 }
 
 // A Machine is the build of a machine, with that machine's name in the log.
@@ -28,7 +29,7 @@ type Machine struct {
 // Equal reports whether two records have the same content.
 func (r Record) Equal(o Record) bool {
 	same := r.Found == o.Found || r.Found != nil && o.Found != nil && *r.Found == *o.Found
-	return same && r.FoundAt == o.FoundAt && slices.Equal(r.Machines, o.Machines)
+	return same && r.FoundAt == o.FoundAt && r.Origin == o.Origin && slices.Equal(r.Machines, o.Machines)
 }
 
 // with returns a list in which a machine has a build.
@@ -65,6 +66,8 @@ type Start struct {
 	Epoch   engine.Position
 	Marked  uint64
 	Foreign bool
+	// Snapshot is its position. StoredTo is that of a durable machine's own data, if the replay uses that.
+	Snapshot, StoredTo engine.Position
 	// End is a position after which no earlier machine of this replica has executed anything.
 	End engine.Position
 }
@@ -73,6 +76,7 @@ type Start struct {
 // find it again, if it is still there.
 func (a *Audit) Begin(s Start) {
 	*a = Audit{Record: a.Record, start: s}
+	a.Origin.load(s)
 	a.FoundAt = min(a.FoundAt, s.End) // a recovery may have cut the log, and one in memory is gone
 	if f := a.Found; f.HasDiffered() && (f.Rewrites() || f.Differs > s.Number || s.Foreign) {
 		a.Found, a.FoundAt = nil, 0
@@ -91,6 +95,7 @@ func (a *Audit) Meet(m Machine, since engine.Position) {
 		a.Machines = with(a.Machines, m)
 	case a.Machines[i] != m && !a.Holds():
 		a.probation = &service.BuildChange{Was: a.Machines[i].Build, Now: m.Build}
+		a.Origin.changeBuild(a.start)
 	}
 }
 
@@ -148,7 +153,7 @@ func (a *Audit) Conclude(at, last engine.Position, coversState bool) (ended bool
 			a.Found, a.FoundAt = &service.Replay{BuildChange: *a.probation, Agreed: a.agreed, AnswersOnly: answersOnly}, at
 		}
 	}
-	a.probation = nil
+	a.probation, a.Origin.Changing = nil, false
 	return true
 }
 

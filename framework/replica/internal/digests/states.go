@@ -38,7 +38,7 @@ const (
 	hasPassed               // its file was checked, and is sound
 	isDamaged               // its file is not
 	hasReplayed             // the audit of a replay has a finding on it
-	isCopy                  // it has got its state from another replica since all states last agreed
+	isCopy                  // since all states last agreed, it has got another replica's state, or replayed another build's commands
 	resultFlagsEnd
 )
 

@@ -168,7 +168,7 @@ func (p *Panel) resultOf(r *service.ReplicaStatus) memberResult {
 	set(hasPassed, found.Passed && !damaged)
 	set(isDamaged, damaged)
 	set(hasReplayed, r.Machine.Replay != nil)
-	set(isCopy, r.States.CopiedAt > p.Report.States.Agreed.At)
+	set(isCopy, r.States.CopiedAt > p.Report.States.Agreed.At || p.hasReplayedAnotherBuild(r))
 	// A machine that could not be opened has no build, and counts as the leader's.
 	first := slices.IndexFunc(p.Members, func(o service.ReplicaStatus) bool {
 		return o.Machine.Build != nil && !donor.BuildsDiffer(&o.Machine, &r.Machine)

@@ -16,7 +16,7 @@ var noon = time.Date(2030, 1, 1, 12, 0, 0, 0, time.UTC)
 
 // panelOf makes a member a, b, c… of each word, with a result of the open check. A word's digit is the hash. Its letters say: d the
 // file is damaged, x it is down, h it is halted by damage, b another build, i another interpreter, r a replay's finding, l a learner,
-// c a copy.
+// c a copy, k it has kept a former build's file, n it has executed the whole log.
 func panelOf(d *State, words string, now time.Time) *Panel {
 	p := &Panel{Report: &d.DigestReport, Now: now}
 	for i, word := range strings.Fields(words) {
@@ -25,6 +25,11 @@ func panelOf(d *State, words string, now time.Time) *Panel {
 		r.Machine = service.MachineStatus{State: "running", Build: &service.Build{SHA256: "one", Interpreter: "CPython 3.11"}}
 		r.States.Checkable = true
 		r.States.Result = service.StateResult{At: max(d.States.Open.At, d.States.Last.At), Took: time.Millisecond}
+		if has("k") {
+			r.States.FormerBuildTo, r.States.UnconfirmedFrom = 5, 6
+		} else if has("n") {
+			r.States.UnconfirmedFrom = 1
+		}
 		if has("c") {
 			r.States.CopiedAt = 5
 		}
@@ -92,6 +97,9 @@ func TestVerdictOnStates(t *testing.T) {
 		{"a majority outvotes", "1 1 2", "VVQ"},
 		{"also the leader", "2 1 1", "QVV"},
 		{"and a learner", "1 1 1 2l", "VVVQ"},
+		{"replays of another build's commands are no witnesses", "1k 2n 2n", "???"},
+		{"those of the same build are", "1 2n 2n", "QVV"},
+		{"and so are the former build's files", "1k 1k 2n", "VVQ"},
 		{"all differ", "1 2 3", "???"},
 		{"two have no majority", "1 2", "??"},
 		{"voters that are down count", "1 1 2 x x", "--?--"},
