@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -50,7 +51,8 @@ func chooseOnTheOldSite(t *testing.T, driver engine.Driver) {
 		time.Sleep(40 * time.Second)
 		isIt := func(p service.Problem) bool { return p.Name == "taken-over" && p.Severity == service.Critical }
 		if h, err := n.ClusterHealth(ctx); err != nil || slices.ContainsFunc(h.Problems, isIt) != want {
-			t.Fatalf("%s: %+v, %v", when, h.Problems, err)
+			lines, _ := filepath.Glob(place + "/continuous/*/groups/*")
+			t.Fatalf("%s, with %q: %+v, %v", when, lines, h.Problems, err)
 		}
 	}
 	choose := func(flags ...string) error {

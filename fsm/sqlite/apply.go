@@ -178,7 +178,7 @@ func textOf(err error) string { return cmp.Or(err.Error(), "refused without a re
 
 // report writes to the plugin's output. It prints a panic as the runtime does, so the node makes one record of it.
 func report(failure error, what string) {
-	if strings.Contains(fmt.Sprint(failure), "levels of trigger recursion") {
+	if strings.Contains(fmt.Sprint(failure), "triggers nested too deep") {
 		what += " (recursive triggers are on: limit one that updates its own table with UPDATE OF)"
 	}
 	if p, ok := errors.AsType[*panicked](failure); ok {

@@ -149,7 +149,7 @@ func warnsOfEndlessTriggers(t *testing.T, path probeProgram) {
 		report, err := p.importFile(source)
 		check(t, err)
 		if got := strings.Join(report.Warnings, " "); matches(got, "…notes: updates will fail…stamp…UPDATE OF…") != isEndless {
-			t.Errorf("after %s, the warnings are %q", event, got)
+			t.Fatalf("after %s, the warnings are %q", event, got)
 		}
 		p.ask("7 0", "select id from notes", "select count(*) from t")
 		if !isEndless {

@@ -2,8 +2,12 @@ package sqlimport
 
 import (
 	"fmt"
+	"regexp"
 	"strings"
 )
+
+// tooDeep matches the error of older and newer versions of SQLite.
+var tooDeep = regexp.MustCompile(`levels of trigger recursion|triggers nested too deep`)
 
 // reviewTriggers warns of triggers that fire themselves without end. They work in most other programs, because SQLite's
 // default is to turn recursion off. Call it before the rows are copied: it updates whole tables, and rolls that back.
@@ -40,5 +44,5 @@ func (j *job) recursesOnUpdate(t *table) bool {
 	err := j.exec(fmt.Sprintf(`pragma recursive_triggers = on; pragma ignore_check_constraints = on; begin;
 		insert or ignore into main.%s (%s) values (%s); update main.%[1]s set (%[2]s) = (%[2]s); rollback`,
 		quoted(t.name), strings.Join(names, ", "), strings.Join(values, ", ")))
-	return err != nil && strings.Contains(err.Error(), "too many levels of trigger recursion")
+	return err != nil && tooDeep.MatchString(err.Error())
 }

@@ -189,7 +189,7 @@ export class SqlRunner extends Runner<Hooks> {
   }
 
   #report(error: unknown, what: string): void {
-    if (sqliteCode(error) && String(error).includes("levels of trigger recursion"))
+    if (sqliteCode(error) && /levels of trigger recursion|triggers nested too deep/.test(String(error)))
       what += " (recursive triggers are on: limit one that updates its own table with UPDATE OF)";
     if (this.#isTest) this.#thrown.push(error instanceof Error ? Object.assign(error, { onANode: what }) : error);
     else if (error instanceof Error) log(`${what}: ${String(error)}`, error.stack);
