@@ -1,14 +1,15 @@
 package cli
 
 import (
-	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"strings"
 
 	"github.com/spf13/cobra"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/app/backup"
 )
@@ -40,8 +41,8 @@ func backupChooseCommand() *cobra.Command {
 					return fmt.Errorf("%s: %w", p.location, err)
 				}
 				if !acceptLoss {
-					if isOld, err := a.IsOldSite(ctx, clusterClient{t}); err != nil || isOld {
-						return cmp.Or[error](err, errChoosesOldSite)
+					if err := checkNotOldSite(ctx, a, clusterClient{t}); err != nil {
+						return err
 					}
 				}
 				choices, err := a.Choose(ctx, clusterClient{t})
@@ -54,6 +55,17 @@ func backupChooseCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&acceptLoss, "i-accept-loss", false, "choose this site although its standby has taken over")
 	return cmd
+}
+
+// checkNotOldSite asks the node at --addr, because a client that reaches both sites may send any other request to either. It also
+// reads the archive, which that node may not have done yet.
+func checkNotOldSite(ctx context.Context, a archive.Archive, c clusterClient) error {
+	h, _ := c.ClusterHealth(ctx) // IsOldSite returns this error, if it matters
+	isOld, err := a.IsOldSite(ctx, c)
+	if isOld || slices.ContainsFunc(h.Problems, func(p service.Problem) bool { return p.Name == "taken-over" }) {
+		return errChoosesOldSite
+	}
+	return err
 }
 
 var errChoosesOldSite = engine.ErrDenied.Because("nothing was changed: the continuous backup shows that the standby has taken over " +

@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"log/slog"
+	"net"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -55,11 +56,12 @@ func chooseOnTheOldSite(t *testing.T, driver engine.Driver) {
 			t.Fatalf("%s, with %q: %+v, %v", when, lines, h.Problems, err)
 		}
 	}
+	dial := c.Dial
 	choose := func(flags ...string) error {
 		root := newRoot(stdio{in: strings.NewReader(""), out: io.Discard, err: io.Discard})
 		root.SetArgs(append([]string{"backup", "choose", place, "--addr", east.Self().ClientAddr}, flags...))
 		root.SetOut(io.Discard)
-		return root.ExecuteContext(context.WithValue(ctx, dialKey{}, dialFunc(c.Dial)))
+		return root.ExecuteContext(context.WithValue(ctx, dialKey{}, dialFunc(dial)))
 	}
 	expect("with the link", east, false)
 	c.Cut([]string{"east"}, []string{"west"})
@@ -72,6 +74,9 @@ func chooseOnTheOldSite(t *testing.T, driver engine.Driver) {
 		t.Fatalf("the choice of the old site: %v", err)
 	}
 	expect("on the old site", east, true)
+	dial = func(ctx context.Context, network, _ string) (net.Conn, error) { // or the client may go on to west
+		return c.Dial(ctx, network, east.Self().ClientAddr)
+	}
 	if err := choose("--i-accept-loss"); err != nil {
 		t.Fatal(err)
 	}

@@ -25,17 +25,11 @@ type formerBuild struct {
 
 func (f *formerBuild) origin() digests.Origin { return *cmp.Or(f.published.Load(), &digests.Origin{}) }
 
-// wouldReplay reports whether a new member would execute commands whose effects this replica has kept from a former build.
-func (f *formerBuild) wouldReplay(s engine.Status) bool {
-	o := f.origin()
-	return o.Kept && (s.Snapshot < o.FormerTo || !health.NeedsSnapshot(0, s.First))
-}
-
 var errCutting = engine.ErrChangeInProgress.Because("the leader first takes snapshots, so that the new replica gets the former build's state")
 
 // awaitCut returns nil when a member may be added. The work outlives ctx, because a large state takes longer than one step of a move.
 func (f *formerBuild) awaitCut(ctx context.Context, g *Group) error {
-	if !f.wouldReplay(g.consensus.status()) {
+	if !f.origin().Kept {
 		return nil
 	}
 	select {
@@ -61,15 +55,28 @@ func (f *formerBuild) cut(g *Group) error {
 	}
 	f.isCutting.Store(true)
 	defer f.isCutting.Store(false)
-	for _, ticks := range ticksBeforeSnapshots {
-		for range ticks {
-			if g.proposer.tick(g.a.ctx) != nil {
-				return errCutting
-			}
-		}
-		if _, err := g.a.takeSnapshot(g.a.ctx, forOwnSnapshot); err != nil || !f.wouldReplay(g.consensus.status()) {
+	// Status.First cannot tell that this is needless: after a restart, vsr sends its peers older entries than it gives its host.
+	if g.consensus.status().Snapshot == 0 {
+		if _, err := g.a.takeSnapshot(g.a.ctx, forOwnSnapshot); err != nil {
 			return err
 		}
 	}
-	return errors.New("the engine keeps its whole log")
+	for range entriesKeptMax {
+		if g.proposer.tick(g.a.ctx) != nil {
+			return errCutting
+		}
+	}
+	if _, err := g.a.takeSnapshot(g.a.ctx, forOwnSnapshot); err != nil {
+		return err
+	}
+	if !health.NeedsSnapshot(0, g.consensus.status().First) {
+		return errors.New("the engine keeps its whole log")
+	}
+	g.a.ring.do(func(a *applier) {
+		if a != nil {
+			a.audit.Origin.Kept = false
+			a.applyAudit()
+		}
+	})
+	return nil
 }

@@ -176,7 +176,9 @@ func (s *shared) keepsLogShort() bool {
 
 // ticksBeforeSnapshots has the number of ticks before each snapshot that openWayBack may need. Engines keep the log
 // from their last snapshot but one, and vsr keeps up to 128 entries in any case.
-var ticksBeforeSnapshots = [...]int{0, 1, 128}
+var ticksBeforeSnapshots = [...]int{0, 1, entriesKeptMax}
+
+const entriesKeptMax = 128
 
 // openWayBack does nothing unless this replica leads, and has stuck peers. Its own disk has so many free bytes.
 func (r *roomMaker) openWayBack(ctx context.Context, free int64) {

@@ -12,7 +12,7 @@ import (
 type Origin struct {
 	// FormerTo is the position up to which another build has run this replica's log, or 0.
 	FormerTo engine.Position `json:"former_to,omitempty"`
-	// Kept: the state goes on from that build's durable file. Replaying the log may give another.
+	// Kept: the state goes on from that build's durable file, and a new member could still get the log that has led to it.
 	Kept bool `json:"kept,omitempty"`
 	// Changing: the new build is still on probation, so at a restart the file may be its own work.
 	Changing bool `json:"changing,omitempty"`

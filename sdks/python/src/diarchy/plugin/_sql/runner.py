@@ -139,7 +139,10 @@ class SqlRunner(Runner):
         return Refused(f"the command has failed and had no effect: {type(error).__name__}; the node's log has the details")
 
     def _report(self, error: Exception, what: str) -> None:
-        if isinstance(error, sqlite3.Error) and str(error) in ("too many levels of trigger recursion", "triggers nested too deep"):
+        if isinstance(error, sqlite3.Error) and str(error) in (
+            "too many levels of trigger recursion",
+            "triggers nested too deep",
+        ):
             what += " (recursive triggers are on: limit one that updates its own table with UPDATE OF)"
         if self._thrown is None:
             print(f"{what}:\n{''.join(traceback.format_exception(error))}", end="", file=sys.stderr, flush=True)
