@@ -85,7 +85,7 @@ func newNodeMetrics(replicas *replicaSet, sv *survey) *nodeMetrics {
 		left:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
 		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
 		copied:   gauge("copy_conflict", "1 while the node counts as an old copy of itself, has lately met one, or cannot store the marks that tell them apart."),
-		split:    gauge("cluster_split", "1 while a former node, or a standby that does not answer, runs with a later recovery of the catalogue."),
+		split:    gauge("cluster_split", "1 while a former node, or a silent standby, runs with a later recovery of the catalogue."),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
 
 		narrowLink:    gauge("link_narrow", "1 while this node finds that its link to another is narrow.", "node"),

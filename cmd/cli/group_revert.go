@@ -32,8 +32,10 @@ To return only to the build, and keep the state, use 'diarchy deploy --back'.`
 func groupRevertCommand() *cobra.Command {
 	var confirm, from string
 	cmd := &cobra.Command{
-		Use: "revert GROUP [--from BUILD] --confirm GROUP", Short: "Return to the build and the state from before the last deploy", Long: groupRevertLong,
-		Example: "  diarchy group revert orders\n  diarchy group revert orders --from plugin:orders@2 --confirm orders", Args: exactly("GROUP"),
+		Use: "revert GROUP [--from BUILD] --confirm GROUP", Short: "Return to the build and the state from before the last deploy",
+		Long:    groupRevertLong,
+		Example: "  diarchy group revert orders\n  diarchy group revert orders --from plugin:orders@2 --confirm orders",
+		Args:    exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from == "" && cmd.Flags().Changed("from") {
 				return usagef("--from is empty: expected the build to leave")

@@ -44,7 +44,7 @@ func (g Group) heldByStates(m *catalogue.Move, c engine.Change) (_ Step, is bool
 		if fresh := health.Of(g.Status, id); m.Planned && !isRepair && g.awaitsComparison(fresh, &d.States) {
 			// A group has one move at a time, so this one makes way for a repair.
 			stalled := d.States.Misses >= missesMax || g.hasVoter(func(id engine.NodeID) bool { return !serves(id) })
-			return Step{Stalled: stalled, Wait: engine.ErrNotCaughtUp.Because("group %q: the state of replica %s has not been compared yet; "+
+			return Step{Stalled: stalled, Wait: engine.ErrNotCaughtUp.Because("group %q: the state of replica %s is not compared yet; "+
 				"'diarchy group check %[1]s' does that now", g.Name, name)}, true
 		}
 	}

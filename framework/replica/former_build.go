@@ -25,7 +25,8 @@ type formerBuild struct {
 
 func (f *formerBuild) origin() digests.Origin { return *cmp.Or(f.published.Load(), &digests.Origin{}) }
 
-var errCutting = engine.ErrChangeInProgress.Because("the leader first takes snapshots, so that the new replica gets the former build's state")
+var errCutting = engine.ErrChangeInProgress.Because(
+	"the leader first takes a snapshot, so that the new replica gets the former build's state")
 
 // awaitCut returns nil when a member may be added. The work outlives ctx, because a large state takes longer than one step of a move.
 func (f *formerBuild) awaitCut(ctx context.Context, g *Group) error {

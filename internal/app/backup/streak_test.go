@@ -49,7 +49,8 @@ func failuresOutliveTheirLeader(t *testing.T, driver engine.Driver) {
 		}, server.Config{}).Node
 		s := &Schedule{
 			Cluster: data, Leads: func() bool { return leader.Load() == i }, Open: func() (Store, error) { return dir, nil },
-			Keep: Keep{Last: 1}, Metrics: &Metrics{}, Logger: slog.New(slog.DiscardHandler), ReportFailures: n.ReportBackupFailures, Streaks: n,
+			Keep: Keep{Last: 1}, Metrics: &Metrics{}, Logger: slog.New(slog.DiscardHandler),
+			ReportFailures: n.ReportBackupFailures, Streaks: n,
 		}
 		s.Times, _ = ParseSchedule("*/2 * * * *")
 		defer notify.Go(t.Context(), s.Run)()

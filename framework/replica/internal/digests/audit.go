@@ -96,6 +96,8 @@ func (a *Audit) Meet(m Machine, since engine.Position) {
 	case a.Machines[i] != m && !a.Holds():
 		a.probation = &service.BuildChange{Was: a.Machines[i].Build, Now: m.Build}
 		a.Origin.changeBuild(a.start)
+	case a.probation == nil && i == len(a.Machines)-1: // the former build may have been put back
+		a.Origin.Changing = false
 	}
 }
 

@@ -3,6 +3,9 @@ package digests
 import (
 	"testing"
 	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 func TestAFileThatTheNewBuildHasFilledIsNotKept(t *testing.T) {
@@ -30,5 +33,17 @@ func TestOnlyAllHashesConfirmAReplay(t *testing.T) {
 		if o.Confirm(&d.States, d.States.Last.At); (o.Unconfirmed == 0) != want {
 			t.Errorf("%s: %+v", results, o)
 		}
+	}
+}
+
+func TestAChangeThatWasTakenBackHidesNoLaterOne(t *testing.T) {
+	var a Audit
+	for i, sum := range []string{"old", "new", "old", "new"} {
+		at := engine.Position(10 * i)
+		a.Begin(Start{StoredTo: at, End: at})
+		a.Meet(Machine{Build: service.Build{SHA256: sum}}, 0)
+	}
+	if !a.Origin.Kept || a.Origin.FormerTo != 30 {
+		t.Errorf("%+v", a.Origin)
 	}
 }
