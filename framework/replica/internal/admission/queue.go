@@ -84,7 +84,7 @@ func (q *queue) isLate(now instant, t *ticket, takes time.Duration) bool {
 }
 
 func (q *queue) timeout(now instant, t *ticket) time.Duration {
-	return min(t.deadline-t.arrived, q.patience.limit(now))
+	return min(t.deadline-t.arrived, q.patience.limit(now, t.Client))
 }
 
 // passes reports whether n new requests start without waiting.
@@ -180,11 +180,14 @@ func (q *queue) pop() ticket {
 func (q *queue) sweep(now instant, f forecast, hasHungUp func(*call) bool) (removed []ticket) {
 	q.press(now)
 	var longestWait, longestInVain time.Duration
+	var impatient uint64 // the client that has waited longest in vain
 	q.turns = slices.DeleteFunc(q.turns, func(l *line) bool {
 		longestWait = max(longestWait, now-l.tickets[0].arrived)
 		l.tickets = slices.DeleteFunc(l.tickets, func(t ticket) bool {
 			if t.Seq < l.ackedBelow || hasHungUp(t.call) {
-				longestInVain = max(longestInVain, now-t.arrived)
+				if waited := now - t.arrived; waited > longestInVain {
+					longestInVain, impatient = waited, t.Client
+				}
 			} else if !q.isLate(now+sweepEvery, &t, f.each) {
 				return false
 			}
@@ -198,7 +201,7 @@ func (q *queue) sweep(now instant, f forecast, hasHungUp func(*call) bool) (remo
 		return len(l.tickets) == 0
 	})
 	if longestInVain > longestWait*3/4 {
-		q.patience.observe(now, longestInVain)
+		q.patience.observe(now, impatient, longestInVain)
 	}
 	return removed
 }
@@ -214,6 +217,9 @@ type patience struct {
 	hangUps int // in a row, each within patienceLasts of the one before
 	at      instant
 	waited  time.Duration
+	// The timeout is only that client's, until a second one has hung up too.
+	client   uint64
+	isCommon bool
 }
 
 const (
@@ -222,15 +228,17 @@ const (
 	patienceMin   = 3 * backlogTarget // with less, an ordinary backlog would cause rejections
 )
 
-func (p *patience) observe(now instant, waited time.Duration) {
+func (p *patience) observe(now instant, client uint64, waited time.Duration) {
 	if now-p.at >= patienceLasts {
 		*p = patience{}
 	}
-	*p = patience{p.hangUps + 1, now, max(waited, p.waited*3/4)}
+	p.isCommon = p.isCommon || p.hangUps > 0 && client != p.client
+	p.hangUps++
+	p.at, p.client, p.waited = now, client, max(waited, p.waited*3/4)
 }
 
-func (p *patience) limit(now instant) time.Duration {
-	if p.hangUps < hangUpsMin || now-p.at >= patienceLasts {
+func (p *patience) limit(now instant, client uint64) time.Duration {
+	if p.hangUps < hangUpsMin || now-p.at >= patienceLasts || !p.isCommon && client != p.client {
 		return never
 	}
 	return max(p.waited, patienceMin)

@@ -251,6 +251,26 @@ func TestBurstThatCanFinishSucceeds(t *testing.T) {
 	}
 }
 
+func TestImpatientClientDoesNotShortenOtherTimeouts(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := near(t)
+		m.offer(load{client: 1, cost: 20 * ms, timeout: 500 * ms, hangsUp: true}, 300, 2*time.Second)
+		if o := m.offer(load{client: 2, cost: 20 * ms, timeout: 30 * time.Second}, 300, 0)(); o.ok != 300 {
+			t.Errorf("%+v", o)
+		}
+	})
+}
+
+func TestHangUpsOfSeveralClientsSetEveryTimeout(t *testing.T) {
+	var p patience
+	for client := range uint64(hangUpsMin) {
+		p.observe(0, client, time.Second)
+	}
+	if got := p.limit(0, hangUpsMin); got != time.Second {
+		t.Errorf("a further client has the timeout %v", got)
+	}
+}
+
 func TestCallersOutlastAPause(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m, l := near(t), load{cost: ms / 2, timeout: 5 * time.Second}
