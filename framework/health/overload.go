@@ -1,19 +1,29 @@
 package health
 
-import "github.com/diarchy/diarchy/framework/service"
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
 
 // checkOverload looks at every replica, because followers answer queries too.
 func (e *examination) checkOverload() {
 	for i := range e.Replicas {
 		r := &e.Replicas[i]
-		e.checkRates(r.Name, "commands", r.Overload.Commands)
-		e.checkRates(r.Name, "queries", r.Overload.Queries)
+		excess := slices.Concat(describeRates("commands", r.Overload.Commands), describeRates("queries", r.Overload.Queries))
+		if len(excess) > 0 {
+			e.add(service.Warning, "overloaded", r.Name, "the state machine on %s is overloaded: %s; the others are rejected as busy",
+				r.Name, strings.Join(excess, ", and "))
+		}
 	}
 }
 
-func (e *examination) checkRates(node, what string, r service.Rates) {
-	if r != (service.Rates{}) {
-		e.add(service.Warning, "overloaded", node, "the state machine on %s is overloaded: it is offered %.0f %s a second and serves %.0f; the others are rejected as busy",
-			node, r.Offered, what, r.Served)
+// describeRates returns nothing if there is no overload.
+func describeRates(what string, r service.Rates) []string {
+	if r == (service.Rates{}) {
+		return nil
 	}
+	return []string{fmt.Sprintf("it is offered %.0f %s a second and serves %.0f", r.Offered, what, r.Served)}
 }
