@@ -102,7 +102,7 @@ type Timing struct {
 	StreamTimeout time.Duration
 	// JoinMin and JoinMax limit the pause between search rounds while no other node is
 	// found. JoinSteady is the pause after another node was found. Until this node belongs to a
-	// cluster, it also exchanges the full state with one member every JoinMin.
+	// cluster, JoinMin and JoinMax also pace its full state exchanges with other members.
 	JoinMin, JoinMax, JoinSteady time.Duration
 	// Settle is how long a set of nodes must stay the same before they prepare to form a
 	// cluster: see BootstrapConfig.Settle.
