@@ -64,8 +64,8 @@ func checkRunDir(base string) (string, error) {
 		return "", fmt.Errorf("run directory: %w", err)
 	}
 	if n := len(base) + socketRest; n > socketPathMax() && runtime.GOOS != "windows" {
-		return "", fmt.Errorf("run directory %s: too long for the sockets in it: their paths would have %d bytes, but the system allows %d; choose a directory of at most %d bytes (this one has %d)",
-			base, n, socketPathMax(), socketPathMax()-socketRest, len(base))
+		return "", fmt.Errorf("run directory %s: too long for the sockets in it: their paths would have %d bytes, but the system allows %d; shorten the path by at least %d bytes",
+			base, n, socketPathMax(), n-socketPathMax())
 	}
 	info, err := os.Stat(base)
 	switch {
