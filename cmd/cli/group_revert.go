@@ -73,7 +73,12 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 	if cmd.Flags().Changed("timeout") { // otherwise it may take as long as the state needs, like a restore
 		ctx = limited
 	}
-	if r, err = t.Group(group).RevertFrom(ctx, r.GetFromMachine()); err != nil {
+	if from == "" { // a node's Service may have only Revert
+		r, err = t.Group(group).Revert(ctx)
+	} else {
+		r, err = t.Group(group).RevertFrom(ctx, from)
+	}
+	if err != nil {
 		return err
 	}
 	return done(cmd, r, "group %s has returned to %s; that has discarded %s. %s", group, revertedTo(r), discarded(r), keptByRevert(r))
