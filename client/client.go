@@ -17,7 +17,6 @@ import (
 	"sync/atomic"
 	"time"
 
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
@@ -60,7 +59,7 @@ type Config struct {
 
 	// Dial opens connections; nil uses a net.Dialer.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Logger may be nil.
+	// Logger may be nil. Then only a watch that reaches no node is reported, to slog.Default.
 	Logger *slog.Logger
 }
 
@@ -131,6 +130,8 @@ type Client struct {
 	nextNode atomic.Uint32 // index of the node to try first while no leader is known
 	zone     zone
 	lines    lifeline.Set
+	latest   atomic.Pointer[string] // see incarnation.go; changed under mu
+	outages  *slog.Logger           // for reportOutage; nil for the default logger
 
 	mu           sync.Mutex
 	nodes        map[string]*node // by address; nil once closed
@@ -138,17 +139,20 @@ type Client struct {
 	cluster      string           // its id; "" until a node has named it: see identity.go
 	groups       map[string]*Group
 	discoveredAt time.Time // when a node was last asked for the list of nodes
+	isRefreshing bool      // refreshNodes runs
+	reportedAt   time.Time // see reportOutage
 	closed       bool
 	wg           sync.WaitGroup
 }
 
 // New makes a client. It connects on first use.
 func New(cfg Config) (*Client, error) {
+	outages := cfg.Logger
 	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
-	c := &Client{cfg: cfg, nodes: map[string]*node{}, groups: map[string]*Group{}}
+	c := &Client{cfg: cfg, outages: outages, nodes: map[string]*node{}, groups: map[string]*Group{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.nextNode.Store(rand.Uint32N(1 << 16))
 	c.zone.spread = rand.Uint32()
@@ -330,33 +334,4 @@ func (c *Client) dropLocked(addr string, why *Error) {
 		delete(c.nodes, addr)
 		c.wg.Go(func() { old.close(why) })
 	}
-}
-
-// discoverEvery is the least time between two requests for the list of nodes.
-const discoverEvery = 30 * time.Second
-
-// discoverNodes asks a newly connected node for the list of all nodes. So one configured
-// address is enough, even if its node fails later.
-func (c *Client) discoverNodes(n *node) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.nodes == nil || time.Since(c.discoveredAt) < discoverEvery {
-		return
-	}
-	c.discoveredAt = time.Now()
-	c.wg.Go(func() {
-		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.DialTimeout)
-		defer cancel()
-		res, err := n.rpc.ListNodes(ctx, &pb.ListNodesRequest{})
-		if err != nil {
-			return // the client works without the list, and a later connection asks again
-		}
-		c.mu.Lock()
-		defer c.mu.Unlock()
-		for _, m := range res.Nodes {
-			if _, err := hostPort(m.ClientAddr, c.cfg.TLS != nil); err == nil && c.nodes != nil {
-				c.rememberLocked(m.ClientAddr)
-			}
-		}
-	})
 }

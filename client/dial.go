@@ -107,7 +107,8 @@ func upgrade(conn net.Conn, addr string, header http.Header) (*upgradedConn, *Er
 	if resp.StatusCode != http.StatusSwitchingProtocols {
 		return nil, refusedUpgrade(resp, addr)
 	}
-	return &upgradedConn{Conn: conn, r: br, frames: resp.Header.Get(frames.Header) != "", cluster: resp.Header.Get(pb.ClusterHeader)}, nil
+	return &upgradedConn{Conn: conn, r: br, frames: resp.Header.Get(frames.Header) != "",
+		cluster: resp.Header.Get(pb.ClusterHeader), incarnation: resp.Header.Get(pb.IncarnationHeader)}, nil
 }
 
 // alertRecord is the first byte of a TLS server's answer to a plaintext request.
@@ -133,9 +134,10 @@ func refusedUpgrade(resp *http.Response, addr string) *Error {
 // the buffer that the HTTP response was read through. Read returns these bytes first.
 type upgradedConn struct {
 	net.Conn
-	r       *bufio.Reader
-	frames  bool   // the node has agreed to use frames instead of gRPC
-	cluster string // the id that the node has named; "" from an earlier release
+	r           *bufio.Reader
+	frames      bool   // the node has agreed to use frames instead of gRPC
+	cluster     string // the id that the node has named; "" from an earlier release
+	incarnation string
 }
 
 func (c *upgradedConn) Read(p []byte) (int, error) {

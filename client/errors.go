@@ -144,7 +144,7 @@ var (
 
 var (
 	errClosed  = &Error{Code: pb.CodeClosed, Message: "the client has been closed"}
-	errDropped = &Error{Code: pb.CodeUnavailable, Message: "the client dropped this node to make room for newer ones"}
+	errDropped = &Error{Code: pb.CodeUnavailable, Message: "the client dropped this node from its list"}
 
 	errFormerCluster = &Error{Code: pb.CodeUnavailable, Message: "the client dropped this node, because its configured addresses lead to another cluster now"}
 )

@@ -75,6 +75,7 @@ func (g *Group) eventsOnce(ctx context.Context, t *try, req *pb.EventsRequest, y
 		return e
 	}
 	ctx, cancel := context.WithCancel(ctx)
+	asked := g.c.incarnation()
 	s, err := n.rpc.Events(ctx, req)
 	if err != nil {
 		cancel()
@@ -84,6 +85,9 @@ func (g *Group) eventsOnce(ctx context.Context, t *try, req *pb.EventsRequest, y
 	defer cancel()
 	for s.Receive() {
 		page := s.Msg()
+		if !g.c.noteIncarnation(asked, page.Incarnation) {
+			return lost(errFailover)
+		}
 		for _, m := range page.Events {
 			if !yield(TopicEvent{Topic: string(m.Topic), Data: m.Data, Err: m.Error, Time: time.Unix(0, m.Time), Position: m.Position}) {
 				return nil

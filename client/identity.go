@@ -13,8 +13,9 @@ import (
 // such an address names the client's cluster, and nodes of other clusters refuse it. Only the nodes
 // at Config.Addresses say which cluster that is. They may name a new one, as after a restore.
 
-// introduce sets the headers that say who sends a request to this node, and for which cluster.
-func (n *node) introduce(h http.Header) {
+// introduce sets the headers that say who sends a request to this node, and for which cluster. It returns the
+// incarnation that it has named.
+func (n *node) introduce(h http.Header) (incarnation string) {
 	c := n.c
 	if c.cfg.Token != "" {
 		h.Set("Authorization", "Bearer "+c.cfg.Token)
@@ -24,16 +25,25 @@ func (n *node) introduce(h http.Header) {
 	if !n.configured && c.cluster != "" {
 		h.Set(pb.ClusterHeader, c.cluster)
 	}
+	if incarnation = c.incarnation(); incarnation != "" {
+		h.Set(pb.IncarnationHeader, incarnation)
+	}
+	return incarnation
 }
 
 // Do implements connect.HTTPClient, for all calls outside the data path.
 func (n *node) Do(r *http.Request) (*http.Response, error) {
-	n.introduce(r.Header)
+	asked := n.introduce(r.Header)
 	res, err := (&http.Client{Transport: n.transport}).Do(r)
-	if err == nil {
-		n.noteCluster(res.Header.Get(pb.ClusterHeader))
+	if err != nil {
+		return nil, err
 	}
-	return res, err
+	n.noteCluster(res.Header.Get(pb.ClusterHeader))
+	if !n.c.noteIncarnation(asked, res.Header.Get(pb.IncarnationHeader)) {
+		res.Body.Close()
+		return nil, errFailover
+	}
+	return res, nil
 }
 
 // noteCluster takes the id that the node has named in an answer; "" if it has named none.
@@ -53,6 +63,7 @@ func (n *node) noteCluster(id string) {
 	c.cluster, c.discoveredAt = id, time.Time{}
 	if known {
 		c.learned = nil
+		c.latest.Store(nil)
 		for addr := range c.nodes { // their open streams lead into the former cluster
 			if addr != n.addr {
 				c.dropLocked(addr, errFormerCluster)

@@ -30,6 +30,14 @@ func (n inCluster) Self() service.NodeInfo {
 	return info
 }
 
+func (n inCluster) Nodes(ctx context.Context) ([]service.NodeInfo, error) {
+	nodes, err := n.Service.Nodes(ctx)
+	for i := range nodes {
+		nodes[i].Cluster = n.Self().Cluster
+	}
+	return nodes, err
+}
+
 // another starts a second cluster on the same network. The result "id" changes its id.
 func (c *cluster) another(nodes int, first int32, token string) (_ *cluster, id *atomic.Int32) {
 	id = new(atomic.Int32)

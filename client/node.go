@@ -41,6 +41,7 @@ type node struct {
 	wg         sync.WaitGroup
 
 	silentSince atomic.Int64 // Unix ns; 0 while the node answers
+	streams     atomic.Int32 // that are alive; for those who must not take mu
 }
 
 // idleFor is how long an unused HTTP/2 connection is kept.
@@ -84,6 +85,9 @@ func (n *node) stream(ctx context.Context, patient bool) (*stream, *Error) {
 		if n.closed != nil {
 			defer n.mu.Unlock()
 			return nil, n.closed
+		}
+		if n.cur != nil && !n.c.isCurrent(n.cur.incarnation) {
+			n.cur.end(lost(errFailover))
 		}
 		if n.cur != nil && n.cur.alive() {
 			defer n.mu.Unlock()

@@ -37,6 +37,7 @@ type try struct {
 	tries     int
 	hops      int  // successive redirects to a leader that were followed without a pause
 	misfits   int  // successive attempts that failed because of a wrong setting
+	unreached int  // successive attempts that found no node to use
 	maybe     bool // an earlier attempt may have taken effect
 	forward   bool // let another node forward: the client cannot reach the leader
 	last      *Error
@@ -121,6 +122,7 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	if redirect := e.Code == pb.CodeNotLeader && e.Leader != ""; !redirect && !t.uninformative(e) && !isUnanswered(e) {
 		t.obstacle = e
 	}
+	t.noteUnreached(c, e)
 	rule := pb.RowOf(e.Code).Retry
 	if t.follows && e.Code == pb.CodeDeadline { // see followReadMax
 		rule = pb.Elsewhere
@@ -166,6 +168,14 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 		return t.giveUp(ctx)
 	}
 	return nil
+}
+
+func (t *try) noteUnreached(c *Client, e *Error) {
+	if e.Code != pb.CodeUnavailable && e.Code != pb.CodeOtherCluster && e.Code != pb.CodeSuperseded {
+		t.unreached = 0
+	} else if t.unreached++; t.follows && t.unreached >= unreachedMax {
+		c.reportOutage(e)
+	}
 }
 
 // waitsOn reports whether the rule pb.Briefly allows another attempt. To give up would end an ordered

@@ -1,6 +1,7 @@
 package client
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -28,6 +29,8 @@ type stream struct {
 	ping   atomic.Bool   // a message is due, even an empty one
 	ending atomic.Bool
 	dead   chan struct{} // closed when the stream ends
+	// incarnation is the one that the node has named or accepted at the start. After a failover, another stream is opened.
+	incarnation string
 
 	// These belong to the method send.
 	batch  []request
@@ -75,14 +78,15 @@ const (
 // sent.
 func openStream(ctx context.Context, n *node) (*stream, *Error) {
 	header := http.Header{}
-	n.introduce(header)
+	asked := n.introduce(header)
 	conn, e := dialDirect(ctx, &n.c.cfg, n.addr, header)
 	if e != nil {
 		return nil, e
 	}
 	n.noteCluster(conn.cluster)
+	n.c.noteIncarnation(asked, conn.incarnation)
 	life, cancel := context.WithCancel(n.c.ctx)
-	s := &stream{n: n, cancel: cancel, dead: make(chan struct{})}
+	s := &stream{n: n, cancel: cancel, dead: make(chan struct{}), incarnation: cmp.Or(conn.incarnation, asked)}
 	heard := &heardConn{conn, &s.heard}
 	if conn.frames {
 		s.start(framesTransport{frames.New(heard, messageBytesMax), conn}, bufferBytes)
@@ -104,6 +108,7 @@ func openStream(ctx context.Context, n *node) (*stream, *Error) {
 // start begins to send and receive. The transport takes "buffered" bytes without blocking.
 func (s *stream) start(t transport, buffered int) {
 	s.t = t
+	s.n.streams.Add(1)
 	s.calls = pipeline.New[request, answer](pipeline.Config[request]{
 		RequestsMax: s.n.c.cfg.InFlightMax, BytesMax: s.n.c.cfg.InFlightBytes, BufferBytes: buffered,
 		Size: func(r *request) int { return len(r.data) },
@@ -182,6 +187,10 @@ func (s *stream) receive() {
 			s.end(fromConnect(err))
 			return
 		}
+		if !s.n.c.noteIncarnation(s.incarnation, m.Incarnation) {
+			s.end(lost(errFailover))
+			return
+		}
 		s.n.markAnswering()
 		s.deliver(m)
 	}
@@ -212,6 +221,7 @@ func (s *stream) end(why *Error) {
 		return
 	}
 	close(s.dead)
+	s.n.streams.Add(-1)
 	s.calls.Close(ended(why))
 	s.cancel()
 	s.t.Close()

@@ -74,12 +74,16 @@ func (g *Group) tailOnce(ctx context.Context, t *try, next *Token, yield func(En
 	if e != nil {
 		return e, true
 	}
+	asked := g.c.incarnation()
 	s, err := n.rpc.Tail(ctx, &pb.TailRequest{Group: g.name, From: next.Number, History: next.History[:]})
 	if err != nil {
 		return fromConnect(err), true
 	}
 	defer s.Close()
 	for s.Receive() {
+		if !g.c.noteIncarnation(asked, s.Msg().Incarnation) {
+			return lost(errFailover), true
+		}
 		next.learnHistory(s.Msg().History)
 		for _, m := range s.Msg().Entries {
 			if m.Number < next.Number {

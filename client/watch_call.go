@@ -58,6 +58,7 @@ func (w *watchCalls) join(n *node) *watchInbox {
 
 // run makes the call, and returns why it has ended.
 func (w *watchCalls) run(c *watchCall, n *node) *Error {
+	asked := n.c.incarnation()
 	s, err := n.rpc.WatchKeys(c.ctx)
 	if err != nil {
 		return fromConnect(err)
@@ -70,6 +71,10 @@ func (w *watchCalls) run(c *watchCall, n *node) *Error {
 			return lost(errors.New("the node ended the stream"))
 		} else if err != nil {
 			return fromConnect(err)
+		}
+		if !n.c.noteIncarnation(asked, m.Incarnation) {
+			c.end(lost(errFailover)) // or closing the response would wait for the node
+			return lost(errFailover)
 		}
 		w.mu.Lock()
 		for _, a := range m.Answers {

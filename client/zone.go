@@ -18,7 +18,9 @@ import (
 const (
 	// avoidZoneFor is how long a group's reads take the usual path after its replica in the zone has failed.
 	avoidZoneFor = 5 * time.Second
-	// relistAfter replaces discoverEvery for a group that the list does not have: it may be new.
+	// relistEvery is the age at which the list of replicas is replaced.
+	relistEvery = 30 * time.Second
+	// relistAfter replaces relistEvery for a group that the list does not have: it may be new.
 	relistAfter = time.Second
 )
 
@@ -68,7 +70,7 @@ func (c *Client) replicasNear(ctx context.Context, group string) []string {
 		}
 	}
 	addrs, known := l.replicas[group]
-	if age := time.Since(l.at); age >= discoverEvery || !known && age >= relistAfter {
+	if age := time.Since(l.at); age >= relistEvery || !known && age >= relistAfter {
 		c.listZone(l)
 	}
 	return addrs

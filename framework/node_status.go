@@ -87,6 +87,15 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 	return out, nil
 }
 
+// Incarnation returns the incarnation of the system group that this node's catalogue records. It is 0 until the first
+// failover or forced recovery of that group, and rises with each. It does not block.
+func (n *Node) Incarnation() uint32 {
+	if g := n.views.Get().ByName[service.SystemGroup]; g != nil {
+		return g.Incarnation
+	}
+	return 0
+}
+
 // Secrets asks the registered nodes for their keys and certificates. Nodes that do not answer
 // are missing from the result.
 func (n *Node) Secrets(ctx context.Context) map[engine.NodeID]*service.NodeSecrets {

@@ -45,6 +45,7 @@ type adapters struct {
 	// Without one of these, a fallback does what it can with the methods of Service. None is nil.
 	commandLimits commandLimits
 	follower      service.Follower
+	incarnations  incarnations
 	reader        service.AsyncReader
 	restorer      service.Restorer
 	resultLimits  resultLimits
@@ -81,6 +82,7 @@ func adapt(s service.Service) adapters {
 
 		commandLimits: orElse[commandLimits](s, unknownLimits{}),
 		follower:      orElse[service.Follower](s, byNumbers{s}),
+		incarnations:  orElse[incarnations](s, firstIncarnation{}),
 		reader:        orElse[service.AsyncReader](s, singleReads{s}),
 		restorer:      oldestRestore{s},
 		resultLimits:  orElse[resultLimits](s, unknownLimits{}),
@@ -121,6 +123,13 @@ type unknownLimits struct{}
 
 func (unknownLimits) CommandBytes(string) int { return 0 }
 func (unknownLimits) ResultBytes(string) int  { return 0 }
+
+// incarnations has framework.Node's method of that name.
+type incarnations interface{ Incarnation() uint32 }
+
+type firstIncarnation struct{}
+
+func (firstIncarnation) Incarnation() uint32 { return 0 }
 
 // byNumbers follows a group by the numbers of its commands. It does not notice a new history.
 type byNumbers struct{ s service.Service }

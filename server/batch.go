@@ -265,7 +265,7 @@ func (b *batches) sendAll(done *outcomes, ping bool) error {
 	}
 	for len(rest) > 0 || ping {
 		m, later := encode(rest)
-		ping = false
+		m.Incarnation, ping = b.s.incarnation(), false
 		b.stall.Reset(b.s.cfg.StallTimeout)
 		err := b.out.Send(m)
 		b.stall.Stop()

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"fmt"
 	"net/http"
 	"strings"
 
@@ -26,8 +27,29 @@ func (s *Server) clusterID() string {
 func (s *Server) checkCluster(r *http.Request) error {
 	want := r.Header.Get(pb.ClusterHeader)
 	if want == "" || want != pb.NoCluster && strings.EqualFold(want, s.clusterID()) {
-		return nil
+		return s.checkIncarnation(r)
 	}
 	return &engine.Error{Code: pb.CodeOtherCluster,
 		Message: "the node at " + quote(r.Host) + " does not belong to cluster " + quote(want) + ": use another node, and check client.advertise of the node that was meant"}
+}
+
+// incarnation returns this node's value of pb.IncarnationHeader. Call it after an answer is made, because a failover
+// may come while a request waits.
+func (s *Server) incarnation() string {
+	n := s.opt.incarnations.Incarnation()
+	if n == 0 {
+		return ""
+	}
+	return fmt.Sprintf("%s/%08x", s.clusterID(), n)
+}
+
+// checkIncarnation refuses a client that knows of a failover which this node has missed.
+func (s *Server) checkIncarnation(r *http.Request) error {
+	seen := r.Header.Get(pb.IncarnationHeader)
+	if seen == "" || !strings.HasPrefix(seen, s.clusterID()) || seen <= s.incarnation() {
+		return nil
+	}
+	return &engine.Error{Code: pb.CodeSuperseded,
+		Message: "this client has seen a failover or recovery that the node at " + quote(r.Host) + " has not, so writes there could be lost: " +
+			"use the new site; if you have kept the old site on purpose, stop the other one and restart this client"}
 }

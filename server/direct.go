@@ -97,6 +97,9 @@ func (s *Server) accept101(conn net.Conn, buffered interface{ Flush() error }, u
 	}
 	answer := "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: " + directProtocol + "\r\n"
 	answer += pb.ClusterHeader + ": " + s.clusterID() + "\r\n"
+	if own := s.incarnation(); own != "" {
+		answer += pb.IncarnationHeader + ": " + own + "\r\n"
+	}
 	if useFrames {
 		answer += frames.Header + ": 1\r\n"
 	}

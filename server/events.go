@@ -92,7 +92,7 @@ func (p *rpc) Events(ctx context.Context, m *pb.EventsRequest, out *connect.Serv
 		return toConnect(err)
 	}
 	err = p.s.followEvents(ctx, m.Group, q, func(page service.EventPage) error {
-		return out.Send(&pb.EventsResponse{Events: each(page.Events, eventPB), Position: page.Position.String()})
+		return out.Send(&pb.EventsResponse{Events: each(page.Events, eventPB), Position: page.Position.String(), Incarnation: p.s.incarnation()})
 	})
 	return toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 }

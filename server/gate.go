@@ -65,6 +65,9 @@ func (g gate) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 		call := callInfoFrom(ctx)
 		g.ended(call, r.Spec().Procedure, r.Any(), err)
 		if err == nil {
+			if own := g.s.incarnation(); own != "" {
+				res.Header().Set(pb.IncarnationHeader, own)
+			}
 			if m, ok := res.Any().(*pb.ProposeResponse); ok && m.Error != "" {
 				g.s.refusals.noteAnswer(call.sender, call.from, "Propose", m.Error)
 			}

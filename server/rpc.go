@@ -195,7 +195,7 @@ func (p *rpc) Tail(ctx context.Context, m *pb.TailRequest, out *connect.ServerSt
 		return toConnect(err)
 	}
 	return toConnect(p.s.tail(ctx, m.Group, from, func(entries []service.TailEntry) error {
-		batch := &pb.TailResponse{Entries: make([]*pb.TailEntry, len(entries))}
+		batch := &pb.TailResponse{Entries: make([]*pb.TailEntry, len(entries)), Incarnation: p.s.incarnation()}
 		for i, e := range entries {
 			batch.Entries[i] = &pb.TailEntry{Number: e.Number, Time: unixNano(e.Time), Data: e.Data}
 		}

@@ -165,7 +165,7 @@ func (p *rpc) ListNodes(ctx context.Context, _ *pb.ListNodesRequest) (*pb.ListNo
 				_, err := who.check(need{reader, groupStatus}, group)
 				return err != nil
 			})
-			out[i] = &pb.NodeInfo{Id: n.Id, Name: n.Name, Status: n.Status, ClientAddr: n.ClientAddr, Zone: n.Zone, Groups: readable}
+			out[i] = &pb.NodeInfo{Id: n.Id, Name: n.Name, Status: n.Status, ClientAddr: n.ClientAddr, Zone: n.Zone, Groups: readable, Cluster: n.Cluster}
 		}
 	}
 	return &pb.ListNodesResponse{Nodes: out}, nil

@@ -248,6 +248,7 @@ func (w *watchStream) send(ctx context.Context, send func(*pb.WatchKeysResponse)
 		if len(m.Answers) == 0 {
 			continue
 		}
+		m.Incarnation = w.s.incarnation()
 		err := send(&m)
 		if release(rooms); err != nil {
 			return err

@@ -1150,8 +1150,10 @@ func (x *OutcomeRun) GetOutcomes() []*Outcome {
 }
 
 type StreamResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Runs          []*OutcomeRun          `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Runs  []*OutcomeRun          `protobuf:"bytes,1,rep,name=runs,proto3" json:"runs,omitempty"`
+	// The node's incarnation, as in the header Diarchy-Incarnation; empty before the first failover.
+	Incarnation   string `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1191,6 +1193,13 @@ func (x *StreamResponse) GetRuns() []*OutcomeRun {
 		return x.Runs
 	}
 	return nil
+}
+
+func (x *StreamResponse) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
 }
 
 type OpenSessionRequest struct {
@@ -1919,7 +1928,9 @@ type EventsResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Events []*Event               `protobuf:"bytes,1,rep,name=events,proto3" json:"events,omitempty"`
 	// All selected events before this position have been sent.
-	Position      string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	Position string `protobuf:"bytes,2,opt,name=position,proto3" json:"position,omitempty"`
+	// The node's incarnation, as in the header Diarchy-Incarnation; empty before the first failover.
+	Incarnation   string `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1964,6 +1975,13 @@ func (x *EventsResponse) GetEvents() []*Event {
 func (x *EventsResponse) GetPosition() string {
 	if x != nil {
 		return x.Position
+	}
+	return ""
+}
+
+func (x *EventsResponse) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
 	}
 	return ""
 }
@@ -2066,8 +2084,10 @@ func (x *WatchKeysRequest) GetEnd() bool {
 }
 
 type WatchKeysResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Answers       []*WatchAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Answers []*WatchAnswer         `protobuf:"bytes,1,rep,name=answers,proto3" json:"answers,omitempty"`
+	// The node's incarnation, as in the header Diarchy-Incarnation; empty before the first failover.
+	Incarnation   string `protobuf:"bytes,2,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2107,6 +2127,13 @@ func (x *WatchKeysResponse) GetAnswers() []*WatchAnswer {
 		return x.Answers
 	}
 	return nil
+}
+
+func (x *WatchKeysResponse) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
 }
 
 type WatchAnswer struct {
@@ -2315,7 +2342,9 @@ type TailResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Entries []*TailEntry           `protobuf:"bytes,1,rep,name=entries,proto3" json:"entries,omitempty"`
 	// The history of the entries. Empty without entries, and from nodes of earlier releases.
-	History       []byte `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"`
+	History []byte `protobuf:"bytes,2,opt,name=history,proto3" json:"history,omitempty"`
+	// The node's incarnation, as in the header Diarchy-Incarnation; empty before the first failover.
+	Incarnation   string `protobuf:"bytes,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2362,6 +2391,13 @@ func (x *TailResponse) GetHistory() []byte {
 		return x.History
 	}
 	return nil
+}
+
+func (x *TailResponse) GetIncarnation() string {
+	if x != nil {
+		return x.Incarnation
+	}
+	return ""
 }
 
 type WaitIndexRequest struct {
@@ -10633,9 +10669,10 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"OutcomeRun\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\fR\ahistory\x12/\n" +
-	"\boutcomes\x18\x02 \x03(\v2\x13.diarchy.v1.OutcomeR\boutcomes\"<\n" +
+	"\boutcomes\x18\x02 \x03(\v2\x13.diarchy.v1.OutcomeR\boutcomes\"^\n" +
 	"\x0eStreamResponse\x12*\n" +
-	"\x04runs\x18\x01 \x03(\v2\x16.diarchy.v1.OutcomeRunR\x04runs\"}\n" +
+	"\x04runs\x18\x01 \x03(\v2\x16.diarchy.v1.OutcomeRunR\x04runs\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\tR\vincarnation\"}\n" +
 	"\x12OpenSessionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12\x18\n" +
@@ -10684,10 +10721,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x1a\n" +
-	"\bposition\x18\x05 \x01(\tR\bposition\"W\n" +
+	"\bposition\x18\x05 \x01(\tR\bposition\"y\n" +
 	"\x0eEventsResponse\x12)\n" +
 	"\x06events\x18\x01 \x03(\v2\x11.diarchy.v1.EventR\x06events\x12\x1a\n" +
-	"\bposition\x18\x02 \x01(\tR\bposition\"\xac\x01\n" +
+	"\bposition\x18\x02 \x01(\tR\bposition\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\tR\vincarnation\"\xac\x01\n" +
 	"\x10WatchKeysRequest\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\tR\x05group\x12\x12\n" +
@@ -10695,9 +10733,10 @@ const file_diarchy_proto_rawDesc = "" +
 	"\bposition\x18\x04 \x01(\tR\bposition\x12\x18\n" +
 	"\ahistory\x18\x05 \x01(\fR\ahistory\x12\x16\n" +
 	"\x06credit\x18\x06 \x01(\rR\x06credit\x12\x10\n" +
-	"\x03end\x18\a \x01(\bR\x03end\"F\n" +
+	"\x03end\x18\a \x01(\bR\x03end\"h\n" +
 	"\x11WatchKeysResponse\x121\n" +
-	"\aanswers\x18\x01 \x03(\v2\x17.diarchy.v1.WatchAnswerR\aanswers\"\x94\x01\n" +
+	"\aanswers\x18\x01 \x03(\v2\x17.diarchy.v1.WatchAnswerR\aanswers\x12 \n" +
+	"\vincarnation\x18\x02 \x01(\tR\vincarnation\"\x94\x01\n" +
 	"\vWatchAnswer\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x16\n" +
 	"\x06answer\x18\x02 \x01(\fR\x06answer\x12\x18\n" +
@@ -10711,10 +10750,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\tTailEntry\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x03R\x04time\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"Y\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\"{\n" +
 	"\fTailResponse\x12/\n" +
 	"\aentries\x18\x01 \x03(\v2\x15.diarchy.v1.TailEntryR\aentries\x12\x18\n" +
-	"\ahistory\x18\x02 \x01(\fR\ahistory\"w\n" +
+	"\ahistory\x18\x02 \x01(\fR\ahistory\x12 \n" +
+	"\vincarnation\x18\x03 \x01(\tR\vincarnation\"w\n" +
 	"\x10WaitIndexRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x1d\n" +

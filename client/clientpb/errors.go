@@ -97,6 +97,7 @@ const (
 	CodeMethodNotAllowed = "method_not_allowed"
 	CodeNotReady         = "not_ready"
 	CodeOtherCluster     = "other_cluster"
+	CodeSuperseded       = "superseded"
 
 	CodeUnavailable = "unavailable"
 	CodeClosed      = "closed"
@@ -199,6 +200,8 @@ var Table = []Row{
 		"The node is not ready; the message says what it waits for."},
 	{CodeOtherCluster, no, connect.CodeUnavailable, http.StatusMisdirectedRequest, 1, Elsewhere,
 		"The node does not belong to the cluster that the request names in `Diarchy-Cluster`. Its address was given to another cluster, or a node's `client.advertise` is wrong."},
+	{CodeSuperseded, no, connect.CodeUnavailable, http.StatusMisdirectedRequest, 1, Elsewhere,
+		"The client has seen a failover or recovery that this node has not. If you have kept the old site on purpose, stop the other one and restart the client."},
 
 	{CodeUnavailable, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
 		"From the client library: there was no connection to the node, so nothing was sent."},

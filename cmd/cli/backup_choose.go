@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"net"
 	"slices"
 	"strings"
 
@@ -36,6 +37,11 @@ func backupChooseCommand() *cobra.Command {
 				return err
 			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
+				t, err := t.alone() // the old site of a failover names the new one's nodes too
+				if err != nil {
+					return err
+				}
+				defer t.Close()
 				a, err := backup.ArchiveOf(ctx, backup.Objects{Store: s}, clusterClient{t})
 				if err != nil {
 					return fmt.Errorf("%s: %w", p.location, err)
@@ -57,8 +63,22 @@ func backupChooseCommand() *cobra.Command {
 	return cmd
 }
 
-// checkNotOldSite asks the node at --addr, because a client that reaches both sites may send any other request to either. It also
-// reads the archive, which that node may not have done yet.
+// alone returns a target that uses only the first node, which forwards what it cannot answer.
+func (t *target) alone() (*target, error) {
+	pinned, dial := *t, t.dial
+	if dial == nil {
+		dial = new(net.Dialer).DialContext
+	}
+	pinned.dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if addr != t.addr {
+			return nil, fmt.Errorf("this command uses only %s", t.addr)
+		}
+		return dial(ctx, network, addr)
+	}
+	return pinned.at(t.addr)
+}
+
+// checkNotOldSite also reads the archive, which the node may not have done yet.
 func checkNotOldSite(ctx context.Context, a archive.Archive, c clusterClient) error {
 	h, _ := c.ClusterHealth(ctx) // IsOldSite returns this error, if it matters
 	isOld, err := a.IsOldSite(ctx, c)

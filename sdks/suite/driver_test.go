@@ -7,7 +7,9 @@ import (
 	"encoding/json"
 	"fmt"
 	"os/exec"
+	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -81,6 +83,7 @@ type driver struct {
 	cmd   *exec.Cmd
 	close func() error
 	ended chan struct{}
+	log   atomic.Pointer[string] // its standard error
 
 	mu      sync.Mutex
 	in      *json.Encoder
@@ -90,7 +93,10 @@ type driver struct {
 
 func startDriver(t *testing.T, command []string, s settings) *driver {
 	d := &driver{t: t, cmd: exec.Command(command[0], command[1:]...), ended: make(chan struct{})}
-	d.cmd.Stderr = t.Output()
+	d.cmd.Stderr = writer(func(b []byte) (int, error) {
+		d.log.Store(new(*cmp.Or(d.log.Load(), new("")) + string(b)))
+		return t.Output().Write(b)
+	})
 	in, err := d.cmd.StdinPipe()
 	check(t, err)
 	out, err := d.cmd.StdoutPipe()
@@ -121,6 +127,11 @@ func startDriver(t *testing.T, command []string, s settings) *driver {
 }
 
 func (d *driver) kill() { _ = d.cmd.Process.Kill() }
+
+func (d *driver) hasLogged(text string) bool {
+	log := d.log.Load()
+	return log != nil && strings.Contains(*log, text)
+}
 
 // begin sends a request. The result waits for its reply.
 func (d *driver) begin(r request) func() reply {

@@ -2,6 +2,7 @@ package operator
 
 import (
 	"context"
+	"maps"
 	"math/rand/v2"
 	"slices"
 	"sync"
@@ -34,7 +35,9 @@ func SiteKinds(o *Operator) []world.Kind {
 }
 
 // SiteCounters returns the names of what this file counts.
-func SiteCounters() []string { return []string{sitesSwitched, takenOver, oldSiteServes} }
+func SiteCounters() []string {
+	return []string{sitesSwitched, takenOver, oldSiteServes, oldSiteRefuses}
+}
 
 // A cohort is one side of the cluster: some zones, with their computers.
 type cohort struct {
@@ -169,6 +172,7 @@ func (o *Operator) takeOver(r *rand.Rand, all []*pb.GroupStatusResponse, standby
 	}
 	_ = cl.Close()
 	time.Sleep(2 * time.Second) // a sound standby lags by less
+	defer o.useBothSites(r, slices.Sorted(maps.Keys(written)))()
 	calm := o.storm(r)
 	o.w.Say("fault", "%v is cut off", active.zones)
 	heal := o.w.Net.Inject(memnet.Fault{From: active.hosts(), To: standby.hosts(), Cut: true})

@@ -8,6 +8,7 @@ package world
 import (
 	"context"
 	"fmt"
+	"log/slog"
 	"maps"
 	"math/rand/v2"
 	"slices"
@@ -126,7 +127,7 @@ func (w *World) NewClient(host string, c client.Config, of ...*Computer) *client
 	for _, computer := range of {
 		c.Addresses = append(c.Addresses, computer.ClientAddr())
 	}
-	c.Dial, c.Token = w.Dialer(host), w.AdminToken()
+	c.Dial, c.Token, c.Logger = w.Dialer(host), w.AdminToken(), slog.New(slog.DiscardHandler)
 	made, err := client.New(c)
 	if err != nil {
 		panic(err) // the configuration is the simulator's own

@@ -14,10 +14,14 @@ const NO_CLUSTER = "00000000-0000-0000-0000-000000000000";
 const LEARNED_MAX = 64;
 const CONNECT_TIMEOUT_MS = 5000;
 const RECONNECT_AFTER_MS = 250;
+const REFRESH_EVERY_MS = 10_000;
+const REFRESH_IDLE_MAX_MS = 600_000; // so that a client which nobody closes does not keep its connection for ever
+const REPORT_EVERY_MS = 60_000;
 
 /**
  * A learned address may belong to another cluster by now, so requests to it name the client's cluster.
  * Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
+ * All requests name its latest incarnation, so that the old site of a failover refuses them.
  */
 export class Cluster {
   readonly timeoutMs: number;
@@ -26,6 +30,10 @@ export class Cluster {
   readonly #configured: string[] = [];
   readonly #learned: string[] = []; // oldest first
   #id = "";
+  #incarnation = "";
+  #isRefreshing = false;
+  #usedAt = -Infinity;
+  #reportedAt = -Infinity;
   readonly #links = new Map<string, Link>(); // for new requests
   readonly #open = new Set<Link>(); // also the spent ones
   readonly #down = new Set<string>(); // until a new link works
@@ -75,18 +83,27 @@ export class Cluster {
   }
 
   learn(address: string): void {
-    if (!this.#knows(address) && isAddress(address) && this.#learned.push(address) > LEARNED_MAX) this.#forgetOldest();
+    if (!this.#knows(address) && isAddress(address) && this.#learned.push(address) > LEARNED_MAX) this.#forget(this.#learned[0]!);
   }
 
   /** Returns a link that has worked or knows its failure. Nothing is sent to a node before it has answered. */
   async connect(address: string, limit: Limit): Promise<Link> {
     this.throwIfClosed();
+    this.#usedAt = performance.now();
+    if (!this.#isRefreshing) void this.#refresh();
     const link = this.#link(address);
     if (link.isSettled) return link;
     await within(link.settled, Math.min(limit.leftMs, this.deadAfterMs), limit.signal);
     if (link.isSettled) return link;
     if (!limit.signal?.aborted && this.#knows(address)) this.#down.add(address);
     throw new DiarchyError(`no answer from ${address} yet`, "unavailable");
+  }
+
+  /** For the calls that keep trying, whose callers cannot tell an outage from a quiet group. */
+  reportOutage(cause: DiarchyError): void {
+    if (performance.now() - this.#reportedAt < REPORT_EVERY_MS) return;
+    this.#reportedAt = performance.now();
+    process.emitWarning(`a watch reaches no node of the cluster, and keeps trying: ${cause.message}`, "DiarchyWarning");
   }
 
   close(): void {
@@ -98,8 +115,34 @@ export class Cluster {
     return this.#configured.includes(address) || this.#learned.includes(address);
   }
 
-  #forgetOldest(): void {
-    const address = this.#learned.shift()!;
+  /** Forgets the learned nodes that are missing from this node's list, unless they are still connected. */
+  async #listNodes(link: Link): Promise<void> {
+    const answer = await link.ask((rpc, call) => rpc.listNodes({}, call), this.deadAfterMs).catch(() => undefined);
+    const own = (answer?.nodes ?? []).filter(({ cluster }) => !this.#id || !cluster || cluster === this.#id);
+    const listed = own.map((node) => node.clientAddr).filter(isAddress);
+    // A node that has just started knows only its own address.
+    for (const address of listed.length > 1 ? [...this.#learned] : []) {
+      if (!listed.includes(address) && address !== link.address && !this.#links.get(address)?.isWorking) this.#forget(address);
+    }
+    for (const address of listed) if (this.#learned.length < LEARNED_MAX) this.learn(address);
+  }
+
+  /** Renews the list of nodes while the client is in use, so that it outlives the replacement of all servers. */
+  async #refresh(): Promise<void> {
+    this.#isRefreshing = true;
+    let address = "";
+    while (performance.now() - this.#usedAt < REFRESH_IDLE_MAX_MS || [...this.#open].some((link) => link.isBusy)) {
+      await delay(REFRESH_EVERY_MS, undefined, { ref: false });
+      if (this.closed.aborted) return;
+      const links = [...this.#links.values()].filter((link) => link.isWorking);
+      if (links.length > 0) await this.#listNodes(links[randomInt(links.length)]!);
+      else this.#link((address = this.after(address)));
+    }
+    this.#isRefreshing = false;
+  }
+
+  #forget(address: string): void {
+    this.#learned.splice(this.#learned.indexOf(address), 1);
     this.#down.delete(address);
     this.#links.delete(address);
     for (const link of this.#open) {
@@ -112,6 +155,7 @@ export class Cluster {
     if (!link || link.isSpent) {
       const named = this.#id && !this.#configured.includes(address);
       link = new Link(address, this.#secureContext, named ? { ...this.#headers, [CLUSTER_HEADER]: this.#id } : this.#headers);
+      if (this.#incarnation) link.require(this.#incarnation);
       this.#links.set(address, link);
       this.#open.add(link);
       void this.#run(link);
@@ -124,8 +168,9 @@ export class Cluster {
     const { address } = link;
     try {
       this.#noteId(address, await link.greet(Math.max(CONNECT_TIMEOUT_MS, this.deadAfterMs)));
-      const listed = await link.ask((rpc, call) => rpc.listNodes({}, call), this.deadAfterMs).catch(() => undefined);
-      for (const node of listed?.nodes ?? []) this.learn(node.clientAddr);
+      link.onIncarnation = () => this.#noteIncarnation(link);
+      this.#noteIncarnation(link);
+      await this.#listNodes(link);
       this.#down.delete(address);
       link.settle();
       await link.attend(this.deadAfterMs);
@@ -143,6 +188,20 @@ export class Cluster {
     }
   }
 
+  /** After a failover, ends all links that may have a call to the old site. Behind a proxy, even the source may. */
+  #noteIncarnation(source: Link): void {
+    if (source.incarnation <= this.#incarnation || !source.incarnation.startsWith(this.#id)) return;
+    this.#incarnation = source.incarnation;
+    for (const link of this.#open) {
+      if (link === source && !link.isSettled) {
+        link.require(this.#incarnation);
+      } else {
+        link.fail(new DiarchyError("the cluster has failed over or was recovered meanwhile", "unavailable"));
+        if (this.#links.get(link.address) === link) this.#links.delete(link.address);
+      }
+    }
+  }
+
   #noteId(address: string, named: string): void {
     if (named === NO_CLUSTER)
       throw new DiarchyError(`the node at ${address} has not formed or joined a cluster yet`, "not_ready");
@@ -152,7 +211,8 @@ export class Cluster {
       process.emitWarning(warning, "DiarchyWarning");
     }
     this.#id = named;
-    while (this.#learned.length > 0) this.#forgetOldest();
+    this.#incarnation = "";
+    while (this.#learned.length > 0) this.#forget(this.#learned[0]!);
   }
 }
 

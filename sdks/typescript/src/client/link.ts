@@ -14,6 +14,7 @@ import type { Answer, Command, Query } from "./stream.js";
 import { onAbort } from "./waiting.js";
 
 export const CLUSTER_HEADER = "diarchy-cluster";
+const INCARNATION_HEADER = "diarchy-incarnation";
 
 const CALLS_MAX = 1000; // a node takes 1,024 on a connection, and a ping must never wait for a place
 const STREAM_ID_MAX = 2 ** 30; // at 2 ** 31 Node fails every call, and leaves the connection open
@@ -61,18 +62,23 @@ export class Link {
   readonly address: string;
   /** Resolves when the node has answered the greeting, or there is a failure. */
   readonly settled: Promise<void>;
+  /** The cluster's incarnation, as the node has last named it. */
+  incarnation = "";
+  /** Called when that changes, before the answer is used. */
+  onIncarnation: (() => void) | undefined;
   #settle: (() => void) | undefined;
   #failure: DiarchyError | undefined;
   readonly #session: http2.ClientHttp2Session;
   readonly #dropping = new AbortController(); // the socket
   readonly #rpc: Client<typeof pb.Diarchy>;
-  readonly #headers: Record<string, string>;
+  #headers: Record<string, string>;
   readonly #calls = new Set<AbortController>(); // through Connect
   readonly #batches = new Batches({
     open: () => this.#openStream(),
     failure: (error) => new NodeError(error),
     explain: (error) => this.#explain(error),
     lost: (why) => this.#lost(this.#broken ?? why),
+    noteIncarnation: (named) => this.#noteIncarnation(named),
   });
   #full = false;
   #heard = false; // since the last tick
@@ -120,6 +126,15 @@ export class Link {
     return this.isSettled && !this.#failure && (this.#full || this.#session.closed || this.#session.destroyed);
   }
 
+  get isWorking(): boolean {
+    return this.isSettled && !this.#failure && !this.isSpent;
+  }
+
+  /** Makes nodes of earlier incarnations refuse the next calls. */
+  require(incarnation: string): void {
+    this.#headers = { ...this.#headers, [INCARNATION_HEADER]: incarnation };
+  }
+
   settle(): void {
     this.#settle?.();
     this.#settle = undefined;
@@ -136,16 +151,26 @@ export class Link {
 
   /** Returns the id of the node's cluster; earlier releases name none. */
   async greet(timeoutMs: number): Promise<string> {
-    let id = "";
-    const onHeader = (headers: Headers): void => void (id = headers.get(CLUSTER_HEADER) ?? "");
-    await this.ask((rpc, options) => rpc.version({}, { ...options, onHeader }), timeoutMs);
-    return id;
+    const { headers } = await this.#ask((rpc, options) => rpc.version({}, options), timeoutMs);
+    return headers?.get(CLUSTER_HEADER) ?? "";
   }
 
   async ask<T>(start: Start<Promise<T>>, timeoutMs: number, signal?: AbortSignal): Promise<T> {
+    return (await this.#ask(start, timeoutMs, signal)).answer;
+  }
+
+  async #ask<T>(
+    start: Start<Promise<T>>,
+    timeoutMs: number,
+    signal?: AbortSignal,
+  ): Promise<{ answer: T; headers: Headers | undefined }> {
     using call = this.#begin(signal);
+    let headers: Headers | undefined;
+    const onHeader = (received: Headers): void => void (headers = received);
     try {
-      return await start(this.#rpc, { signal: call.signal, timeoutMs: Math.max(Math.ceil(timeoutMs), 1) });
+      const answer = await start(this.#rpc, { signal: call.signal, timeoutMs: Math.max(Math.ceil(timeoutMs), 1), onHeader });
+      this.#noteIncarnation(headers?.get(INCARNATION_HEADER) ?? "");
+      return { answer, headers };
     } catch (error) {
       throw this.#explain(error);
     }
@@ -158,10 +183,16 @@ export class Link {
   }
 
   /** Yields the messages of a call that ends only by an error. */
-  async *stream<T>(start: Start<AsyncIterable<T>>, signal?: AbortSignal): AsyncGenerator<T, never> {
+  async *stream<T extends { incarnation: string }>(
+    start: Start<AsyncIterable<T>>,
+    signal?: AbortSignal,
+  ): AsyncGenerator<T, never> {
     using call = this.#begin(signal);
     try {
-      yield* start(this.#rpc, { signal: call.signal });
+      for await (const message of start(this.#rpc, { signal: call.signal })) {
+        this.#noteIncarnation(message.incarnation);
+        yield message;
+      }
     } catch (error) {
       throw this.#explain(error);
     } finally {
@@ -175,17 +206,23 @@ export class Link {
    * Silence is counted in ticks, so the time for which this process blocks its event loop does not count.
    */
   async attend(deadAfterMs: number): Promise<void> {
-    for (let silent = 0; !this.#failure && (this.#isBusy || !this.isSpent);) {
+    for (let silent = 0; !this.#failure && (this.isBusy || !this.isSpent);) {
       this.#heard = false;
       await delay(deadAfterMs / TICKS, undefined, { ref: false });
-      silent = this.#heard || !this.#isBusy ? 0 : silent + 1;
+      silent = this.#heard || !this.isBusy ? 0 : silent + 1;
       if (silent === TICKS / 2) this.#ping();
       if (silent === TICKS / 2 + TICKS) throw this.#lost(`it has not answered a ping for ${deadAfterMs} ms`);
     }
   }
 
-  get #isBusy(): boolean {
+  get isBusy(): boolean {
     return this.#calls.size > 0 || this.#batches.isBusy;
+  }
+
+  #noteIncarnation(named: string): void {
+    if (named <= this.incarnation) return;
+    this.incarnation = named;
+    this.onIncarnation?.();
   }
 
   #ping(): void {

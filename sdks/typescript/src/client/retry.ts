@@ -14,19 +14,23 @@ export const ELSEWHERE = new Set([
   "not_ready",
   "other_cluster",
   "stopped",
+  "superseded",
   "unavailable",
 ]);
 export const AFTER_PAUSE = new Set(["busy", "rate_limited", "session_order", "session_window"]);
 export const BRIEFLY = new Set(["no_room"]);
 
 export const OUTLASTED = new Set(["group_down", "machine_halted", "no_room"]); // these end a program's request, but not a session
+const UNREACHED = new Set(["other_cluster", "superseded", "unavailable"]);
+const UNREACHED_MAX = 20; // attempts in a row, before a watch is reported
 const BRIEFLY_FOR_MS = 2000;
 const REDIRECTS_MAX = 3; // without a pause
 const ATTEMPT_MAX_MS = 600_000;
 
 /** What a node has said tells more than that another is away. A deadline tells more only than a redirect. */
 export function tellsMore(error: DiarchyError, earlier: DiarchyError): boolean {
-  if (!(error instanceof NodeError)) return false;
+  // A node has said "superseded" to the greeting.
+  if (!(error instanceof NodeError)) return error.code === "superseded" && !(earlier instanceof NodeError);
   if (error.code === "deadline") return isRedirect(earlier);
   return !(isRedirect(error) && earlier instanceof NodeError && earlier.code === "deadline");
 }
@@ -112,6 +116,7 @@ export class Attempts {
 
   /** Yields from one node after another. `read` goes on where it has stopped. The time limit is for its first page. */
   async *follow<T>(read: (link: Link) => AsyncIterable<T[]>): AsyncGenerator<T, never> {
+    let unreached = 0;
     for (;;) {
       this.sentAt = performance.now();
       try {
@@ -124,6 +129,8 @@ export class Attempts {
         }
       } catch (error) {
         if (performance.now() - this.sentAt > this.#cluster.deadAfterMs) this.#failures = 0;
+        if (!(error instanceof DiarchyError && UNREACHED.has(error.code))) unreached = 0;
+        else if (++unreached >= UNREACHED_MAX) this.#cluster.reportOutage(error);
         await this.#after(error);
       }
     }

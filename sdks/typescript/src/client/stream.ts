@@ -25,6 +25,7 @@ const REFUSALS = new Set([
   "other_cluster",
   "rate_limited",
   "stopped",
+  "superseded",
   "too_large",
   "unauthenticated",
   "unsupported",
@@ -80,6 +81,8 @@ export interface Line {
   explain(error: ConnectError): DiarchyError;
   /** The error for a request that may have arrived. */
   lost(why: string): DiarchyError;
+  /** Takes the incarnation that a message names. This may end the stream. */
+  noteIncarnation(named: string): void;
 }
 
 /** A request stays in its stream until it is answered or abandoned, or the stream ends. */
@@ -201,7 +204,8 @@ export class Stream {
     if (this.#ended) return;
     this.#answered = true;
     for (const message of this.#frames.after(chunk)) {
-      for (const { history, outcomes } of fromBinary(pb.StreamResponseSchema, message).runs) {
+      const { runs, incarnation } = fromBinary(pb.StreamResponseSchema, message);
+      for (const { history, outcomes } of runs) {
         for (const { id, failure, value, number, error } of outcomes) {
           const pending = this.#pending.get(Number(id));
           this.#pending.delete(Number(id));
@@ -209,6 +213,7 @@ export class Stream {
           else pending?.resolve({ value: new Uint8Array(value), token: { history: new Uint8Array(history), number }, error });
         }
       }
+      this.#line.noteIncarnation(incarnation);
     }
     if (this.#retired) this.retire();
   }

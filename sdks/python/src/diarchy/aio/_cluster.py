@@ -3,8 +3,10 @@
 import asyncio
 import contextlib
 import logging
+import math
 import random
 import re
+import time
 from collections.abc import Coroutine, Iterable, Sequence
 from pathlib import Path
 from typing import Any, TypeVar
@@ -23,6 +25,9 @@ _NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
 _LEARNED_MAX = 64
 _CONNECT_TIMEOUT = 5.0
 _RECONNECT_AFTER = 0.25
+_REFRESH_EVERY = 10.0
+_REFRESH_IDLE_MAX = 600.0  # so that a client which nobody closes does not keep its connection for ever
+_REPORT_EVERY = 60.0
 _LINGER = 0.01  # grpcio's thread reports the end of cancelled calls to their loop, and logs an error if that has closed
 
 _log = logging.getLogger("diarchy")
@@ -40,6 +45,7 @@ class Cluster:
     """A learned address may belong to another cluster by now, so requests to it name the client's cluster.
 
     Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
+    All requests name its latest incarnation, so that the old site of a failover refuses them.
     """
 
     def __init__(self, given: Sequence[object], token: str | None, tls: TLS | None, timeout: float, dead_after: float) -> None:
@@ -54,6 +60,9 @@ class Cluster:
         self._configured = random.sample(sorted(set(addresses)), len(set(addresses)))
         self._learned: list[str] = []  # oldest first
         self._id = ""
+        self._incarnation = ""
+        self._refreshing = False
+        self._used_at = self._reported_at = -math.inf
         self._links: dict[str, Link] = {}  # for new requests
         self._open: set[Link] = set()  # also the spent ones
         self._down: set[str] = set()  # until a new link works
@@ -92,19 +101,55 @@ class Cluster:
         if address not in self._configured + self._learned and _ADDRESS.fullmatch(address):
             self._learned.append(address)
             if len(self._learned) > _LEARNED_MAX:
-                self._forget_oldest()
+                self._forget(self._learned[0])
 
-    def _forget_oldest(self) -> None:
-        address = self._learned.pop(0)
+    def _forget(self, address: str) -> None:
+        self._learned.remove(address)
         self._down.discard(address)
         self._links.pop(address, None)
         for link in self._open:
             if link.address == address:
                 link.fail(Error(f"the client no longer uses {address}", "unavailable"))
 
+    async def _list_nodes(self, link: Link) -> None:
+        """Forgets the learned nodes that are missing from this node's list, unless they are still connected."""
+        nodes = (await link.ask("ListNodes", pb.ListNodesRequest(), self.dead_after)).nodes
+        listed = [node.client_addr for node in nodes if node.client_addr and (not self._id or node.cluster in ("", self._id))]
+        if len(listed) > 1:  # a node that has just started knows only its own address
+            for address in set(self._learned) - {*listed, link.address, *(each.address for each in self._working())}:
+                self._forget(address)
+        for address in listed:
+            if len(self._learned) < _LEARNED_MAX:
+                self.learn(address)
+
+    def _working(self) -> list[Link]:
+        return [link for link in self._links.values() if link.settled.is_set() and not link.failure and not link.spent]
+
+    async def _refresh(self) -> None:
+        """Renews the list of nodes while the client is in use, so that it outlives the replacement of all servers."""
+        address = ""
+        while time.monotonic() - self._used_at < _REFRESH_IDLE_MAX or any(link.is_awaited() for link in self._open):
+            await asyncio.sleep(_REFRESH_EVERY)
+            if links := self._working():
+                with contextlib.suppress(Error):
+                    await self._list_nodes(random.choice(links))
+            elif not self.closed:
+                self._link(address := self.after(address))
+        self._refreshing = False
+
+    def report_outage(self, cause: Error) -> None:
+        """For the calls that keep trying, whose callers cannot tell an outage from a quiet group."""
+        if time.monotonic() - self._reported_at >= _REPORT_EVERY:
+            self._reported_at = time.monotonic()
+            _log.warning("a watch reaches no node of the cluster, and keeps trying: %s", cause.message)
+
     async def connect(self, address: str, within: float) -> Link:
         """Returns a link that works or knows its failure. Nothing is sent to a node before it has answered."""
         self.check_open()
+        self._used_at = time.monotonic()
+        if not self._refreshing:
+            self._refreshing = True
+            self.spawn(self._refresh())
         link = self._link(address)
         if not link.settled.is_set():
             try:
@@ -123,6 +168,8 @@ class Cluster:
         if link is None or link.spent:
             named = [(CLUSTER_HEADER, self._id)] if self._id and address not in self._configured else []
             link = self._links[address] = Link(address, self._credentials, self._headers + named, self._connect_timeout)
+            if self._incarnation:
+                link.require(self._incarnation)
             self._open.add(link)
             self.spawn(self._run(link))
         return link
@@ -130,9 +177,10 @@ class Cluster:
     async def _run(self, link: Link) -> None:
         try:
             self._note_id(link.address, await link.greet(self._connect_timeout))
+            link.on_incarnation = self._note_incarnation
+            self._note_incarnation(link)
             with contextlib.suppress(Error):
-                for node in (await link.ask("ListNodes", pb.ListNodesRequest(), self.dead_after)).nodes:
-                    self.learn(node.client_addr)
+                await self._list_nodes(link)
             self._down.discard(link.address)
             link.settled.set()
             await link.attend(self.dead_after)
@@ -154,9 +202,21 @@ class Cluster:
         if named and named != self._id and address in self._configured:
             if self._id:
                 _log.warning("%s leads to cluster %s now, not to %s; the client goes on with that one", address, named, self._id)
-            self._id = named
+            self._id, self._incarnation = named, ""
             while self._learned:
-                self._forget_oldest()
+                self._forget(self._learned[0])
+
+    def _note_incarnation(self, source: Link) -> None:
+        """After a failover, ends all links that may have a call to the old site. Behind a proxy, even the source may."""
+        if source.incarnation <= self._incarnation or not source.incarnation.startswith(self._id):
+            return
+        self._incarnation = source.incarnation
+        for link in self._open:
+            if link is source and not link.settled.is_set():
+                link.require(self._incarnation)
+            else:
+                link.fail(Error("the cluster has failed over or was recovered meanwhile", "unavailable"))
+        self._links = {address: link for address, link in self._links.items() if not link.failure}
 
     async def close(self) -> None:
         self.closed = True

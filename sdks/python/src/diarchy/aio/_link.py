@@ -2,7 +2,7 @@
 
 import asyncio
 import contextlib
-from collections.abc import Awaitable, Iterator
+from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Protocol
 
 import grpc
@@ -12,6 +12,7 @@ from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
 
 CLUSTER_HEADER = "diarchy-cluster"
+INCARNATION_HEADER = "diarchy-incarnation"
 
 _METHODS = pb.DESCRIPTOR.services_by_name["Diarchy"].methods_by_name
 _KINDS = {"Events": "unary_stream", "Stream": "stream_stream", "WatchKeys": "stream_stream"}
@@ -67,6 +68,8 @@ class Link:
         self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
         self.failure: Error | None = None
         self.streams: dict[str, Carrier] = {}  # by group
+        self.incarnation = ""  # of the cluster, as the node has last named it
+        self.on_incarnation: Callable[[Link], None] = lambda _: None  # called when that changes, before the answer is used
         self._headers = tuple(headers)
         self._calls: set[Any] = set()
         self._heard = 0
@@ -102,11 +105,27 @@ class Link:
     async def _greet_once(self, timeout: float) -> str:
         with self.call("Version", pb.VersionRequest(), timeout) as call:
             await self.receive(call)
-            return str(dict(tuple(await self.receive(call.initial_metadata()))).get(CLUSTER_HEADER, ""))
+            return (await self._read_headers(call)).get(CLUSTER_HEADER, "")
 
     async def ask(self, method: str, request: Any, timeout: float) -> Any:
         with self.call(method, request, timeout) as call:
-            return await self.receive(call)
+            answer = await self.receive(call)
+            await self._read_headers(call)
+            return answer
+
+    async def _read_headers(self, call: Any) -> dict[str, str]:
+        headers: dict[str, str] = dict(tuple(await self.receive(call.initial_metadata())))
+        self._note_incarnation(headers.get(INCARNATION_HEADER, ""))
+        return headers
+
+    def _note_incarnation(self, named: str) -> None:
+        if named > self.incarnation:
+            self.incarnation = named
+            self.on_incarnation(self)
+
+    def require(self, incarnation: str) -> None:
+        """Makes nodes of earlier incarnations refuse the next calls."""
+        self._headers = tuple({**dict(self._headers), INCARNATION_HEADER: incarnation}.items())
 
     @contextlib.contextmanager
     def call(self, method: str, request: Any, timeout: float | None = None) -> Iterator[Any]:
@@ -145,6 +164,7 @@ class Link:
         if answer is grpc.aio.EOF or answer is None:
             raise self._lost("the node ended the call")
         self._heard += 1
+        self._note_incarnation(getattr(answer, "incarnation", ""))
         return answer
 
     def _lost(self, why: str) -> Error:
@@ -153,17 +173,17 @@ class Link:
     async def attend(self, dead_after: float) -> None:
         """Returns when the link is of no more use, or raises if the node is silent. A slow node still answers pings."""
         ping = self._channel.unary_unary("/grpc.health.v1.Health/Check")  # the one call that no rate limit counts
-        while not self.failure and (self._is_awaited() or not self.spent):
+        while not self.failure and (self.is_awaited() or not self.spent):
             heard = self._heard
             await asyncio.sleep(dead_after / 2)
-            if self._heard == heard and self._is_awaited():
+            if self._heard == heard and self.is_awaited():
                 try:
                     await self.receive(ping(_PING, timeout=dead_after, metadata=self._headers))
                 except Error:
                     if self._heard == heard:
                         raise
 
-    def _is_awaited(self) -> bool:
+    def is_awaited(self) -> bool:
         return bool(self._calls - {stream.call for stream in self.streams.values() if not stream.has_callers})
 
     def fail(self, why: Error) -> None:

@@ -17,11 +17,13 @@ from ._stream import offer_stream
 T = TypeVar("T")
 
 # The rules of docs/reference/errors.md. A test compares them with the node's table.
-ELSEWHERE = {"machine_down", "no_quorum", "not_leader", "not_ready", "other_cluster", "stopped", "unavailable"}
+ELSEWHERE = {"machine_down", "no_quorum", "not_leader", "not_ready", "other_cluster", "stopped", "superseded", "unavailable"}
 AFTER_PAUSE = {"busy", "rate_limited", "session_order", "session_window"}
 BRIEFLY = {"no_room"}
 OUTLASTED = {"group_down", "machine_halted", "no_room"}  # these end a program's request, but not a session
 
+_UNREACHED = {"other_cluster", "superseded", "unavailable"}
+_UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
 _BRIEFLY_FOR = 2.0
 _REDIRECTS_MAX = 3  # without a pause
 _ATTEMPT_MAX = 600.0
@@ -30,7 +32,7 @@ _ATTEMPT_MAX = 600.0
 def tells_more(error: Error, earlier: Error) -> bool:
     """What a node has said tells more than that another is away. A deadline tells more only than a redirect."""
     if not isinstance(error, NodeError):
-        return False
+        return error.code == "superseded" and not isinstance(earlier, NodeError)  # a node has said it to the greeting
     if error.code == "deadline":
         return _is_redirect(earlier)
     return not (_is_redirect(error) and isinstance(earlier, NodeError) and earlier.code == "deadline")
@@ -106,6 +108,7 @@ class Attempts:
     async def follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:
         """Yields from one node after another. `read` goes on where it has stopped, and ends only by an error."""
         self._deadline = time.monotonic() + self._cluster.timeout  # from the start of the iteration, until the first page
+        unreached = 0
         while True:
             self.sent = time.monotonic()
             try:
@@ -117,6 +120,9 @@ class Attempts:
             except Error as error:
                 if time.monotonic() - self.sent > self._cluster.dead_after:
                     self._failures = 0
+                unreached = unreached + 1 if error.code in _UNREACHED else 0
+                if unreached >= _UNREACHED_MAX:
+                    self._cluster.report_outage(error)
                 await self._after(error)
 
     async def _connect(self) -> Link:
