@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/tools/bench-service/internal/store"
 	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
 )
 
 const startWithin = 30 * time.Second
@@ -60,7 +61,7 @@ func startEtcd(ctx context.Context, o options, dir string) (s *service, err erro
 	if err != nil {
 		return nil, err
 	}
-	c, err := clientv3.New(clientv3.Config{Endpoints: []string{leader}})
+	c, err := clientv3.New(clientv3.Config{Endpoints: []string{leader}, Logger: zap.NewNop()})
 	if err != nil {
 		return nil, err
 	}

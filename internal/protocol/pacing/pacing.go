@@ -11,6 +11,10 @@ import (
 // sixteenth of its timeout early, so each caller still hears of that in time. A timeout of 0 is none.
 func MayShare(a, b time.Duration) bool { return (a - b).Abs() <= min(a, b)/32 }
 
+// Reserve returns the part of its timeout that a command must have left after a wait inside the client. Otherwise a long
+// queue would send only commands that are about to expire, and none would succeed.
+func Reserve(timeout time.Duration) time.Duration { return min(timeout/4, 500*time.Millisecond) }
+
 // Jitter lengthens a pause by up to a half, so that callers that have failed together do not return together.
 func Jitter(pause time.Duration) time.Duration { return pause + rand.N(pause/2+1) }
 

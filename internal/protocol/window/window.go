@@ -8,8 +8,10 @@ import (
 	"context"
 	"errors"
 	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/pacing"
 )
 
 // Window is safe for concurrent use.
@@ -45,16 +47,24 @@ var ErrClosed = errors.New("closed while waiting for room in a session's window"
 
 // Enter returns the next number as seq. All commands with numbers below ackedBelow are
 // finished. While the window is full, Enter waits until there is room. It fails if ctx
-// ends, End is called, or the caller closes the given channel.
+// ends, End is called, or the caller closes the given channel. A caller whose turn comes just before its deadline
+// leaves the room to the next one.
 func (w *Window) Enter(ctx context.Context, closed <-chan struct{}) (seq, ackedBelow uint64, err error) {
-	for {
-		seq, ackedBelow, err = w.take()
-		if seq != 0 || err != nil {
-			return seq, ackedBelow, err
-		}
+	if seq, ackedBelow, err = w.take(); seq != 0 || err != nil {
+		return seq, ackedBelow, err
+	}
+	deadline, hasDeadline := ctx.Deadline()
+	for room, reserve := w.room, pacing.Reserve(time.Until(deadline)); ; {
 		select {
-		case <-w.room:
+		case <-room:
+			if hasDeadline && time.Until(deadline) < reserve {
+				room = nil
+				notify.Poke(w.room)
+			} else if seq, ackedBelow, err = w.take(); seq != 0 || err != nil {
+				return seq, ackedBelow, err
+			}
 		case <-w.ended:
+			return w.take()
 		case <-ctx.Done():
 			return 0, 0, ctx.Err()
 		case <-closed:

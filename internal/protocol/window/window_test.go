@@ -3,8 +3,11 @@ package window_test
 import (
 	"context"
 	"errors"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/diarchy/diarchy/internal/protocol/window"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
@@ -70,6 +73,34 @@ func TestEndWakesAllWaiters(t *testing.T) {
 			if err := <-got; !errors.Is(err, why) {
 				t.Errorf("a waiting Enter returned %v", err)
 			}
+		}
+	})
+}
+
+func TestLongQueueSendsOnlyWhatCanFinish(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		w := window.New(4)
+		var callers sync.WaitGroup
+		var succeeded, expired atomic.Int32
+		for range 3000 { // three times the capacity
+			callers.Go(func() {
+				ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+				defer cancel()
+				seq, _, err := w.Enter(ctx, nil)
+				if err != nil {
+					return
+				}
+				defer w.Leave(seq)
+				if time.Sleep(120*time.Millisecond - time.Microsecond); ctx.Err() == nil {
+					succeeded.Add(1)
+				} else {
+					expired.Add(1)
+				}
+			})
+			time.Sleep(10 * time.Millisecond)
+		}
+		if callers.Wait(); succeeded.Load() < 1000 || expired.Load() > 0 {
+			t.Errorf("%d commands succeeded, and %d expired in flight", succeeded.Load(), expired.Load())
 		}
 	})
 }

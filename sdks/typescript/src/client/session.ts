@@ -19,7 +19,8 @@ class Window {
   readonly #places = new Places(WINDOW);
 
   async enter(limit: Limit): Promise<bigint> {
-    await this.#places.take(limit, `${WINDOW} earlier commands were under way`);
+    const reserveMs = Math.min(limit.leftMs / 4, 500); // or a long queue would send only commands that are about to expire
+    await this.#places.take(limit, `${WINDOW} earlier commands were under way`, reserveMs);
     return this.#next++;
   }
 

@@ -99,15 +99,15 @@ export class Places {
     this.#free = count;
   }
 
-  /** `during` ends the sentence "the time ran out while". */
-  async take(limit: Limit, during: string): Promise<void> {
+  /** `during` ends the sentence "the time ran out while". The wait ends `reserveMs` before the limit. */
+  async take(limit: Limit, during: string, reserveMs = 0): Promise<void> {
     if (this.#free > 0) {
       this.#free--;
       return;
     }
     let admit = (): void => {};
     const admitted = new Promise<void>((resolve) => this.#waiting.add((admit = resolve)));
-    await within(admitted, limit.leftMs, limit.signal);
+    await within(admitted, limit.leftMs - reserveMs, limit.signal);
     if (this.#waiting.delete(admit)) {
       limit.throwIfAborted();
       throw new DiarchyError(`the time ran out while ${during}`, "deadline");

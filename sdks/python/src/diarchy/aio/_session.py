@@ -27,7 +27,8 @@ class Window:
 
     async def enter(self, timeout: float) -> int:
         if self._places.locked():
-            await _within(timeout, self._places.acquire(), f"{_WINDOW} earlier commands were under way")
+            reserve = min(timeout / 4, 0.5)  # or a long queue would send only commands that are about to expire
+            await _within(timeout - reserve, self._places.acquire(), f"{_WINDOW} earlier commands were under way")
         else:
             await self._places.acquire()  # at once, and a timer costs more than all else here
         self._next += 1
