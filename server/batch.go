@@ -107,6 +107,7 @@ func (s *Server) serveBatches(ctx context.Context, who sender, out pipe) error {
 		wake: make(chan struct{}, 1), room: make(chan struct{}, 1),
 	}
 	b.tab.ping = b.ping
+	b.tab.client += b.tab.conn.id // programs that share a token take turns too
 	b.stall = time.AfterFunc(s.cfg.StallTimeout, b.cut)
 	b.stall.Stop()
 	defer b.stall.Stop()

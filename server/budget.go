@@ -106,7 +106,7 @@ type tab struct {
 	s      *Server
 	conn   *connection
 	owner  string
-	client uint64 // the owner, as service.Command.Client
+	client uint64 // the owner, or its stream, as service.Command.Client
 	// upkeep is set by the method "begin".
 	upkeep upkeep
 	// ping, if set, is called now and then during a wait, to show the client that the node is alive.

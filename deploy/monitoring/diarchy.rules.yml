@@ -128,7 +128,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'Group {{ $labels.group }} is overloaded'
-          description: 'It gets more requests than its state machine can execute, and rejects the excess. diarchy status has the rates.'
+          description: 'It gets more requests than its state machine can execute, and delays or rejects the excess. diarchy status has the rates.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/overloaded.md
       - alert: DiarchyTimersFail
         expr: 'max by (job, group) (diarchy_timers_failing and on (instance, group) diarchy_is_leader == 1) > 0'

@@ -14,8 +14,7 @@ func (e *examination) checkOverload() {
 		r := &e.Replicas[i]
 		excess := slices.Concat(describeRates("commands", r.Overload.Commands), describeRates("queries", r.Overload.Queries))
 		if len(excess) > 0 {
-			e.add(service.Warning, "overloaded", r.Name, "the state machine on %s is overloaded: %s; the others are rejected as busy",
-				r.Name, strings.Join(excess, ", and "))
+			e.add(service.Warning, "overloaded", r.Name, "the state machine on %s is overloaded: %s", r.Name, strings.Join(excess, "; "))
 		}
 	}
 }
@@ -25,5 +24,8 @@ func describeRates(what string, r service.Rates) []string {
 	if r == (service.Rates{}) {
 		return nil
 	}
-	return []string{fmt.Sprintf("it is offered %.0f %s a second and serves %.0f", r.Offered, what, r.Served)}
+	if r.Offered == r.Served {
+		return []string{fmt.Sprintf("it serves %.0f %s a second, which queue for up to %.1f s", r.Served, what, r.Wait.Seconds())}
+	}
+	return []string{fmt.Sprintf("it is offered %.0f %s a second and serves %.0f; the others are rejected as busy", r.Offered, what, r.Served)}
 }

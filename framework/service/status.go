@@ -112,7 +112,7 @@ type ReplicaStatus struct {
 	Leaderships []Leadership `json:"leaderships,omitempty"`
 	// Latency is nil until a command is proposed on the replica.
 	Latency *Latency `json:"latency,omitempty"`
-	// Overload is zero unless the replica keeps rejecting requests.
+	// Overload is zero unless the replica keeps rejecting or delaying requests.
 	Overload Overload `json:"overload,omitzero"`
 	// Archived is set on a leader that keeps a continuous backup from which the group can be restored.
 	Archived *Archived `json:"archived,omitempty"`

@@ -86,7 +86,7 @@ func (v *Valve) Pass(ctx context.Context, n int) bool {
 	if v.pumping || !v.queue.passes(now, v.forecast(now), n, deadline) {
 		return false
 	}
-	v.rates.add(now, n, 0)
+	v.rates.add(now, n, 0, 0)
 	return true
 }
 
@@ -172,7 +172,11 @@ func (v *Valve) step(futile, sweep bool) {
 
 // unlockAndAnswer counts the decisions, and carries them out without the lock.
 func (v *Valve) unlockAndAnswer(now instant, f forecast, start, rejected []ticket) {
-	v.rates.add(now, len(start), len(rejected))
+	var wait time.Duration
+	for _, t := range start {
+		wait = max(wait, now-t.arrived)
+	}
+	v.rates.add(now, len(start), len(rejected), wait)
 	v.rejected += uint64(len(rejected))
 	busy := *v.busy
 	busy.RetryAfter = v.queue.retryAfter(f)
@@ -194,7 +198,7 @@ func (v *Valve) unlockAndAnswer(now instant, f forecast, start, rejected []ticke
 type Status struct {
 	Waiting  int
 	Rejected uint64        // since the valve was made
-	Overload service.Rates // zero unless it keeps rejecting requests
+	Overload service.Rates // zero unless it keeps rejecting or delaying requests
 }
 
 // Status returns the present state.

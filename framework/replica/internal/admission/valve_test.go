@@ -251,6 +251,16 @@ func TestBurstThatCanFinishSucceeds(t *testing.T) {
 	}
 }
 
+func TestLastingQueueIsAnOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := near(t)
+		defer m.offer(load{cost: 20 * ms, timeout: time.Minute}, 900, 6*time.Second)()
+		if s := m.Status(); s.Rejected != 0 || s.Overload.Wait < 3*time.Second {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
 func TestImpatientClientDoesNotShortenOtherTimeouts(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := near(t)
