@@ -45,8 +45,8 @@
 //	how a node follows the catalogue    node_reconcile.go, node_catalogue.go
 //	how a replica is kept running       node_replica.go, node_reopen.go
 //	when a replica's data is deleted    node_reconcile.go, node_leftovers.go
-//	how members change                  node_mover.go, node_move.go, node_planner.go
-//	how replicas spread over zones      node_improve.go, node_rebalance.go, node_prospect.go
+//	how members change                  node_mover.go, node_move.go
+//	which replicas move, and where to   node_placement.go
 //	how a standby takes over            node_sites.go, node_sites_takeover.go, node_recover.go
 //	what a shortage does to replicas    node_aside.go
 //	how the feature level is raised     node_level.go

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/links"
 	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/probation"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/room"
@@ -48,14 +49,14 @@ type Node struct {
 	remoteWaits remoteWaits
 
 	// What changes the cluster.
-	registration *registration // node_register.go
-	levels       *levels       // node_level.go
-	reconciler   *reconciler   // node_reconcile.go
-	coordinator  *coordinator  // node_coordinator.go
-	mover        *mover        // node_mover.go
-	planner      *planner      // node_planner.go
-	depot        *depot        // node_programs.go
-	successor    *successor    // node_sites_takeover.go
+	registration *registration  // node_register.go
+	levels       *levels        // node_level.go
+	reconciler   *reconciler    // node_reconcile.go
+	coordinator  *coordinator   // node_coordinator.go
+	mover        *mover         // node_mover.go
+	placer       *placer.Placer // node_placement.go
+	depot        *depot         // node_programs.go
+	successor    *successor     // node_sites_takeover.go
 
 	readiness *readiness // node_health.go
 
@@ -126,7 +127,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.depot = newDepot(env, n.replicas, n.survey, n.catalogue)
 	n.coordinator = &coordinator{env, n.survey, n.catalogue, n.depot}
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
-	n.planner = &planner{env, n.replicas, n.survey, n.catalogue, n.registration, n.mover, new(failedMoves)}
+	n.placer = newPlacer(n.mover, n.registration)
 	n.successor = &successor{env, n.replicas, n.survey, n.catalogue, &takeover.Acceptor{Store: env.dir}}
 	c.Machines = n.depot.machines(c.Machines)
 	n.readiness = &readiness{nodeEnv: env, replicas: n.replicas, survey: n.survey, registration: n.registration, started: time.Now()}
@@ -175,8 +176,8 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.planner.repair, n.planner.balanceLeaders, n.depot.keepFiles, n.depot.discardOld,
-		n.planner.improve,
+		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.depot.keepFiles, n.depot.discardOld,
+		n.placer.Run, (&leaderBalancer{n.nodeEnv, n.replicas}).run,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
 		n.probation.Run, n.links.Run,
 	} {

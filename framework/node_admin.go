@@ -8,7 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -108,7 +108,7 @@ func (n *Node) placeGroup(ctx context.Context, spec service.GroupSpec) (service.
 		if err != nil {
 			return service.GroupInfo{}, err
 		}
-		if nodes, err = room.Candidates(v.State, nodes, reports, spec); err != nil {
+		if nodes, err = placer.ForNewGroup(v.State, nodes, reports, spec); err != nil {
 			return service.GroupInfo{}, err
 		}
 	}

@@ -20,11 +20,15 @@ var _ service.Health = (*Node)(nil)
 
 // ClusterHealth implements service.Health.
 func (n *Node) ClusterHealth(ctx context.Context) (service.ClusterHealth, error) {
-	s := n.views.Get().State
+	v := n.views.Get()
+	s := v.State
 	if s.Cluster == (engine.UUID{}) {
 		return service.ClusterHealth{}, errNotFormed
 	}
-	return health.WithRivals(health.Cluster(s, n.survey.askAbout(ctx, s, s.AllGroups())), n.rollCall.Rivals()), nil
+	answers := n.survey.askAbout(ctx, s, s.AllGroups())
+	h := health.Cluster(s, answers)
+	h.Problems = append(h.Problems, n.placer.Explain(v, answers)...)
+	return health.WithRivals(h, n.rollCall.Rivals()), nil
 }
 
 // Unready implements service.Health.

@@ -52,7 +52,7 @@ func (n *Node) DrainNode(ctx context.Context, r service.DrainRequest) (service.D
 	ctx, cancel := withDefaultTimeout(ctx, replaceTimeout)
 	defer cancel()
 	n.catalogue.renew(ctx)
-	rep, err := n.planner.drain(ctx, r)
+	rep, err := n.placer.Drain(ctx, r)
 	return rep, n.router.clientError(err)
 }
 

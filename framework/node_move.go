@@ -3,14 +3,13 @@ package framework
 import (
 	"context"
 	"errors"
-	"maps"
 	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/service"
@@ -31,14 +30,6 @@ const (
 	votersMany = 7
 )
 
-// forPlan judges a group. A replica of another incarnation than the catalogue's does not count:
-// either it or the catalogue has yet to learn of a recovery.
-func forPlan(s *catalogue.State, g *catalogue.Group, reports health.Reports) plan.Group {
-	maps.DeleteFunc(reports, func(_ engine.NodeID, r health.Report) bool { return r.Incarnation != g.Incarnation })
-	status := health.Group(s, g, reports)
-	return plan.Group{State: s, Group: g, Status: &status, EarlierLeader: reports.Best().Followers == nil}
-}
-
 // look asks a group's replicas, and judges it by this node's catalogue.
 func (mv *mover) look(ctx context.Context, t target) (plan.Group, error) {
 	v := mv.views.Get()
@@ -46,7 +37,7 @@ func (mv *mover) look(ctx context.Context, t target) (plan.Group, error) {
 	if g == nil {
 		return plan.Group{}, engine.ErrNoSuchGroup.Because("the catalogue does not have group %q", t.info.Name)
 	}
-	return forPlan(v.State, g, mv.survey.reportsOn(ctx, &g.GroupInfo)), nil
+	return placer.Examine(v.State, g, mv.survey.reportsOn(ctx, &g.GroupInfo)), nil
 }
 
 // move waits until a move can begin, and carries it out. It returns the move, nil if none was needed.
@@ -78,6 +69,20 @@ func (mv *mover) move(ctx context.Context, t target, force bool, choose func(pla
 	}
 }
 
+// carryOut implements placer.Config.Move.
+func (mv *mover) carryOut(ctx context.Context, g plan.Group, m catalogue.Move) placer.Outcome {
+	t, err := mv.router.target(g.ID, g.Name)
+	if err != nil {
+		return placer.Outcome{Err: err}
+	}
+	j, err := mv.begin(ctx, t, g, m, false)
+	if err != nil {
+		return placer.Outcome{Err: err}
+	}
+	err = j.run(ctx)
+	return placer.Outcome{Begun: true, GivenUp: j.givenUp != nil || j.Back, Err: err}
+}
+
 // begin records a move in the catalogue, unless it is under way.
 func (mv *mover) begin(ctx context.Context, t target, g plan.Group, m catalogue.Move, force bool) (*job, error) {
 	j := &job{mover: mv, target: t, Move: m, forced: force, recorded: g.State.FeatureLevel() >= level.Moves}
@@ -87,12 +92,7 @@ func (mv *mover) begin(ctx context.Context, t target, g plan.Group, m catalogue.
 	j.ID, j.Force, j.members = newUUID(), force, new(g.Status.Membership.ID)
 	adds := m.To != "" && !slices.Contains(g.Placed, m.To)
 	if adds || m.InPlace() {
-		info := mv.survey.askRoom(ctx)[m.To].Info
-		if why := room.CannotRun(g.State, m.To, info, g.GroupSpec); why != "" {
-			return nil, engine.ErrConflict.Because("group %q gets no new replica there, and nothing was changed: %s; "+
-				"choose another node, or start this one with a program that has it", g.Name, why)
-		}
-		if err := room.ForReplica(room.WithPlaced(info, g.State), g.GroupSpec); err != nil && adds {
+		if err := placer.CheckTarget(g.State, m.To, mv.survey.askRoom(ctx)[m.To], g.Group); err != nil {
 			return nil, err
 		}
 	}

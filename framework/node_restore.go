@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"io"
+	"slices"
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -78,7 +79,8 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group, repor
 			}
 		}
 		refused := errors.Join(v.State.CheckFree(spec.Nodes), v.State.CheckVotes(spec.Nodes...))
-		if able, _ := room.Able(v.State, spec.Nodes, reports, spec); len(able) < len(g.Nodes) || refused != nil || !g.IsTied() {
+		unable := func(id engine.NodeID) bool { return placer.CannotRun(v.State, id, reports[id].Info, spec) != "" }
+		if len(spec.Nodes) < len(g.Nodes) || slices.ContainsFunc(spec.Nodes, unable) || refused != nil || !g.IsTied() {
 			spec.Nodes = nil // the catalogue chooses among the nodes that exist and stay
 		}
 		err := n.CheckSpec(spec)
@@ -89,7 +91,7 @@ func (n *Node) specsHere(old *catalogue.State, missing []*catalogue.Group, repor
 			err = catalogue.TooFewNodes(spec, len(live))
 		}
 		if err == nil {
-			_, err = room.AbleForNew(v.State, live, reports, spec)
+			_, err = placer.ForNewGroup(v.State, live, reports, spec)
 		}
 		if err != nil {
 			return nil, engine.ErrInvalid.Because("%s; nothing was changed. To restore the others, first create a group %q with settings that this cluster can run", err, spec.Name)

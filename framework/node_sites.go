@@ -16,14 +16,17 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-// This file has the settings of a cluster that spans sites. The improver makes the moves that follow from them
-// (node_improve.go), and node_sites_takeover.go has what happens when a site is lost.
+// This file has the settings of a cluster that spans sites. Package placer makes the moves that follow from them,
+// and node_sites_takeover.go has what happens when a site is lost.
 
 var _ service.Sites = (*Node)(nil)
 
 // SetStandby implements service.Sites.
 func (n *Node) SetStandby(ctx context.Context, zones []string, keepTied bool) error {
 	if err := n.awaitReturn(ctx, zones); err != nil {
+		return err
+	}
+	if err := n.placer.CheckStandby(ctx, zones); err != nil {
 		return err
 	}
 	c := catalogue.Command{Op: catalogue.OpStandby, Zones: zones, Nodes: n.gossip.Roster(n.views.Get()).Candidates()}

@@ -12,6 +12,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/operation"
+	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
@@ -86,19 +88,20 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 	if err := v.NeedsLevel("a switch", level.Eras); err != nil {
 		add("%s", engine.AsError(err).Message)
 	}
-	switch g := v.ByID[s.ID]; {
-	case s.Switch != nil:
-		add("a switch to %s is under way", s.Switch.Settings.Engine)
+	g := cmp.Or(v.ByID[s.ID], &catalogue.Group{GroupInfo: s.GroupInfo})
+	switch busy := operation.Blocker(operation.EngineSwitch, g, s); {
+	case busy == operation.EngineSwitch:
+		add("a switch to %s is under way", g.Switch.Settings.Engine)
 	case s.Leader == "":
 		add("the group has no leader")
-	case g != nil && g.Move != nil, !s.Membership.Committed, !slices.Equal(service.SortedIDs(memberIDs(s.Membership)), s.Placed):
+	case busy != operation.None, !s.Membership.Committed, !slices.Equal(service.SortedIDs(memberIDs(s.Membership)), s.Placed):
 		add("its members are being changed")
 	}
 	nodes := n.survey.askAbout(ctx, v.State, nil)
 	switched := s.GroupSpec
 	switched.SetEngineSettings(to)
 	for _, r := range s.Replicas {
-		switch unable := room.CannotRun(v.State, r.Node, nodes[r.Node].Info, switched); {
+		switch unable := placer.CannotRun(v.State, r.Node, nodes[r.Node].Info, switched); {
 		case !r.Reachable && nodes[r.Node].Reached:
 			add("node %s has not started its replica yet: retry in a moment", r.Name)
 		case !r.Reachable || r.Err != "":

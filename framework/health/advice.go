@@ -5,6 +5,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/internal/operation"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -49,12 +50,10 @@ func postpone(problems []service.Problem, verbs []string, when string) {
 
 // postponeRefused takes back the commands that the group would refuse now.
 func (e *examination) postponeRefused() {
-	switch {
+	switch busy := operation.Blocker(operation.Move, e.group, e.GroupStatus); {
 	case !HasLeader(e.GroupStatus) || e.countVoters().live < quorum(e.Health.Voters):
 		postpone(e.found, needLeader, "the group has a leader and a quorum")
-	case e.Switch != nil:
-		postpone(e.found, changeMembers, "the switch has ended")
-	case e.group.Move != nil:
-		postpone(e.found, changeMembers, "the move has ended")
+	case busy != operation.None:
+		postpone(e.found, changeMembers, "the "+string(busy)+" has ended")
 	}
 }

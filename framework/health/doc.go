@@ -1,5 +1,5 @@
 // Package health judges replicas, groups and clusters. Probes, 'diarchy status', the page, metrics,
-// the choice of leaders and the planner all use this one judgement.
+// the choice of leaders and the placer all use this one judgement.
 //
 // Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
 //

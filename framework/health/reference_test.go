@@ -88,6 +88,7 @@ func reportedProblems(t *testing.T) map[string]bool {
 	if err != nil {
 		t.Fatal(err)
 	}
+	files = append(files, "../internal/placer/explain.go")
 	ignored := regexp.MustCompile(`//.*|[cC]ommand\("[a-z-]+"|"add-learner"`) // comments, and commands of the CLI
 	// A name is a string with hyphens, or a single word in one of the places that take a name.
 	name := regexp.MustCompile(`"([a-z]+(?:-[a-z]+)+)"|(?:\b(?:add|addInstead|warn)\((?:[\w.()]+, )?|Name: |name := |const \w+ = )"([a-z]+)"`)

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/operation"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -85,15 +86,17 @@ func (e *examination) checkZones(voters, spare Spread) {
 // addMovable notes a problem that the moves of package plan mend, and says how they come about.
 func (e *examination) addMovable(name, format string, args ...any) {
 	p := e.add(service.Warning, name, "", format, args...)
-	switch {
+	switch busy := operation.Blocker(operation.Improvement, e.group, e.GroupStatus); {
 	case e.state.FeatureLevel() < level.Rebalancing:
 		p.Severity = service.Note // a warning would hold up the upgrade that brings the remedy
 		mention(p, "; '%s' mends that once the cluster's upgrade is finished", rebalanceCommand)
 	case e.group.IsTied():
 		p.Severity = service.Note
 		mention(p, "; the group is tied to its nodes, see '%s'", "diarchy group untie --help")
-	case e.Health.Working < e.Health.Voters || e.Switch != nil:
-		mention(p, "; '%s' mends that once all voters work, and no switch is under way", rebalanceCommand)
+	case e.Health.Working < e.Health.Voters:
+		mention(p, "; '%s' mends that once all voters work", rebalanceCommand)
+	case busy != operation.None:
+		mention(p, "; '%s' mends that once the "+string(busy)+" has ended", rebalanceCommand)
 	case e.state.AutoMoves:
 		advise(p, "; the cluster mends that by itself when the nodes have been up for long enough, and '%s' does it now", rebalanceCommand)
 	default:

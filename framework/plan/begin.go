@@ -6,6 +6,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/operation"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -54,13 +55,25 @@ func (g Group) CheckSteady() error {
 
 // checkFree returns an error unless a move can begin.
 func (g Group) checkFree() error {
-	if g.Switch != nil {
+	switch busy, err := operation.Blocker(operation.Move, g.Group, g.Status), g.CheckSteady(); {
+	case busy == operation.EngineSwitch:
 		return engine.ErrChangeInProgress.Because("group %q has to finish its switch to %s first: %s", g.Name, g.Switch.Settings, g.Status.SwitchProgress())
-	}
-	if err := g.CheckSteady(); err != nil || g.Move == nil {
+	case err != nil || busy == operation.None:
 		return err
+	default:
+		return engine.ErrChangeInProgress.Because("group %q has to finish another change first: %s", g.Name, g.describe(busy))
 	}
-	return engine.ErrChangeInProgress.Because("group %q has to finish another change first: %s", g.Name, health.DescribeMove(g.State, g.Move, g.Status))
+}
+
+// describe is for an operation that is in progress.
+func (g Group) describe(busy operation.Kind) string {
+	switch busy {
+	case operation.Move:
+		return health.DescribeMove(g.State, g.Move, g.Status)
+	case operation.EngineSwitch:
+		return "it is switching its engine"
+	}
+	return "its " + string(busy) + " is under way"
 }
 
 func (g Group) isUnderWay(from, to engine.NodeID) bool {
@@ -218,6 +231,8 @@ func NextToDrain(groups []Group, evacuate func(Group) (*catalogue.Move, error)) 
 }
 
 // Prefer returns the candidates that are good, unless all of those have a replica already.
+//
+// Deprecated: the node ranks its candidates itself.
 func (g Group) Prefer(candidates []engine.NodeID, isGood func(engine.NodeID) bool) []engine.NodeID {
 	good := slices.DeleteFunc(slices.Clone(candidates), func(id engine.NodeID) bool { return !isGood(id) || g.has(id) })
 	if len(good) == 0 {
@@ -243,10 +258,9 @@ func (g Group) Repair(lost, candidates []engine.NodeID) *catalogue.Move {
 }
 
 // LessBusyLeader returns a fit voter on a node that leads at least two groups fewer than the leader's,
-// or "". If a difference of one were enough, leaderships would move to and fro. A switch of engines is
-// quickest if its leader stays.
+// or "". If a difference of one were enough, leaderships would move to and fro.
 func (g Group) LessBusyLeader(leaderLeads int, leads func(engine.NodeID) int) engine.NodeID {
-	if g.Switch != nil {
+	if operation.Blocker(operation.LeaderBalance, g.Group, g.Status) != operation.None {
 		return ""
 	}
 	for i := range g.Status.Replicas {

@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/operation"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -58,7 +59,7 @@ func Rebalance(s *catalogue.State, groups []Group, takers Takers) []Proposal {
 func Improvable(s *catalogue.State, takers Takers) (groups []*catalogue.Group) {
 	d, zoned := &draft{state: s, load: map[engine.NodeID]int{}}, health.HasZones(s)
 	for _, g := range s.AllGroups() {
-		if !zoned && !g.System || g.IsTied() || g.Move != nil {
+		if !zoned && !g.System || g.IsTied() || operation.Blocker(operation.Improvement, g, nil) != operation.None {
 			continue
 		}
 		voters := g.Voters()
@@ -78,13 +79,11 @@ func Improvable(s *catalogue.State, takers Takers) (groups []*catalogue.Group) {
 func (g Group) Held() (why string, passing bool) {
 	h := &g.Status.Health
 	stays := func(id engine.NodeID) bool { return g.isMember(id) && g.State.Node(id) != nil && !g.isLeaving(id) }
-	switch {
+	switch busy := operation.Blocker(operation.Improvement, g.Group, g.Status); {
 	case g.IsTied():
 		return "it is tied to its nodes", false
-	case g.Switch != nil:
-		return "it is switching its engine", true
-	case g.Move != nil:
-		return health.DescribeMove(g.State, g.Move, g.Status), true
+	case busy != operation.None:
+		return g.describe(busy), true
 	case g.CheckSteady() != nil, !h.Serves, h.Working < h.Voters:
 		return "not all of its voters work", true
 	case h.Voters < h.Wanted:

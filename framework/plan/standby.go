@@ -7,6 +7,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/operation"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -24,7 +25,7 @@ func Unsettled(s *catalogue.State, takers Takers) (groups []*catalogue.Group) {
 	}
 	d := &draft{state: s, load: map[engine.NodeID]int{}}
 	for _, g := range s.AllGroups() {
-		if g.Move != nil || g.Survivors != nil || !isUnsettled(s, g) {
+		if operation.Blocker(operation.Move, g, nil) != operation.None || !isUnsettled(s, g) {
 			continue
 		}
 		unseen := Group{State: s, Group: g, Status: new(service.GroupStatus)}

@@ -71,6 +71,9 @@ func (g *Group) KeepLeading() (release func()) {
 	return sync.OnceFunc(func() { g.keepers.Add(-1) })
 }
 
+// KeepsLeading reports whether a call of KeepLeading is in effect.
+func (g *Group) KeepsLeading() bool { return g.keepers.Load() > 0 }
+
 // keptStallFactor multiplies the time after which a leader's machine counts as slow, during KeepLeading. It may also hang.
 const keptStallFactor = 10
 

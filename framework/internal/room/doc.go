@@ -1,5 +1,5 @@
 // Package room measures a node's memory and disk, and knows which nodes of the cluster are short of
-// either. It also has the rules for whether a node can take one more replica.
+// either. It also estimates what one more replica needs, for package placer.
 //
 // It does not act on a shortage. Package health judges what a replica must do, package replica refuses
 // commands, and package framework lets replicas stand aside.

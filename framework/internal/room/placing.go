@@ -71,25 +71,3 @@ func WithPlaced(info service.NodeInfo, s *catalogue.State) service.NodeInfo {
 	}
 	return info
 }
-
-// Candidates returns the candidates that can take a replica of a new group, or an error if
-// the group cannot do without one of the others.
-func Candidates(s *catalogue.State, candidates []engine.NodeID, reports health.Survey, g service.GroupSpec) ([]engine.NodeID, error) {
-	candidates, err := AbleForNew(s, candidates, reports, g)
-	if err != nil {
-		return nil, err
-	}
-	var roomy []engine.NodeID
-	var refusal error
-	for _, id := range candidates {
-		if err := ForReplica(WithPlaced(reports[id].Info, s), g); err != nil {
-			refusal = err
-		} else {
-			roomy = append(roomy, id)
-		}
-	}
-	if len(roomy) < g.Replicas && len(candidates) >= g.Replicas {
-		return nil, refusal
-	}
-	return roomy, nil
-}

@@ -39,6 +39,18 @@ func (n Need) Unmet(info service.NodeInfo) string {
 	return ""
 }
 
+// Exceeds is Unmet for a node that gives up its reserves.
+func (n Need) Exceeds(info service.NodeInfo) string {
+	info.Memory.Reserve, info.Space.Reserve = 0, 0
+	return n.Unmet(info)
+}
+
+// OneCopy returns a result of NeedOf without the room for further snapshots.
+func (n Need) OneCopy() Need { return Need{n.Memory, n.Disk / statesOnDisk} }
+
+// Plus returns the need of two replicas.
+func (n Need) Plus(other Need) Need { return Need{n.Memory + other.Memory, n.Disk + other.Disk} }
+
 // TakenFrom returns a node's report as it will be with the replica.
 func (n Need) TakenFrom(info service.NodeInfo) service.NodeInfo {
 	info.Memory.Free -= n.Memory

@@ -1,0 +1,88 @@
+package placer
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+// leaderWait is how long a drain waits for a group without a leader.
+const leaderWait = 15 * time.Second
+
+// Drain moves one replica off a node, or dismisses the node if it has none.
+func (p *Placer) Drain(ctx context.Context, r service.DrainRequest) (rep service.DrainReport, err error) {
+	v := p.cfg.Views.Get()
+	if err := v.NeedsLevel("draining", level.Drain); err != nil {
+		return rep, err
+	}
+	id, known := v.NodeNamed(r.Node)
+	switch {
+	case !known && (v.State.HasDeparted(engine.NodeID(r.Node)) || p.cfg.Gossip.Roster(v).HasLeft(r.Node)):
+		return service.DrainReport{Done: true}, nil // an earlier call has drained the node
+	case !known:
+		return rep, engine.ErrNoSuchNode.Because("no such node: %q; see 'diarchy members'", r.Node)
+	case r.Cancel:
+		return rep, p.markDraining(ctx, id, false)
+	}
+	rep, err = p.drainOne(ctx, id, r.Shrink)
+	if errors.Is(err, engine.ErrConflict) || errors.Is(err, engine.ErrWouldLoseQuorum) || errors.Is(err, engine.ErrTooLarge) {
+		if undone := p.markDraining(ctx, id, v.Nodes[id].Draining); undone != nil {
+			return rep, engine.ErrMaybe.Because("%s; the node still counts as being drained: %s", err, undone)
+		}
+	}
+	// The catalogue forgets a node that has lost its name together with its last replica.
+	rep.Done = err == nil && (rep.Done || p.cfg.Views.Get().Nodes[id] == nil)
+	return rep, err
+}
+
+func (p *Placer) markDraining(ctx context.Context, id engine.NodeID, draining bool) error {
+	if n := p.cfg.Views.Get().Nodes[id]; n == nil || n.Draining == draining {
+		return nil
+	}
+	_, err := p.cfg.Change(ctx, catalogue.Command{Op: catalogue.OpDrain, Target: id, Cancel: !draining})
+	return err
+}
+
+// drainOne waits until one of a node's replicas can move. It marks the node only when it knows that
+// all of them have a place to go.
+func (p *Placer) drainOne(ctx context.Context, id engine.NodeID, shrink bool) (rep service.DrainReport, err error) {
+	var waits error = engine.ErrDeadline
+	for began := time.Now(); ; {
+		t, err := p.pursue(ctx, goals{drain: id, shrink: shrink})
+		if errors.Is(err, engine.ErrDeadline) {
+			return rep, engine.ErrDeadline.Because("no replica could begin to move: %v", waits)
+		} else if err != nil {
+			return rep, err
+		}
+		left := len(t.state.GroupsOn(id))
+		if waits = t.drainErr; len(t.own) > 0 {
+			if waits = t.outcomes[0].Err; t.outcomes[0].Begun {
+				return service.DrainReport{Group: t.toDrain.Name, To: t.state.NameOf(t.own[0].Move.To), Left: left - 1}, waits
+			}
+		}
+		switch n := t.state.Node(id); {
+		case waits != nil && !plan.CanWait(waits):
+			return rep, waits
+		case n != nil && !n.Draining:
+			if err := p.markDraining(ctx, id, true); err != nil {
+				return rep, err
+			}
+			waits = engine.ErrMaybe.Because("the time ran out when the node had been marked: repeat the command")
+			continue // until now, the node could get more replicas
+		case left == 0:
+			return service.DrainReport{Done: true}, p.cfg.Dismiss(ctx, id)
+		case !health.HasLeader(t.toDrain.Status) && time.Since(began) > leaderWait:
+			return rep, engine.ErrNoQuorum.Because("%s, so its replica cannot move: bring its quorum back, or recover or destroy it, and repeat the command", waits)
+		}
+		notify.Sleep(ctx, p.cfg.Tick/4)
+		p.cfg.Renew(ctx)
+	}
+}
