@@ -37,6 +37,7 @@ type hookedGroup struct {
 	disks     map[string]*engine.DiskFaults // by the nodes' names
 
 	refusesSnapshots atomic.Bool  // only those that are for no upgrade
+	snapshotsHangIn  atomic.Value // the name of a machine
 	isChecked        atomic.Bool  // machines that start from now on have their states compared
 	rotsOn           atomic.Value // the name of a node on which each command spoils the first note
 
@@ -153,7 +154,21 @@ func (m *hookedNotes) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	if _, handover := fsm.HandoverOf(ctx); !handover && m.group.refusesSnapshots.Load() {
 		return nil, fsm.ErrUnsavable
 	}
-	return m.notes.Snapshot(ctx)
+	s, err := m.notes.Snapshot(ctx)
+	if m.group.snapshotsHangIn.Load() == m.machine {
+		s = hungSnapshot{s, ctx.Done()}
+	}
+	return s, err
+}
+
+type hungSnapshot struct {
+	fsm.Snapshot
+	until <-chan struct{}
+}
+
+func (s hungSnapshot) WriteTo(io.Writer) (int64, error) {
+	<-s.until
+	return 0, io.ErrClosedPipe
 }
 
 // loadsAfterTrial is true once the group has agreed on a restore, because the numbers then jump.

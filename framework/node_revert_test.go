@@ -92,6 +92,19 @@ func TestRevertKeepsWhatItDiscards(t *testing.T) {
 	})
 }
 
+func TestRevertLeavesABuildThatHangsInItsSnapshot_extended(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		g.upgraded()
+		time.Sleep(5 * time.Second) // in the bubble: the snapshots that follow an upgrade end
+		g.snapshotsHangIn.Store("builtin:notes2")
+		r, err := g.revert(false)
+		if g.must(err); !strings.Contains(r.NotKept, "written nothing") {
+			t.Errorf("the report is %+v", r)
+		}
+		g.allRun("builtin:notes", "saved")
+	})
+}
+
 func TestRevertAfterAFailedDeployNeedsTheBuild(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
 		ctx, first := r.ctx(time.Hour), r.deploy("one")

@@ -127,7 +127,7 @@ func (r *Revert) keepDiscarded(ctx context.Context, g *Group) error {
 		return err
 	}
 	defer file.Remove()
-	saved, err := g.Backup(ctx, statefile.Within(ctx, file))
+	saved, err := backupUnlessStalled(ctx, g, statefile.Within(ctx, file))
 	if err != nil {
 		return file.Blame(err)
 	}
