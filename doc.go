@@ -7,9 +7,9 @@
 //		Machines: map[string]fsm.Factory{"ledger": newLedger},
 //	})
 //	defer node.Close()
-//	ledger, err := diarchy.OpenGroup[Transfer, Balance](ctx, node, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"})
-//	balance, err := ledger.Propose(ctx, Transfer{"ann", "bob", 5}) // executed exactly once
-//	err = ledger.Query(ctx, "ann", &balance)                       // linearizable
+//	ledger, err := node.OpenGroup(ctx, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"})
+//	balance, err := Pay.Call(ctx, ledger, Transfer{"ann", "bob", 5}) // executed exactly once
+//	balance, err = Balance.Call(ctx, ledger, "ann")                  // linearizable
 //
 // Each node has its own name, directory and address, and stays open while the others need it.
 // The example below is a complete program with one node, including the state machine.
@@ -20,18 +20,18 @@
 //
 // # Which package for what
 //
-// Most programs need only this package and some of the next nine.
+// Most programs need only this package and some of the next ten.
 //
 // To write a state machine:
-//   - [github.com/diarchy/diarchy/fsm]: what a machine must provide, and helpers for typed
-//     commands and snapshots
+//   - [github.com/diarchy/diarchy/fsm/typed]: typed commands and queries, on a state that is a plain struct
+//   - [github.com/diarchy/diarchy/fsm]: timers, waiting calls, and the interface that every machine implements
 //   - [github.com/diarchy/diarchy/fsm/sqlite]: a machine whose state is a SQLite database
 //   - [github.com/diarchy/diarchy/fsm/kv]: a key-value machine, ready to use
 //   - [github.com/diarchy/diarchy/raftengine/raftfsm]: runs a machine written for hashicorp/raft
 //
 // To test it:
 //   - [github.com/diarchy/diarchy/fsm/fsmtest]: tests that any machine must pass
-//   - [github.com/diarchy/diarchy/framework/nodetest]: a cluster within a test
+//   - [github.com/diarchy/diarchy/clustertest]: a cluster within a test, with faults and simulated time
 //
 // To run it in a process of its own, under 'diarchy agent':
 //   - [github.com/diarchy/diarchy/plugins/sdk]: turns a machine into a plugin; 'diarchy plugin

@@ -33,16 +33,16 @@ func runNode(ctx context.Context, name, address string, all []string) error {
 		return err
 	}
 	defer node.Close() // hands leadership over
-	ledger, err := diarchy.OpenGroup[Transfer, int](ctx, node, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"})
+	ledger, err := node.OpenGroup(ctx, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"})
 	if err != nil {
 		return err
 	}
-	left, err := ledger.Propose(ctx, Transfer{From: "bank", To: name, Amount: 10}) // executed exactly once
+	left, err := Pay.Call(ctx, ledger, Transfer{From: "bank", To: name, Amount: 10}) // executed exactly once
 	if err != nil {
 		return err
 	}
-	var balance int
-	if err := ledger.Query(ctx, name, &balance); err != nil { // linearizable, on any node
+	balance, err := Balance.Call(ctx, ledger, name) // linearizable, on any node
+	if err != nil {
 		return err
 	}
 	log.Printf("%s has %d, the bank %d", name, balance, left)

@@ -34,7 +34,7 @@ func serve(ctx context.Context, dir string) error {
 		return err
 	}
 	defer node.Close()
-	if _, err := diarchy.OpenGroup[Transfer, int](ctx, node, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"}); err != nil {
+	if _, err := node.OpenGroup(ctx, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"}); err != nil {
 		return err
 	}
 	s, err := server.New(server.Config{Service: node.Framework()})
@@ -53,7 +53,7 @@ func serve(ctx context.Context, dir string) error {
 		return err
 	}
 	defer c.Close()
-	res, err := c.Group("ledger").Propose(ctx, []byte(`{"From": "bank", "To": "ann", "Amount": 10}`))
-	fmt.Println(string(res.Value))
+	left, err := Pay.Call(ctx, c.Group("ledger"), Transfer{From: "bank", To: "ann", Amount: 10})
+	fmt.Println(left)
 	return err
 }

@@ -2,70 +2,51 @@ package diarchy_test
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
-	"io"
 	"os"
-	"sync"
 
 	"github.com/diarchy/diarchy"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/typed"
 )
 
-// Transfer moves an amount between accounts. Only the bank's account may become negative.
-// The answer is the new balance of From.
+const (
+	// Pay returns the new balance of From. Only the bank's account may become negative.
+	Pay     = typed.Command[Transfer, int]("pay")
+	Balance = typed.Query[string, int]("balance")
+
+	ErrNoFunds   = typed.Refusal("insufficient funds")
+	ErrNoAccount = typed.Refusal("no such account")
+)
+
 type Transfer struct {
 	From, To string
 	Amount   int
 }
 
-// Ledger is a state machine. fsm.Typed passes each Transfer to the method "transfer".
-type Ledger struct {
-	fsm.Base
-	fsm.Typed[Transfer, int]
-	mu       sync.Mutex
-	balances map[string]int
-}
+// Ledger is the replicated state.
+type Ledger struct{ Balances map[string]int }
 
 func newLedger(context.Context) (fsm.Machine, error) {
-	l := &Ledger{balances: map[string]int{}}
-	l.Handle, l.Locker = l.transfer, &l.mu
-	return l, nil
+	return typed.New(typed.Config[Ledger]{Name: "ledger"}, typed.OnCommand(Pay, (*Ledger).pay), typed.OnQuery(Balance, (*Ledger).balance)), nil
 }
 
-func (l *Ledger) Open(context.Context) (fsm.Opened, error) {
-	return fsm.Opened{Name: "ledger", Version: "1"}, nil
-}
-
-func (l *Ledger) transfer(_ fsm.Entry, t Transfer) (int, error) {
-	if t.From != "bank" && l.balances[t.From] < t.Amount {
-		return 0, fmt.Errorf("%s has only %d", t.From, l.balances[t.From])
+func (l *Ledger) pay(_ *typed.Context, t Transfer) (int, error) {
+	if t.From != "bank" && l.Balances[t.From] < t.Amount {
+		return 0, fmt.Errorf("%w: %s has only %d", ErrNoFunds, t.From, l.Balances[t.From])
 	}
-	l.balances[t.From] -= t.Amount
-	l.balances[t.To] += t.Amount
-	return l.balances[t.From], nil
+	l.Balances[t.From] -= t.Amount
+	l.Balances[t.To] += t.Amount
+	return l.Balances[t.From], nil
 }
 
-// Query returns the balance of an account, whose name is the query.
-func (l *Ledger) Query(_ context.Context, q fsm.Query) ([]byte, error) {
-	var account string
-	if err := json.Unmarshal(q.Data, &account); err != nil {
-		return nil, err
+func (l *Ledger) balance(_ *typed.Context, account string) (int, error) {
+	balance, ok := l.Balances[account]
+	if !ok {
+		return 0, ErrNoAccount
 	}
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return json.Marshal(l.balances[account])
-}
-
-func (l *Ledger) Snapshot(context.Context) (fsm.Snapshot, error) { return fsm.SnapshotJSON(l.balances) }
-
-func (l *Ledger) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) (err error) {
-	balances, err := fsm.RestoreJSON[map[string]int](r)
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.balances = balances
-	return err
+	return balance, nil
 }
 
 // bank opens a cluster of one node and transfers some money.
@@ -78,19 +59,18 @@ func bank(ctx context.Context, dir string) error {
 		return err
 	}
 	defer node.Close()
-	ledger, err := diarchy.OpenGroup[Transfer, int](ctx, node, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"})
+	ledger, err := node.OpenGroup(ctx, diarchy.GroupSpec{Name: "ledger", Engine: "vsr"})
 	if err != nil {
 		return err
 	}
-	left, err := ledger.Propose(ctx, Transfer{From: "bank", To: "ann", Amount: 10}) // executed exactly once
+	left, err := Pay.Call(ctx, ledger, Transfer{From: "bank", To: "ann", Amount: 10}) // executed exactly once
 	fmt.Println("the bank has", left, err)
 
-	var balance int
-	err = ledger.Query(ctx, "ann", &balance) // linearizable, on any node
+	balance, err := Balance.Call(ctx, ledger, "ann") // linearizable, on any node
 	fmt.Println("ann has", balance, err)
 
-	_, err = ledger.Propose(ctx, Transfer{From: "ann", To: "bob", Amount: 30})
-	fmt.Println("refused:", errors.Is(err, diarchy.ErrRefused), err)
+	_, err = Pay.Call(ctx, ledger, Transfer{From: "ann", To: "bob", Amount: 30})
+	fmt.Println("refused:", errors.Is(err, ErrNoFunds), err)
 	return nil
 }
 
@@ -106,5 +86,5 @@ func Example() {
 	// Output:
 	// the bank has -10 <nil>
 	// ann has 10 <nil>
-	// refused: true ann has only 10
+	// refused: true insufficient funds: ann has only 10
 }

@@ -79,7 +79,7 @@ func openOperated(t *testing.T) ([]*diarchy.Node, client.Config) {
 		join = []string{nodes[0].Addr()}
 	}
 	spec := diarchy.GroupSpec{Name: "ledger", Engine: "vsr", Nodes: []engine.NodeID{"n1", "n2", "n3"}}
-	if _, err := diarchy.OpenGroup[Transfer, int](within(t), nodes[0], spec); err != nil {
+	if _, err := nodes[0].OpenGroup(within(t), spec); err != nil {
 		t.Fatal(err)
 	}
 	authority := x509.NewCertPool()

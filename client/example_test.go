@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/fsm/typed"
 )
 
 // The program in docs/developing/go-client.md.
@@ -27,6 +28,24 @@ func Example() {
 	case errors.Is(err, client.ErrRefused): // the state machine refused the command
 	case client.HappenedOf(err) == client.No: // safe to retry
 	}
-	answer, err := orders.Query(ctx, []byte("apples"), client.ReadOptions{Consistency: client.Stale, After: receipt.Token})
+	answer, err := orders.Query(ctx, []byte(`{"stock":{"item":"apples"}}`), client.ReadOptions{Consistency: client.Stale, After: receipt.Token})
 	fmt.Println(string(answer.Value), err)
+}
+
+// Typed calls that read their own write from any replica.
+func ExampleGroup_With() {
+	const Add, Total = typed.Command[int, int]("add"), typed.Query[struct{}, int]("total") // from the state machine's package
+	c, err := client.New(client.Config{Addresses: []string{"127.0.0.1:7960"}})
+	if err != nil {
+		panic(err)
+	}
+	defer c.Close()
+	ctx, counter := context.Background(), c.Group("counter")
+
+	var written client.Token
+	if _, err := Add.Call(ctx, counter.With(client.CallOptions{Token: &written}), 3); err != nil {
+		panic(err)
+	}
+	stale := counter.With(client.CallOptions{Read: client.ReadOptions{Consistency: client.Stale, After: written}})
+	fmt.Println(Total.Call(ctx, stale, struct{}{}))
 }

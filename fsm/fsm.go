@@ -1,5 +1,5 @@
 // Package fsm defines the contract of a replicated state machine. Package fsmtest tests
-// a machine against it.
+// a machine against it. Most authors start with package fsm/typed, which implements it.
 //
 // Every replica gives its machine the same commands in the same order. The machine must
 // reach the same state and return the same results on each replica. So it must not read

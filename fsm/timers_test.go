@@ -22,7 +22,7 @@ type takeLease struct {
 	Millis       int64
 }
 
-// leases is the machine of docs/developing/timers.md.
+// leases is a machine with timers on fsm.Typed.
 type leases struct {
 	fsm.Base
 	fsm.Typed[takeLease, string]

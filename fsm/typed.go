@@ -19,7 +19,7 @@ import (
 //		…
 //	}
 //
-// Set the fields before Open, and do not change them afterwards.
+// Set the fields before Open, and do not change them afterwards. For JSON commands, package fsm/typed is simpler.
 type Typed[C, R any] struct {
 	// Handle executes one command. Its error becomes Result.Err, and the answer is then
 	// dropped. The text of an error is part of the result, so it must be equal on every

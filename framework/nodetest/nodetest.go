@@ -1,5 +1,7 @@
 // Package nodetest runs a small cluster within a test, for authors of state machines. The
 // nodes are real ones, on loopback ports and on disk.
+//
+// Audience: tests that need the nodes themselves. For a client, faults and simulated time, use package clustertest.
 package nodetest
 
 import (

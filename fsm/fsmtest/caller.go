@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/envelope"
 )
 
 // A Caller is a client's session with a [Replica].
@@ -112,7 +113,7 @@ func (c *Call) end() {
 func (c *Call) settle(value []byte, refusal string) {
 	c.answer, c.err = string(value), nil
 	if refusal != "" {
-		c.err = errors.New(refusal)
+		c.err = envelope.Refused(refusal)
 	}
 }
 

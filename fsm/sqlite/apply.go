@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/conn"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/format"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/guard"
+	"github.com/diarchy/diarchy/internal/machine/envelope"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
@@ -129,7 +130,7 @@ func (t turn[C, R]) handle(tx *Tx) (r fsm.Result, err error) {
 	} else if err != nil {
 		return r, err
 	}
-	r.Value, err = encode(answer)
+	r.Value, err = envelope.EncodeValue(answer)
 	return r, err
 }
 

@@ -1,15 +1,18 @@
 // Package sqlite makes a machine whose state is a SQLite database. Its author writes plain SQL with the methods of
 // database/sql, and no snapshot, restore or commit. It needs no cgo, and runs as a plugin or inside a node.
 //
+//	const Take = typed.Command[Order, int]("take")
+//
+//	func take(tx *sqlite.Tx, o Order) (left int, err error) {
+//		err = tx.QueryRow("update items set count = count - ? where item = ? returning count", o.Count, o.Item).Scan(&left)
+//		return left, err
+//	}
+//
 //	func main() {
-//		sdk.Serve(sqlite.New(sqlite.Config[Take, int]{
+//		sdk.Serve(sqlite.NewTyped(sqlite.TypedConfig{
 //			Name: "store", Version: "1",
 //			Migrations: []sqlite.Migration{{SQL: "create table items (item text primary key, count integer check (count >= 0))"}},
-//			Handle: func(tx *sqlite.Tx, c Take) (left int, err error) {
-//				err = tx.QueryRow("update items set count = count - ? where item = ? returning count", c.Count, c.Item).Scan(&left)
-//				return left, err
-//			},
-//		}))
+//		}, sqlite.OnCommand(Take, take)))
 //	}
 //
 // Each command is a transaction. If it returns an error or panics, it has no effect on rows, timers, calls and
@@ -19,7 +22,7 @@
 // All state must be in the database: a variable is neither rolled back nor saved. SQL's time and chance come from
 // the entry, and what would still differ between replicas is refused.
 //
-// Read machine.go first, then tx.go and apply.go.
+// Read typed.go and machine.go first, then tx.go and apply.go.
 package sqlite
 
 import (
@@ -34,6 +37,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/format"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/guard"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/store"
+	"github.com/diarchy/diarchy/internal/machine/envelope"
 )
 
 // Config describes a machine with commands of type C and answers of type R. Only Handle is required.
@@ -92,13 +96,14 @@ type Machine[C, R any] struct {
 	config  Config[C, R]
 	store   *store.Store
 	version string // SQLite's
+	mistake error  // in the arguments of NewTyped
 
 	// These follow the database between batches.
 	size   int64
 	timers timerState
 }
 
-// New returns an empty machine.
+// New returns an empty machine with one handler for all commands, in any encoding. Most programs use [NewTyped].
 func New[C, R any](c Config[C, R]) *Machine[C, R] {
 	if c.Decode == nil {
 		c.Decode = fsm.StrictJSON[C]
@@ -109,6 +114,9 @@ func New[C, R any](c Config[C, R]) *Machine[C, R] {
 // Open implements [fsm.Machine]. Without [fsm.Dir] the database is in a temporary directory, which Close removes.
 func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 	c := &m.config
+	if m.mistake != nil {
+		return o, m.mistake
+	}
 	if c.Handle == nil {
 		return o, errors.New("the machine's sqlite.Config has no Handle")
 	}
@@ -186,7 +194,7 @@ func (m *Machine[C, R]) Query(ctx context.Context, q fsm.Query) (answer []byte, 
 	err = m.read(ctx, entry, &guard.Moment{Index: q.Index, Time: q.Time}, func(tx *Tx) error {
 		v, err := m.config.Query(tx, q.Data)
 		if err == nil {
-			answer, err = encode(v)
+			answer, err = envelope.EncodeValue(v)
 		}
 		return err
 	})

@@ -1,16 +1,15 @@
 package sqlite
 
 import (
-	"bytes"
 	"context"
 	"database/sql"
-	"encoding/json"
 	"fmt"
 	"runtime/debug"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/conn"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/guard"
+	"github.com/diarchy/diarchy/internal/machine/envelope"
 )
 
 // ErrConstraint matches, with [errors.Is], the error of a violated constraint or of RAISE in a trigger. Its
@@ -111,14 +110,18 @@ func (tx *Tx) Begin() (*sql.Tx, error) {
 
 // Emit adds an event to the result. It panics if v cannot be written as JSON. Like Answer and Refuse, it
 // is only for commands, timers and notices.
-func (tx *Tx) Emit(topic string, v any) { tx.send(fsm.Event(topic, must(encode(v)))) }
+func (tx *Tx) Emit(topic string, v any) { tx.send(fsm.Event(topic, must(envelope.EncodeValue(v)))) }
 
 // Answer answers the waiting command with the given Entry.Index, and takes it out of its queue. It panics if v
 // cannot be written as JSON.
-func (tx *Tx) Answer(index uint64, v any) { tx.send(fsm.Answer(index, must(encode(v)), "")) }
+func (tx *Tx) Answer(index uint64, v any) {
+	tx.send(fsm.Answer(index, must(envelope.EncodeValue(v)), ""))
+}
 
 // Refuse is like Answer, but with an error.
-func (tx *Tx) Refuse(index uint64, err error) { tx.send(fsm.Answer(index, nil, textOf(err))) }
+func (tx *Tx) Refuse(index uint64, err error) {
+	tx.send(fsm.Answer(index, nil, textOf(envelope.RefusalFirst(err))))
+}
 
 func (tx *Tx) send(o fsm.Output) {
 	if !tx.canSend {
@@ -153,17 +156,6 @@ func check(err error) {
 func must[T any](v T, err error) T {
 	check(err)
 	return v
-}
-
-func encode(v any) ([]byte, error) {
-	if b, ok := v.([]byte); ok {
-		return bytes.Clone(b), nil // it may be part of the command, which belongs to the host
-	}
-	b, err := json.Marshal(v)
-	if err != nil {
-		return nil, fmt.Errorf("a %T cannot be written as JSON", v) // without the text of err, which changes with Go
-	}
-	return b, nil
 }
 
 // run lends the transaction to the author's code. A fault of the connection takes the place of its error.

@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/invariants"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread" // for the bubbles
 	"github.com/diarchy/diarchy/server"
@@ -41,17 +42,28 @@ type Cluster struct {
 	// HTTP reaches the nodes' client ports.
 	HTTP *http.Client
 
-	t   *testing.T
-	net *memnet.Network
+	t        *testing.T
+	net      *memnet.Network // nil on loopback
+	patience time.Duration
 }
 
 // New returns a cluster without nodes. Call it inside the bubble.
 func New(t *testing.T) *Cluster {
-	c := &Cluster{Dir: t.TempDir(), t: t, net: memnet.New(1)}
+	c := &Cluster{t: t, net: memnet.New(1), patience: patience}
 	c.net.SetQualityAll(memnet.Quality{Delay: delay})
-	c.Cluster = inprocess.New(inprocess.Config{Dir: c.Dir, Network: c.net})
+	return c.open(c.net)
+}
+
+// NewOnLoopback is New for a test in real time, with TCP. The methods that change the network do not work there.
+func NewOnLoopback(t *testing.T) *Cluster {
+	return (&Cluster{t: t, patience: eventually.Patience}).open(nil)
+}
+
+func (c *Cluster) open(network inprocess.Network) *Cluster {
+	c.Dir = c.t.TempDir()
+	c.Cluster = inprocess.New(inprocess.Config{Dir: c.Dir, Network: network})
 	c.HTTP = &http.Client{Transport: &http.Transport{DialContext: c.Dial}}
-	t.Cleanup(func() {
+	c.t.Cleanup(func() {
 		c.HTTP.CloseIdleConnections()
 		c.close("the nodes", c.Close)
 	})
@@ -60,6 +72,9 @@ func New(t *testing.T) *Cluster {
 
 // Dial connects a client to a node, for client.Config.Dial.
 func (c *Cluster) Dial(ctx context.Context, _, addr string) (net.Conn, error) {
+	if c.net == nil {
+		return new(net.Dialer).DialContext(ctx, "tcp", addr)
+	}
 	return c.net.Dialer("client")(ctx, addr)
 }
 
@@ -105,7 +120,7 @@ func (c *Cluster) Serve(conf framework.NodeConfig, port server.Config) *inproces
 // Form makes the running nodes a cluster, and waits until the catalogue has them all.
 func (c *Cluster) Form() {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(c.t.Context(), patience)
+	ctx, cancel := context.WithTimeout(c.t.Context(), c.patience)
 	defer cancel()
 	c.must(c.Cluster.Form(ctx))
 	for _, m := range c.Running() {
@@ -121,7 +136,7 @@ func (c *Cluster) Stop(m *inprocess.Member) {
 
 func (c *Cluster) close(what string, close func(context.Context) error) {
 	c.t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), c.patience)
 	defer cancel()
 	if err := close(ctx); err != nil {
 		c.t.Errorf("close %s: %v", what, err)

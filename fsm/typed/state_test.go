@@ -1,0 +1,129 @@
+package typed_test
+
+import (
+	"encoding/json"
+	"fmt"
+	"math"
+	"math/big"
+	"net/netip"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/fsm/fsmtest"
+	"github.com/diarchy/diarchy/fsm/typed"
+)
+
+func machineOf[S any](handlers ...typed.Handler[S]) fsm.Machine {
+	return typed.New(typed.Config[S]{Name: "m"}, handlers...)
+}
+
+type (
+	secret    struct{ key string }
+	writeOnly struct{}
+	named     struct{ Name string }
+	stamped   struct {
+		time.Time
+		By string
+	}
+	shadowing struct {
+		named
+		Name string
+	}
+	ignoring struct {
+		Cache int `json:"-"`
+	}
+	omitting struct {
+		Tags map[string]int `json:"tags,omitempty"`
+	}
+)
+
+func (writeOnly) MarshalText() ([]byte, error) { return nil, nil }
+
+func TestMistakesAreRefusedAtTheStart(t *testing.T) {
+	buy, expire := typed.OnCommand(Buy, (*Seats).buy), typed.OnTimer((*counter).expire)
+	reveal := func(_ *Seats, _ *typed.Context, s secret) (string, error) { return s.key, nil }
+	for want, m := range map[string]fsm.Machine{
+		"secret.key would not survive a snapshot: it is unexported": machineOf[secret](),
+
+		"state.A[][].key would not":        machineOf[struct{ A map[string][]*secret }](),
+		"state.T[].key would not":          machineOf[struct{ T fsm.Timers[secret] }](),
+		"behind an interface":              machineOf[struct{ A [1]any }](),
+		"JSON has no func":                 machineOf[struct{ A func() }](),
+		"no keys of type typed_test.named": machineOf[struct{ A map[named]int }](),
+		"the methods of *big.Int":          machineOf[struct{ A map[int]big.Int }](),
+		"neither UnmarshalJSON":            machineOf[struct{ A writeOnly }](),
+		"its embedded Time":                machineOf[struct{ A stamped }](),
+		"its embedded Calls":               machineOf[struct{ fsm.Calls }](),
+		"an embedded pointer":              machineOf[struct{ *named }](),
+		`the JSON name "Name" too`:         machineOf[shadowing](),
+		"ignoring.Cache would not":         machineOf[ignoring](),
+		"use omitzero":                     machineOf[omitting](),
+		"must be a struct":                 machineOf[*Seats](),
+		"add typed.OnTimer":                machineOf[counter](),
+		"state.B would never fire":         machineOf[struct{ A, B fsm.Timers[int] }](),
+		"state.A[] would never fire":       machineOf[struct{ A []fsm.Timers[int] }](),
+		"add typed.OnNotice":               machineOf[struct{ A map[string]*fsm.Calls }](),
+		"OnTimer is given twice":           machineOf(expire, expire),
+		"field of type fsm.Timers[int]":    machineOf(typed.OnTimer(func(*counter, *typed.Context, fsm.Timer[int]) {})),
+		"has two handlers":                 machineOf(buy, buy),
+		"cannot be the name":               machineOf(typed.OnCommand(Buy+":", (*Seats).buy)),
+		"export its fields":                machineOf(typed.OnQuery(typed.Query[secret, string]("reveal"), reveal)),
+		"needs a Name":                     typed.New(typed.Config[Seats]{}),
+	} {
+		if _, err := m.Open(t.Context()); !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("expected %q, got %v", want, err)
+		}
+	}
+}
+
+type link struct{ Next *link }
+
+// varied has only types that survive.
+type varied struct {
+	named
+	ByAddr       map[netip.Addr]*Order
+	Last         *Order
+	List, Recent []Order
+	Sets         [2]map[int]struct{}
+	Timers       fsm.Timers[*Order]
+	Chain        *link
+	Times        []time.Time
+	Sum          big.Int
+	Raw          json.RawMessage
+	Rate         float64
+}
+
+func TestValuesThatWouldNotSurviveAreFound(t *testing.T) {
+	const change = typed.Command[int, int]("change")
+	addr := netip.IPv6Loopback()
+	for want, edit := range map[string]func(*varied){
+		"<nil>":                               func(s *varied) { s.List, s.Recent = s.List[:1], s.List[1:] },
+		"varied.ByAddr and varied.Last share": func(s *varied) { s.Last = s.ByAddr[addr] },
+		"varied.Last and varied.Timers share": func(s *varied) { s.Timers.Set("a", math.MaxInt64, s.Last) },
+		"varied.List and varied.Last share":   func(s *varied) { s.Last = &s.List[1] },
+		"varied.List and varied.Recent share": func(s *varied) { s.Recent = s.List[1:] },
+		"two values in varied.Sets share":     func(s *varied) { s.Sets[1] = s.Sets[0] },
+		"varied.Chain and link.Next share":    func(s *varied) { s.Chain.Next = s.Chain },
+		"named.Name has a string that is not": func(s *varied) { s.Name = "é"[:1] },
+		"varied.Rate is +Inf":                 func(s *varied) { s.Rate = math.Inf(1) },
+	} {
+		handle := func(s *varied, _ *typed.Context, _ int) (int, error) {
+			s.ByAddr[addr], s.Last, s.List, s.Chain = new(Order), new(Order), make([]Order, 2), new(link)
+			s.Sets[0], s.Times = map[int]struct{}{}, []time.Time{time.Unix(0, 0), time.Unix(1, 0)} // these share their zone
+			edit(s)
+			return 0, nil
+		}
+		factory := fsmtest.InProcess(func() fsm.Machine {
+			return machineOf(typed.OnCommand(change, handle), typed.OnTimer(func(*varied, *typed.Context, fsm.Timer[*Order]) {}))
+		})
+		checks := fsmtest.Checks()
+		check := checks[slices.IndexFunc(checks, func(c fsmtest.Check) bool { return c.Name == "invariants" })]
+		err := check.Run(t.Context(), factory, fsmtest.Options{Corpus: [][]byte{change.MustEncode(0)}, Commands: -1})
+		if !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("expected %q, got %v", want, err)
+		}
+	}
+}
