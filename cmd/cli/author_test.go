@@ -100,9 +100,9 @@ func TestAuthorInChromium_long_typescript(t *testing.T) {
 
 func TestAuthorInChromium_long(t *testing.T) {
 	authorsEdit{
-		"go", "machine.go", "\ts := m.store[item]\n",
-		"\tfmt.Println(\"adding\", item)\n\tm.Emit(\"added\", item)\n",
-		"\tif item == \"bomb\" {\n\t\tpanic(\"<b>no bombs</b>\")\n\t}\n",
+		"go", "machine/machine.go", "\tstock := Stock{",
+		"\tfmt.Println(\"adding\", o.Item)\n\tc.Emit(\"added\", o.Item)\n",
+		"\tif o.Item == \"bomb\" {\n\t\tpanic(\"<b>no bombs</b>\")\n\t}\n",
 	}.try(t)
 }
 
@@ -118,10 +118,7 @@ func (e authorsEdit) try(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	source, query, items := readAll(t, dir+"/"+e.file), `{"stock": {"item": "bomb"}}`, "items"
-	if e.language == "go" {
-		source, query, items = strings.Replace(source, `Version: "1",`, `Version: "1", Capabilities: fsm.Capabilities{Events: true},`, 1), "bomb", ""
-	}
+	source, query := readAll(t, dir+"/"+e.file), `{"stock": {"item": "bomb"}}`
 	save := func(lines string) {
 		if !strings.Contains(source, e.before) {
 			t.Fatalf("the new project lacks %q", e.before)
@@ -148,12 +145,12 @@ func (e authorsEdit) try(t *testing.T) {
 	s.shows("#output", `adding <i>apples`)
 	s.send("propose", `{"take": {"item": "pears", "count": 1}}`)
 	s.shows("#recent .refused", "not enough")
-	if got := must(t, "group", "state", "shop-vsr", items+"/<i>apples/count", "--addr", at[2]); !strings.Contains(got, "3\n") {
+	if got := must(t, "group", "state", "shop-vsr", "items/<i>apples/count", "--addr", at[2]); !strings.Contains(got, "3\n") {
 		t.Errorf("group state: %s", got)
 	}
 
 	s.send("propose", `{"add": {"item": "bomb", "count": 7}}`)
-	for _, text := range []string{"<b>no bombs</b>", `"item": "bomb"`, e.file, "The traceback", "Mend the machine and save"} {
+	for _, text := range []string{"<b>no bombs</b>", `"item": "bomb"`, filepath.Base(e.file), "The traceback", "Mend the machine and save"} {
 		s.shows(".halt", text)
 	}
 	d.await(t, `shop-vsr is halted at command 3: .*"bomb"`)

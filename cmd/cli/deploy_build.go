@@ -102,11 +102,10 @@ func (b *builder) pack(ctx context.Context, dir string, language interpreted) er
 }
 
 func (b *builder) compile(ctx context.Context, dir string, systems []string) error {
-	sources, _ := filepath.Glob(filepath.Join(dir, "*.go"))
 	if entries, _ := os.ReadDir(dir); !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return filepath.Ext(e.Name()) == ".go" }) {
 		return usagef("%s has no machine.py, no machine.ts and no file in Go: expected a project, or a built file", dir)
 	}
-	b.Version = versionInGo(sources)
+	b.Version = versionInGo(dir)
 	temp, err := os.MkdirTemp("", "diarchy-deploy-")
 	if err != nil {
 		return err
@@ -130,11 +129,14 @@ func (b *builder) compile(ctx context.Context, dir string, systems []string) err
 	return nil
 }
 
-var versionField = regexp.MustCompile(`(?:fsm\.Opened|sqlite\.Config\[[^{]*\])\{[^}]*?\bVersion:\s*"([A-Za-z0-9][A-Za-z0-9._-]{0,63})"`)
+var versionField = regexp.MustCompile(`(?:fsm\.Opened|sqlite\.TypedConfig|(?:sqlite|typed)\.Config\[[^{]*\])\{[^}]*?\bVersion:\s*"([A-Za-z0-9][A-Za-z0-9._-]{0,63})"`)
 
-// versionInGo returns the version that a machine's Open or its sqlite.Config gives as a literal, or "".
-func versionInGo(files []string) string {
-	for _, file := range files {
+// versionInGo returns the version that a machine's Open or its Config gives as a literal, or "". It looks in a project's
+// main package, and in the directories just below it.
+func versionInGo(dir string) string {
+	own, _ := filepath.Glob(filepath.Join(dir, "*.go"))
+	below, _ := filepath.Glob(filepath.Join(dir, "*", "*.go"))
+	for _, file := range append(own, below...) {
 		source, _ := os.ReadFile(file) // the compiler says why not
 		if m := versionField.FindSubmatch(source); m != nil && !strings.HasSuffix(file, "_test.go") {
 			return string(m[1])

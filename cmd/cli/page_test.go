@@ -34,6 +34,19 @@ func followPages(t *testing.T, language string) {
 	}
 }
 
+func TestReadmeMachine_extended(t *testing.T) {
+	t.Parallel()
+	r := newReader(t, "go")
+	r.run("diarchy plugin new seats", "")
+	r.follow(readme(t))
+}
+
+func TestTestClusterPage_long(t *testing.T) {
+	r := newReader(t, "go")
+	r.newProject("orders")
+	r.follow(manual(t, "developing/test-cluster"))
+}
+
 func TestReadmeMachine_python(t *testing.T) {
 	t.Parallel()
 	newReader(t, "python").follow(readme(t))
@@ -77,7 +90,7 @@ func (r *reader) pageWrites() {
 	}
 	answer.Body.Close()
 	for _, engine := range engineNames() {
-		for end := time.Now().Add(eventually.Patience); !strings.Contains(must(r.t, "query", "orders-"+engine, "", "--addr", r.devAddr), "item 1"); {
+		for end := time.Now().Add(eventually.Patience); !strings.Contains(must(r.t, "query", "orders-"+engine, `{"stock":{"item":"item 1"}}`, "--addr", r.devAddr), "changed"); {
 			if time.Now().After(end) {
 				r.t.Fatalf("no example has reached the group on %s", engine)
 			}

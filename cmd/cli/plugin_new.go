@@ -56,7 +56,7 @@ func pluginNewCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return introduceProject(cmd, dir, "machine.go", "go test ./...")
+			return introduceProject(cmd, dir, "machine/machine.go", "go test ./...")
 		},
 	}
 	cmd.Flags().StringVar(&lang, "lang", "go", "the project's language: go, python or typescript")

@@ -26,7 +26,7 @@ import (
 //	KIND FILE          write the file
 //
 // It leaves out other blocks, and the files of other languages. A command must fail if its output begins with "Error" or has
-// "FAILED". 'diarchy dev' runs until the next heading, and a command with "&" until the test ends.
+// "FAIL". 'diarchy dev' runs until the next heading, and a command with "&" until the test ends.
 type reader struct {
 	t        *testing.T
 	language string
@@ -142,7 +142,7 @@ func (r *reader) run(command, output string) {
 			}
 			return nil
 		})
-		if fails := strings.HasPrefix(output, "Error") || strings.Contains(output, "FAILED"); err != nil != fails || !regexp.MustCompile(want).Match(out) {
+		if fails := strings.HasPrefix(output, "Error") || strings.Contains(output, "FAIL"); err != nil != fails || !regexp.MustCompile(want).Match(out) {
 			r.t.Fatalf("%s: %v\n%s\nthe page says\n%s", command, err, out, output)
 		}
 	}

@@ -21,7 +21,7 @@ func TestSchemaChange_long(t *testing.T) {
 	r.newProject("orders")
 	build := func(version string, diffs ...[]string) string {
 		for _, d := range diffs {
-			r.change("machine.go", d[1])
+			r.change("machine/machine.go", d[1])
 		}
 		path := filepath.Join(r.dir, "orders-"+version)
 		r.run("go build -o "+path, "")
@@ -41,7 +41,7 @@ func TestSchemaChange_long(t *testing.T) {
 		}
 		return found[len(found)-1]
 	}
-	diffs := regexp.MustCompile("(?s)```diff machine.go\n(.*?)```").FindAllStringSubmatch(page, -1)
+	diffs := regexp.MustCompile("(?s)```diff machine/machine.go\n(.*?)```").FindAllStringSubmatch(page, -1)
 	old, wrong, right := build("1"), build("wrong", diffs[0]), build("2", diffs[1])
 
 	verify := "plugin verify --check upgrade --check upgrade-answers --n 2000 --save " + r.dir + " --from " + old + " "
@@ -56,14 +56,14 @@ func TestSchemaChange_long(t *testing.T) {
 		at := " --addr " + cl.Nodes[0].ClientAddr()
 		upgrade := "group upgrade orders" + at + " --plugin orders@"
 		expect(0, `"count":3`, `propose orders {"add":{"item":"apples","count":3}}`+at)
-		expect(1, "FAULT: .* apples.count", upgrade+"wrong --dry-run")
+		expect(1, "FAULT: .* items.apples.count", upgrade+"wrong --dry-run")
 		expect(2, "apples.count.*nothing was changed", upgrade+"wrong")
 		expect(0, "1 of 1", upgrade+"2 --dry-run")
 		kept := expect(0, `kept in \w+:(.*)`, upgrade+"2")
 		expect(0, `"amount":2`, `propose orders {"take":{"item":"apples","count":1}}`+at)
 		expect(0, "version 1", upgrade+"1 --drop-field *")
 		expect(0, "", "group snapshot restore orders "+kept+" --confirm orders"+at)
-		expect(0, `"count":3`, "query orders apples"+at)
+		expect(0, `"count":3`, `query orders {"stock":{"item":"apples"}}`+at)
 	}
 	for _, block := range regexp.MustCompile("(?s)```console cluster\n(.*?)```").FindAllStringSubmatch(page, -1) {
 		for line := range strings.Lines(block[1]) {

@@ -72,11 +72,11 @@ var sqlInTypeScript = sqlProject{
 }
 
 var sqlInGo = sqlProject{
-	"go", "machine.go", "without rowid`},", "\n\t{SQL: %q},", `Version: "%d"`,
-	"item string, count, by int) (Stock, error) {", `
-	if item == "wait" {
+	"go", "machine/machine.go", "without rowid`},", "\n\t{SQL: %q},", `Version: "%d"`,
+	"o Order, by int) (Stock, error) {", `
+	if o.Item == "wait" {
 		return Stock{}, tx.Calls("all").Wait()
-	} else if item == "wake" {
+	} else if o.Item == "wake" {
 		call, _ := tx.Calls("all").Next()
 		tx.Answer(call.Index, Stock{Count: 7})
 		return Stock{}, nil

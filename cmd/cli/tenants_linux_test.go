@@ -75,9 +75,6 @@ func measureTenants(b *testing.B, language, state string) {
 	defer c.Close()
 
 	query := `{"stock":{"item":"apples"}}`
-	if language == "go" && state == "memory" {
-		query = "apples"
-	}
 	signUp := func(name, engine string) time.Duration {
 		began := time.Now()
 		_, err := c.CreateGroupFrom(ctx, "template", &pb.GroupSpec{Name: name, Engine: engine})

@@ -20,14 +20,15 @@ import (
 	"strings"
 )
 
-//go:embed project/*.go project/Makefile project/README.md project/.gitignore
-//go:embed project-sql/*.go project-sql/README.md
+//go:embed project/*.go project/machine/*.go project/Makefile project/README.md project/.gitignore
+//go:embed project-sql/*.go project-sql/machine/*.go project-sql/README.md
 var project embed.FS
 
 const (
 	// placeholder is the plugin's name in the template.
-	placeholder = "yourplugin"
-	diarchy     = "github.com/diarchy/diarchy"
+	placeholder  = "yourplugin"
+	diarchy      = "github.com/diarchy/diarchy"
+	modulePrefix = "example.com/"
 )
 
 // Options describe the project.
@@ -93,22 +94,24 @@ func checkName(name string) error {
 // render returns the content of the files, by path.
 func render(o Options, from origin) (map[string][]byte, error) {
 	files := map[string][]byte{}
-	all, err := fs.Glob(project, "project/*")
-	if err != nil {
-		return nil, err
-	}
-	if o.SQL { // these replace the files of the same names
-		differing, _ := fs.Glob(project, "project-sql/*") // the pattern is valid
-		all = append(all, differing...)
+	templates := []string{"project"}
+	if o.SQL { // its files replace those of the same names
+		templates = append(templates, "project-sql")
 	}
 	capital := func(s string) string { return strings.ToUpper(s[:1]) + s[1:] }
-	names := strings.NewReplacer(placeholder, o.Name, capital(placeholder), capital(o.Name))
-	for _, path := range all {
-		b, err := project.ReadFile(path)
+	for _, template := range templates {
+		names := strings.NewReplacer(diarchy+"/plugins/scaffold/"+template, modulePrefix+o.Name, placeholder, o.Name, capital(placeholder), capital(o.Name))
+		err := fs.WalkDir(project, template, func(path string, e fs.DirEntry, err error) error {
+			if err != nil || e.IsDir() {
+				return err
+			}
+			b, err := project.ReadFile(path)
+			files[filepath.FromSlash(strings.TrimPrefix(path, template+"/"))] = []byte(names.Replace(string(b)))
+			return err
+		})
 		if err != nil {
 			return nil, err
 		}
-		files[filepath.Base(path)] = []byte(names.Replace(string(b)))
 	}
 	module(o, from, files)
 	return files, nil
@@ -121,7 +124,7 @@ func module(o Options, from origin, files map[string][]byte) {
 	files["go.sum"] = from.sum
 	files["README.md"] = append(files["README.md"], from.readme...)
 	version := regexp.MustCompile(`(?m)^go .*$`).Find(from.mod)
-	text := fmt.Sprintf("module example.com/%s\n\n%s\n\nrequire %s %s\n\n", o.Name, version, diarchy, from.version)
+	text := fmt.Sprintf("module %s\n\n%s\n\nrequire %s %s\n\n", modulePrefix+o.Name, version, diarchy, from.version)
 	if from.replace != "" {
 		text += fmt.Sprintf("// README.md explains how to take Diarchy from elsewhere.\nreplace %s => %s\n\n", diarchy, quoted(from.replace))
 	}

@@ -20,18 +20,21 @@ import (
 // TestNewProject_extended compiles a new project and its tests without a network. It does not run
 // these tests. The template's own tests run in the directory "project", and a test of
 // cmd/cli runs the tests of a new project.
-func TestNewProject_extended(t *testing.T) { runGo(t, newProject(t), "list", "-export", "-test", ".") }
+func TestNewProject_extended(t *testing.T) {
+	runGo(t, newProject(t), "list", "-export", "-test", "./...")
+}
 
 // With an empty cache, vet first analyses every package that the project imports.
-func TestNewProjectPassesVet_long(t *testing.T) { runGo(t, newProject(t), "vet", ".") }
+func TestNewProjectPassesVet_long(t *testing.T) { runGo(t, newProject(t), "vet", "./...") }
 
 func newProject(t *testing.T) string {
 	dir, err := New(Options{Name: "my-orders", Dir: filepath.Join(t.TempDir(), "a 'b' (c)")})
 	if err != nil {
 		t.Fatal(err)
 	}
-	files, err := filepath.Glob(filepath.Join(dir, "*"))
-	if err != nil || len(files) < 8 {
+	files, err := filepath.Glob(filepath.Join(dir, "*.*"))
+	below, _ := filepath.Glob(filepath.Join(dir, "machine", "*"))
+	if files = append(below, append(files, filepath.Join(dir, "Makefile"))...); err != nil || len(files) < 8 {
 		t.Errorf("%d files, %v", len(files), err)
 	}
 	for _, f := range files {
@@ -79,8 +82,13 @@ func checkCopyOfDiarchy(t *testing.T, sql bool) {
 		t.Fatal(err)
 	}
 	// All packages must be found, and Diarchy's packages must come from the copy.
-	packages := runGo(t, dir, "list", "-deps", "-test", "-f", "{{with .Module}}{{.Path}} {{.Dir}}{{end}}", ".")
-	runGo(t, dir, "list", "-deps", diarchy+"/client") // for the project's back end
+	packages := runGo(t, dir, "list", "-deps", "-test", "-f", "{{with .Module}}{{.Path}} {{.Dir}}{{end}}", "./...")
+	service := runGo(t, dir, "list", "-deps", diarchy+"/client", "./machine")
+	for _, heavy := range []string{diarchy + "/framework", diarchy + "/plugins", "hashicorp"} {
+		if strings.Contains(service, heavy) {
+			t.Errorf("a service that imports the state machine links %s", heavy)
+		}
+	}
 	if !strings.Contains(packages, diarchy+" "+filepath.Join(dir, copyDir)+"\n") {
 		t.Errorf("Diarchy does not come from the project:\n%s", packages)
 	}

@@ -3,6 +3,7 @@ package verify
 import (
 	"context"
 	"encoding/json"
+	"go/constant"
 	"go/types"
 	"reflect"
 	"slices"
@@ -62,9 +63,14 @@ func (v *verifier) commandNames(ctx context.Context, m fsm.Machine) []string {
 	return nil
 }
 
-// commandNames returns the names of the commands of a package that embeds an fsm.Typed, if its command is a
-// struct with a pointer for each of them, and with tags that say that it is JSON.
+// commandNames returns the names that a package declares as a typed.Command. It adds those of an embedded fsm.Typed, if its
+// command is a struct with a pointer for each of them, and with tags that say that it is JSON.
 func (s *scan) commandNames() (names []string) {
+	for _, x := range s.info.Types {
+		if t := named(x.Type); x.Value != nil && t != nil && t.Name() == "Command" && t.Pkg().Path() == "github.com/diarchy/diarchy/fsm/typed" {
+			names = append(names, constant.StringVal(x.Value))
+		}
+	}
 	for _, object := range s.info.Defs {
 		field, ok := object.(*types.Var)
 		if !ok || !field.Embedded() {

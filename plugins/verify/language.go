@@ -26,9 +26,9 @@ var (
 	inGo = &language{
 		examples: "Commands in the result of Open",
 		remedies: map[cause]string{
-			theClock:  "use e.When() for the time of a command",
-			timeZone:  "e.When() is in UTC; do not convert it to another time zone",
-			chance:    "use e.Rand() for random numbers, e.ID() for identifiers and fsm.Sorted for maps, and collect the results of goroutines in a fixed order",
+			theClock:  "use c.When() for the time of a command",
+			timeZone:  "c.When() is in UTC; do not convert it to another time zone",
+			chance:    "use c.Rand() for random numbers, c.ID() for identifiers and fsm.Sorted for maps, and collect the results of goroutines in a fixed order",
 			directory: "keep data in the state and its snapshots, or below fsm.Dir",
 			files:     "keep data in the state and its snapshots, or below fsm.Dir",
 		},

@@ -5,6 +5,7 @@ import (
 	"os"
 	"path/filepath"
 	"regexp"
+	"slices"
 	"strings"
 	"testing"
 
@@ -67,7 +68,8 @@ func TestLinksAreValid(t *testing.T) {
 			}
 		}
 		for _, m := range paths.FindAllStringSubmatch(text, -1) {
-			if !exists(filepath.Join("../../..", m[1])) && !exists(filepath.Join(filepath.Dir(from), m[1])) {
+			roots := []string{"../../..", filepath.Dir(from), "../../../plugins/scaffold/project"} // the last is a reader's project
+			if !slices.ContainsFunc(roots, func(root string) bool { return exists(filepath.Join(root, m[1])) }) {
 				t.Errorf("%s: the path %s does not exist", from, m[1])
 			}
 		}

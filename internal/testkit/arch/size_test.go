@@ -44,7 +44,8 @@ func TestEveryPublicPackageSaysWhomItIsFor(t *testing.T) {
 	overview := all["."].doc()
 	for dir, p := range all {
 		doc := p.doc()
-		public := !strings.Contains(dir, "internal") && !strings.HasPrefix(dir, "examples/") && strings.Contains(doc, "Package ")
+		example := strings.HasPrefix(dir, "examples/") || strings.HasPrefix(dir, "plugins/scaffold/project")
+		public := !strings.Contains(dir, "internal") && !example && strings.Contains(doc, "Package ")
 		if !public || dir == "." || strings.Contains(doc, "\nDeprecated: ") {
 			continue
 		}

@@ -24,7 +24,7 @@ func TestReleasedAPI(t *testing.T) {
 	packages := load(t)
 	var lines []string
 	for dir, p := range packages {
-		if strings.Contains("/"+dir+"/", "/internal/") || strings.HasPrefix(dir, "examples/") {
+		if strings.Contains("/"+dir+"/", "/internal/") || strings.HasPrefix(dir, "examples/") || strings.HasPrefix(dir, "plugins/scaffold/project") {
 			continue
 		}
 		a := api{dir: dir}

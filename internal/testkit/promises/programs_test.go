@@ -23,7 +23,7 @@ var programs = []string{
 }
 
 // laterPrograms are examples that the first releases did not have.
-var laterPrograms = []string{"examples/queue", "examples/queue/jobs", "examples/queue/worker"}
+var laterPrograms = []string{"examples/queue", "examples/queue/jobs", "examples/queue/worker", "plugins/scaffold/project/machine"}
 
 // sdk are the packages of Diarchy that a plugin needs.
 var sdk = []string{"fsm", "plugins/fsmpb", "plugins/internal/wire", "plugins/sdk"}

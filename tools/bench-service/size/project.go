@@ -24,13 +24,13 @@ type fill struct {
 }
 
 var fills = map[string]fill{
-	"go": {"machine.go", map[string]string{
-		"\tTake *Take `": "\tFill *struct{ Start int } `json:\"fill,omitempty\"`\n",
-		"\tcase c.Take != nil:": `	case c.Fill != nil:
-		for i := range 10_000 {
-			m.change(e, fmt.Sprint("item ", c.Fill.Start+i), 1, 1)
-		}
-		return Stock{}, nil
+	"go": {"machine/machine.go", map[string]string{
+		"\t\ttyped.OnQuery(": `		typed.OnCommand(typed.Command[struct{ Start int }, Stock]("fill"), func(s *Store, c *typed.Context, f struct{ Start int }) (Stock, error) {
+			for i := range 10_000 {
+				s.add(c, Order{fmt.Sprint("item ", f.Start+i), 1})
+			}
+			return Stock{}, nil
+		}),
 `}},
 	"python": {"machine.py", map[string]string{"    @query": `    @command
     def fill(self, start: int) -> None:

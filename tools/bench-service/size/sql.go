@@ -41,11 +41,11 @@ func sqlEdits(language string) []fill {
 	var endOfSteps, step string
 	switch language {
 	case "go":
-		first = fill{"machine.go", map[string]string{
-			"\tTake *Take `":        "\tFill *struct{ Start int } `json:\"fill,omitempty\"`\n",
-			"\tcase c.Take != nil:": "\tcase c.Fill != nil:\n\t\t_, err := tx.Exec(`" + sqlFill + "`, c.Fill.Start)\n\t\treturn Stock{}, err\n",
+		first = fill{"machine/machine.go", map[string]string{
+			"\t\tsqlite.OnQuery(": "\t\tsqlite.OnCommand(typed.Command[struct{ Start int }, Stock](\"fill\"), fill),\n",
+			"func change(":        "func fill(tx *sqlite.Tx, f struct{ Start int }) (Stock, error) {\n\t_, err := tx.Exec(`" + sqlFill + "`, f.Start)\n\treturn Stock{}, err\n}\n\n",
 		}}
-		endOfSteps, step = "}\n\n// A Command is", "\t{SQL: %q},\n"
+		endOfSteps, step = "}\n\n// New returns", "\t{SQL: %q},\n"
 	case "python":
 		first = fill{"machine.py", map[string]string{"    @query": "    @command\n    def fill(self, start: int) -> None:\n" +
 			"        self.db.execute(\"" + sqlFill + "\", (start,))\n\n"}}

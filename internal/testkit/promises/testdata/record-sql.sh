@@ -27,7 +27,7 @@ for language in go python typescript; do
   esac
   mkdir -p "$work/released/$language/backups"
   cd "$work/released/$language"
-  cp "$project"/machine.?? .
+  if [ $language = go ]; then cp "$project/machine/machine.go" .; else cp "$project"/machine.?? .; fi
   echo "orders $(cat "$work/key.pub")" > signers
   cat > node.hcl <<END
 plugin "orders" {
