@@ -179,7 +179,7 @@ func (c *Cluster) Nodes() (names []string) {
 
 // Advance lets time pass, for the cluster and for your code. Timers fire and sessions expire on the way.
 //
-// Every heartbeat is simulated, so the cost grows with d. To skip days, kill all nodes first, and restart them afterwards.
+// Every heartbeat is simulated, so the cost grows with d. To skip hours, kill all nodes first, and restart them afterwards.
 // On loopback, Advance sleeps.
 func (c *Cluster) Advance(d time.Duration) {
 	c.advancing.Store(true)

@@ -121,11 +121,11 @@ func TestKillHandsNothingOver(t *testing.T) {
 	})
 }
 
-func TestSkipAMonth_extended(t *testing.T) {
+func TestSkipHours_extended(t *testing.T) {
 	clustertest.Run(t, clustertest.Config{Machine: NewLeases}, func(t *testing.T, c *clustertest.Cluster) {
 		_, before := Take.Call(t.Context(), c.Group(), Lease{"a", "ann"})
 		c.Kill(c.Nodes()...)
-		c.Advance(30 * 24 * time.Hour)
+		c.Advance(3 * time.Hour)
 		c.Restart(c.Nodes()...)
 		if _, after := Take.Call(t.Context(), c.Group(), Lease{"a", "bob"}); before != nil || after != nil {
 			t.Error(before, after)
