@@ -106,9 +106,10 @@ func (r Roster) Absences(before Absences, now time.Time) Absences {
 }
 
 // Overdue returns the nodes whose replicas are to be replaced, because they have been gone for the
-// given time. If that is 0, there are none.
+// given time. If that is 0, there are none. Mixed releases are no reason to wait: a rollout that replaces
+// servers ends only if their replicas move.
 func (r Roster) Overdue(gone Absences, now time.Time, after time.Duration) (ids []engine.NodeID) {
-	if after <= 0 || !r.hasGossip || r.IsUpgrading() { // a node may be down only because it is being upgraded
+	if after <= 0 || !r.hasGossip {
 		return nil
 	}
 	for id, since := range gone {

@@ -11,7 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// A node's replicas move only if it has been gone without a break, and not during an upgrade.
+// A node's replicas move only if it has been gone without a break, whichever releases the others run.
 func TestOverdue(t *testing.T) {
 	s := &catalogue.State{Nodes: []catalogue.Node{{ID: "a"}, {ID: "b"}, {ID: "spare"}}}
 	var gone Absences
@@ -21,7 +21,7 @@ func TestOverdue(t *testing.T) {
 	}{
 		{b: "failed"}, {b: "failed"}, {b: "suspect"},
 		{b: "failed"}, {b: "left"}, {b: "failed", overdue: 1},
-		{b: "failed", spareRuns: "v2"}, {b: "failed", overdue: 1}, {b: "alive"},
+		{b: "failed", spareRuns: "v2", overdue: 1}, {b: "failed", overdue: 1}, {b: "alive"},
 	} {
 		r := Roster{view: view.New(0, s), hasGossip: true, self: "a", members: []service.NodeInfo{
 			{ID: "b", Status: step.b}, {ID: "spare", Status: "alive", Version: step.spareRuns},
