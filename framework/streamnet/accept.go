@@ -145,7 +145,8 @@ func (s *Net) refuse(conn net.Conn, h hello, no *refusal) {
 // Such a refusal is not logged as a warning.
 func (s *Net) isExpected(h hello, no *refusal) bool {
 	none := engine.UUID{}
-	return no.code == engine.RefusedListener || no.code == engine.RefusedCluster && (h.cluster == none || s.c.Cluster() == none)
+	return no.code == engine.RefusedListener || no.code == engine.RefusedNode && s.isOwnCall(h) ||
+		no.code == engine.RefusedCluster && (h.cluster == none || s.c.Cluster() == none)
 }
 
 // isWithoutTLS reports whether the caller began the handshake (see handshake.go) without
@@ -174,7 +175,7 @@ func (s *Net) checkHello(f frame, over *tls.Conn) (hello, *refusal) {
 	if no := sameCluster(h.plane, s.c.Cluster(), h.cluster); no != nil {
 		return h, no
 	}
-	if h.from == s.c.Self && !s.asksForTwin(h) {
+	if h.from == s.c.Self && !s.asksForTwin(h) && !s.isOwnCall(h) {
 		return h, refuse(engine.RefusedSameID, "node %q and this one (%q) both have the id %s: one of them runs on a copy of the other's data directory and needs a new, empty one",
 			h.name, s.c.Name, h.from)
 	}
@@ -182,6 +183,11 @@ func (s *Net) checkHello(f frame, over *tls.Conn) (hello, *refusal) {
 		return h, refuse(engine.RefusedNode, "this is node %s (%q), not %s", s.c.Self, s.c.Name, h.to)
 	}
 	return h, nil
+}
+
+// isOwnCall reports whether this node has reached itself, because it has the address that the called node once had.
+func (s *Net) isOwnCall(h hello) bool {
+	return h.from == s.c.Self && h.name == s.c.Name && h.to != s.c.Self
 }
 
 // identify compares the hello with the caller's certificate.

@@ -239,6 +239,16 @@ func TestCopiedDataDirectoryIsRefused(t *testing.T) {
 	})
 }
 
+func TestNodeOnAReusedAddressIsNoCopy(t *testing.T) {
+	eachNetwork(t, func(t *testing.T, w *streamWorld) {
+		b := w.node("b")
+		listen(t, b, engine.PlaneRaft, someGroup)
+		w.set("a", b.Addr().String())
+		_, err := b.Dial(t.Context(), "a", engine.PlaneRaft, someGroup)
+		wantRefused(t, err, "a", engine.RefusedNode)
+	})
+}
+
 func TestConnectionsAreCapped(t *testing.T) {
 	eachNetwork(t, func(t *testing.T, w *streamWorld) {
 		a := w.node("a")
