@@ -31,6 +31,10 @@ func CheckDataDir(dir, name string) error {
 	return datadir.At(storage.OS, dir, nil).Check(name)
 }
 
+// StoredNodeName returns the name of the node that a data directory belongs to. It returns "" if no node has started
+// there, or if the name cannot be read: CheckDataDir then says why. It changes nothing.
+func StoredNodeName(dir string) string { return datadir.At(storage.OS, dir, nil).NodeName() }
+
 // AcceptDataDir makes a stopped node's data directory count as that node, although it is an old copy, such as an image
 // that was put back. All its replicas open again, and any other copy is refused from then on. The replicas have
 // forgotten what the node has acknowledged since the copy was made, so their groups may lose that. The file system is

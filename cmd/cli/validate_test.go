@@ -40,3 +40,17 @@ func TestValidateWarnsOfExpiry(t *testing.T) {
 		t.Errorf("exit %d, %s%s\nexpected %q", code, &out, &err, want)
 	}
 }
+
+func TestNodeWithoutANameKeepsTheStoredOne(t *testing.T) {
+	dir := t.TempDir()
+	write(t, dir+"/node.json", `{"format":1,"id":"3f0c2a9e-1b7d-4a53-8d0e-5f6a7b8c9d0e","name":"former-host-name"}`)
+	file := write(t, dir+"/node.hcl", fmt.Sprintf("data_dir = %q\n", dir))
+	c, problems := readConfig(validateCommand(stdio{}), []string{file})
+	if problems.Err() != nil || c.Name != "former-host-name" {
+		t.Errorf("the node is called %q: %v", c.Name, problems)
+	}
+	var out bytes.Buffer
+	if run([]string{"validate", file, "--name", "other"}, stdio{out: &out, err: &out}) == 0 {
+		t.Error("a configured name may differ from the stored one")
+	}
+}

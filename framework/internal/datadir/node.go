@@ -114,6 +114,15 @@ func (d *Dir) NodeID(fresh func() engine.UUID) (engine.NodeID, error) {
 	return r.ID, err
 }
 
+// NodeName returns the name of the node, or "" if none can be read. It changes nothing.
+func (d *Dir) NodeName() string {
+	r, err := d.loadNodeRecord()
+	if err != nil {
+		return ""
+	}
+	return r.Name
+}
+
 // Check returns an error if a node with this name could not start here. It changes nothing.
 func (d *Dir) Check(name string) error {
 	if err := d.checkWritable(); err != nil {

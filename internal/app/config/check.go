@@ -1,6 +1,7 @@
 package config
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"net"
@@ -37,6 +38,8 @@ type Known struct {
 	Addrs    func() ([]net.IP, error)
 	Resolve  func(host string) error
 	Hostname func() (string, error)
+	// StoredName returns the name of the node in a data directory, or "". It may be nil.
+	StoredName func(dataDir string) string
 }
 
 // A Check returns its first error and the name of the setting that caused it. If the error is a Warning, the node can
@@ -109,7 +112,7 @@ const nameFormWords = "1 to 63 letters, digits, dots, dashes and underscores, be
 func (k *checker) node() {
 	c := k.c
 	if c.Name == "" && !c.Embedded {
-		c.Name = k.hostName()
+		c.Name = cmp.Or(k.storedName(), k.hostName())
 	}
 	switch {
 	case c.Name == "" && c.Embedded:
@@ -149,6 +152,14 @@ func (k *checker) node() {
 			k.refuse("gossip.join", "%q: %s", j, err)
 		}
 	}
+}
+
+// storedName returns the name under which the node has run before, or "". A host name can change at any reboot.
+func (k *checker) storedName() string {
+	if k.known.StoredName == nil || k.c.DataDir == "" {
+		return ""
+	}
+	return k.known.StoredName(k.c.DataDir)
 }
 
 // hostName returns this computer's name, or "" if it is not valid as the name of a node.

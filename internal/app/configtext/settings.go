@@ -24,7 +24,7 @@ type sizeInt struct{ to *int }
 // nodeSettings are all keys outside plugin and group blocks. Each key is also an environment
 // variable (DIARCHY_GOSSIP_BIND) and a flag of the agent (--gossip-bind).
 var nodeSettings = []setting[config.Config]{
-	{"name", "this node's name, unique in the gossip pool (default: the machine's name)", func(c *config.Config) any { return &c.Name }},
+	{"name", "this node's name, unique in the gossip pool (default: the one in the data directory, or else the host name)", func(c *config.Config) any { return &c.Name }},
 	{"data_dir", "directory for the node's data", func(c *config.Config) any { return &c.DataDir }},
 	{"insecure", "allow other machines to reach the ports without TLS and a token", func(c *config.Config) any { return &c.Insecure }},
 	{"manual_upgrade", "after an upgrade of all nodes, wait for 'diarchy upgrade finish' before using new formats", func(c *config.Config) any { return &c.ManualUpgrade }},
