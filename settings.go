@@ -35,7 +35,7 @@ func (c *Config) settings() *config.Config {
 	}
 	s.Peer, s.Client = config.Listener{Bind: c.Peer, Advertise: c.AdvertisePeer}, config.Client{}
 	s.Timing = config.Timing{Heartbeat: c.Timing.Heartbeat, Election: c.Timing.Election}
-	s.TLS, s.Insecure = config.TLS(c.TLS), c.Insecure
+	s.TLS, s.Insecure = config.TLS{CAFile: c.TLS.CAFile, CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile}, c.Insecure
 	mayHaveSecrets := []string{c.Gossip, c.Peer, c.AdvertiseGossip, c.AdvertisePeer, c.TLS.CAFile, c.TLS.CertFile}
 	s.Secrets.Add(strings.Join(append(mayHaveSecrets, c.Join...), "\n"))
 	return s

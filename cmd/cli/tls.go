@@ -26,7 +26,7 @@ func caCreateCommand() *cobra.Command {
 	var days int
 	cmd := &cobra.Command{
 		Use: "create", Short: "Make a certificate authority: ca.pem and ca-key.pem",
-		Long:    "Make the certificate authority that signs every certificate of a cluster. Keep\nca-key.pem away from the nodes: only 'tls cert create' needs it.",
+		Long:    "Make the certificate authority that signs every certificate of a cluster. Keep\nca-key.pem away from the nodes, unless they issue their own certificates (tls.ca_key_file).",
 		Example: "  diarchy tls ca create\n  diarchy tls ca create --dir secrets --days 3650",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -4,6 +4,7 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
+	"net"
 	"os"
 	"slices"
 	"strings"
@@ -82,7 +83,7 @@ func checkGossipKeys(c *config.Config) (string, error) {
 }
 
 func checkCertificates(c *config.Config) (string, error) {
-	if c.TLS.CAFile == "" || c.TLS.CertFile == "" || c.TLS.KeyFile == "" {
+	if c.TLS.CAFile == "" || c.TLS.CAKeyFile == "" && (c.TLS.CertFile == "" || c.TLS.KeyFile == "") {
 		return "", nil // not configured, or already reported
 	}
 	if c.Embedded && slices.ContainsFunc([]string{c.TLS.CAFile, c.TLS.CertFile, c.TLS.KeyFile}, isPipe) {
@@ -90,12 +91,15 @@ func checkCertificates(c *config.Config) (string, error) {
 	}
 	source, err := certificatesOf(c, nil)
 	if err == nil {
-		if v := source.Validity(); v.Warning(time.Now()) != "" {
-			err = config.Warning(v.Warning(time.Now()))
+		if warnings := source.Warnings(); len(warnings) > 0 {
+			err = config.Warning(strings.Join(warnings, "; "))
 		}
 	}
 	if file, ok := errors.AsType[*certs.FileError](err); ok {
 		return "tls." + file.Setting, err
+	}
+	if c.TLS.CAKeyFile != "" {
+		return "tls.ca_file", err
 	}
 	return "tls.cert_file", err
 }
@@ -121,5 +125,15 @@ func checkTiming(raft engine.Driver, c *config.Config) error {
 }
 
 func certificatesOf(c *config.Config, log *slog.Logger) (*certs.Source, error) {
-	return certs.LoadNode(certs.Files{CA: c.TLS.CAFile, Cert: c.TLS.CertFile, Key: c.TLS.KeyFile}, c.Name, log)
+	if c.TLS.CAKeyFile != "" {
+		fixed := *c // handshakes read it, also during a reload of the configuration
+		return certs.SelfIssue(certs.Pair{Cert: c.TLS.CAFile, Key: c.TLS.CAKeyFile}, c.Name, fixed.CertificateHosts, log)
+	}
+	source, err := certs.LoadNode(certs.Files{CA: c.TLS.CAFile, Cert: c.TLS.CertFile, Key: c.TLS.KeyFile}, c.Name, log)
+	if err != nil {
+		return nil, err
+	}
+	host, _, _ := net.SplitHostPort(c.Client.Advertise)
+	source.ExpectHost(host)
+	return source, nil
 }

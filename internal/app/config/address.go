@@ -201,6 +201,28 @@ func CheckAddress(addr string) (host string, err error) {
 	return host, nil
 }
 
+// IsHost reports whether a text is a host name, or the IP address of one host.
+func IsHost(host string) bool { return plausibleHost(host) && !wildcard(host) }
+
+// CertificateHosts returns the names and addresses at which clients may reach the node now, sorted. A node that issues its
+// own certificate puts them in it.
+func (c *Config) CertificateHosts() []string {
+	bind, _, _ := net.SplitHostPort(c.Client.Bind)
+	advertised, _, _ := net.SplitHostPort(c.Client.Advertise)
+	hosts := append([]string{c.Name, bind, advertised, "localhost", "127.0.0.1", "::1"}, c.TLS.Hosts...)
+	if wildcard(bind) {
+		ips, _ := systemAddrs() // the advertised address is enough to serve
+		for _, ip := range ips {
+			if ip.IsGlobalUnicast() {
+				hosts = append(hosts, ip.String())
+			}
+		}
+	}
+	hosts = slices.DeleteFunc(hosts, func(host string) bool { return !IsHost(host) })
+	slices.Sort(hosts)
+	return slices.Compact(hosts)
+}
+
 // plausibleHost accepts IP addresses and host names. A name with only digits and dots is a
 // malformed address, not a name.
 func plausibleHost(host string) bool {

@@ -177,18 +177,7 @@ func (k *checker) hostName() string {
 
 func (k *checker) security() {
 	c := k.c
-	for _, f := range []struct{ path, file, what string }{
-		{"tls.ca_file", c.TLS.CAFile, "a certificate authority ('diarchy tls ca create' makes one)"},
-		{"tls.cert_file", c.TLS.CertFile, "this node's certificate ('diarchy tls cert create' makes one)"},
-		{"tls.key_file", c.TLS.KeyFile, "the key of this node's certificate"},
-	} {
-		switch {
-		case f.file != "":
-			k.readable(f.path, f.file, f.what)
-		case c.TLS.Enabled():
-			k.ps.Add(k.tlsPlace(), "%s is not set: TLS needs %s", c.Spell(f.path), k.words().tlsFiles)
-		}
-	}
+	k.certificates()
 	if file := c.Gossip.EncryptFile; file != "" {
 		k.readable("gossip.encrypt_file", file, "the pool's key ('diarchy keygen' makes one)")
 	}
@@ -199,6 +188,40 @@ func (k *checker) security() {
 	}
 	k.exposed()
 	k.unwise()
+}
+
+// certificates checks that a node with TLS either has a certificate, or can issue one.
+func (k *checker) certificates() {
+	c := k.c
+	issues := c.TLS.CAKeyFile != ""
+	for _, f := range []struct {
+		path, file, what string
+		needed           bool
+	}{
+		{"tls.ca_file", c.TLS.CAFile, "a certificate authority ('diarchy tls ca create' makes one)", true},
+		{"tls.ca_key_file", c.TLS.CAKeyFile, "the key of the certificate authority", issues},
+		{"tls.cert_file", c.TLS.CertFile, "this node's certificate ('diarchy tls cert create' makes one)", !issues},
+		{"tls.key_file", c.TLS.KeyFile, "the key of this node's certificate", !issues},
+	} {
+		switch {
+		case f.file != "" && !f.needed:
+			k.refuse(f.path, "is set, but with tls.ca_key_file the node issues its own certificate: leave one of the two out")
+		case f.file != "":
+			k.readable(f.path, f.file, f.what)
+		case f.needed && issues:
+			k.ps.Add(k.at("tls.ca_key_file"), "%s is not set: expected the certificate that belongs to tls.ca_key_file", f.path)
+		case f.needed && c.TLS.Enabled():
+			k.ps.Add(k.tlsPlace(), "%s is not set: TLS needs %s", c.Spell(f.path), k.words().tlsFiles)
+		}
+	}
+	if len(c.TLS.Hosts) > 0 && !issues {
+		k.warn("tls.hosts", "has no effect without tls.ca_key_file")
+	}
+	for _, host := range c.TLS.Hosts {
+		if !IsHost(host) {
+			k.refuse("tls.hosts", "has %q: expected an IP address or a host name, without a port", host)
+		}
+	}
 }
 
 // exposed adds an error for each port that anyone on the network could use.

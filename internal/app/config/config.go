@@ -88,14 +88,17 @@ type Client struct {
 	Pprof bool
 }
 
-// TLS names the files for mutual TLS between nodes and TLS for clients. All three or none
-// must be set.
+// TLS names the files for mutual TLS between nodes and TLS for clients. TLS needs CAFile, and
+// either CertFile and KeyFile, or CAKeyFile.
 type TLS struct {
 	CAFile, CertFile, KeyFile string
+	// With CAKeyFile the node issues its own certificate. That is valid for Hosts too: see Config.CertificateHosts.
+	CAKeyFile string
+	Hosts     []string
 }
 
 // Enabled reports whether TLS is configured.
-func (t TLS) Enabled() bool { return t.CAFile != "" || t.CertFile != "" || t.KeyFile != "" }
+func (t TLS) Enabled() bool { return cmp.Or(t.CAFile, t.CertFile, t.KeyFile, t.CAKeyFile) != "" }
 
 // Log configures logging. Level is debug, info, warn or error; Format is text or json.
 type Log struct {

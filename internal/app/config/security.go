@@ -14,7 +14,7 @@ import (
 func (c *Config) secretFiles() []struct{ path, file string } {
 	return []struct{ path, file string }{
 		{"client.token_file", c.Client.TokenFile}, {"client.readonly_token_file", c.Client.ReadonlyTokenFile},
-		{"gossip.encrypt_file", c.Gossip.EncryptFile}, {"tls.key_file", c.TLS.KeyFile},
+		{"gossip.encrypt_file", c.Gossip.EncryptFile}, {"tls.key_file", c.TLS.KeyFile}, {"tls.ca_key_file", c.TLS.CAKeyFile},
 		{"backup.s3.credentials_file", c.Backup.S3.CredentialsFile},
 	}
 }

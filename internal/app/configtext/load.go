@@ -16,6 +16,7 @@ import (
 	"github.com/hashicorp/hcl/v2"
 	"github.com/hashicorp/hcl/v2/hclsyntax"
 	"github.com/hashicorp/hcl/v2/json"
+	"github.com/zclconf/go-cty/cty"
 
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
@@ -227,7 +228,7 @@ func decode[T any](body hcl.Body, prefix string, all []setting[T], to *T, where 
 			continue
 		}
 		where[s.path] = placeOf(attr.Expr.Range())
-		v, diags := attr.Expr.Value(nil)
+		v, diags := attr.Expr.Value(variablesFor(attr.Expr))
 		addDiags(ps, diags, "")
 		if diags.HasErrors() {
 			continue
@@ -251,6 +252,21 @@ func decode[T any](body hcl.Body, prefix string, all []setting[T], to *T, where 
 		decode(b.Body, prefix+b.Type+".", all, to, where, ps)
 	}
 	return out
+}
+
+// variablesFor defines ${config_dir}, so that a file can name the files beside it wherever they are copied. It returns nil
+// for any other expression, and for JSON, whose strings would otherwise become templates.
+func variablesFor(expr hcl.Expression) *hcl.EvalContext {
+	const name = "config_dir"
+	_, isHCL := expr.(hclsyntax.Expression)
+	if !isHCL || !slices.ContainsFunc(expr.Variables(), func(v hcl.Traversal) bool { return v.RootName() == name }) {
+		return nil
+	}
+	dir := filepath.Dir(expr.Range().Filename)
+	if absolute, err := filepath.Abs(dir); err == nil {
+		dir = absolute
+	}
+	return &hcl.EvalContext{Variables: map[string]cty.Value{name: cty.StringVal(dir)}}
 }
 
 // schemaOf returns the keys and blocks that are valid in a block, as a schema and as text for

@@ -48,6 +48,8 @@ var nodeSettings = []setting[config.Config]{
 	{"tls.ca_file", "certificate of the certificate authority (PEM)", func(c *config.Config) any { return &c.TLS.CAFile }},
 	{"tls.cert_file", "this node's certificate (PEM)", func(c *config.Config) any { return &c.TLS.CertFile }},
 	{"tls.key_file", "private key of this node's certificate (PEM)", func(c *config.Config) any { return &c.TLS.KeyFile }},
+	{"tls.ca_key_file", "private key of the certificate authority (PEM), with which the node issues its own certificate", func(c *config.Config) any { return &c.TLS.CAKeyFile }},
+	{"tls.hosts", "further names and addresses for the certificate that the node issues, such as a load balancer's", func(c *config.Config) any { return &c.TLS.Hosts }},
 	{"log.level", "log level: debug, info, warn or error", func(c *config.Config) any { return &c.Log.Level }},
 	{"log.format", "log format: text or json", func(c *config.Config) any { return &c.Log.Format }},
 	{"log.slow_command", "log commands that take at least this long, with the time of each stage (default: none)", func(c *config.Config) any { return &c.Log.SlowCommand }},

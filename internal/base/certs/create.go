@@ -84,9 +84,17 @@ func CreateLeaf(ca, out Pair, o LeafOptions) error {
 	if err := checkAuthority(ca, parent, key, o.Now); err != nil {
 		return err
 	}
-	t, err := template(pkix.Name{CommonName: o.Name, OrganizationalUnit: []string{string(o.Role)}}, o.Now, o.Valid, LeafValidity)
+	t, err := leafTemplate(parent, o)
 	if err != nil {
 		return err
+	}
+	return sign(out, t, parent, key)
+}
+
+func leafTemplate(parent *x509.Certificate, o LeafOptions) (*x509.Certificate, error) {
+	t, err := template(pkix.Name{CommonName: o.Name, OrganizationalUnit: []string{string(o.Role)}}, o.Now, o.Valid, LeafValidity)
+	if err != nil {
+		return nil, err
 	}
 	if t.NotAfter.After(parent.NotAfter) {
 		t.NotAfter = parent.NotAfter
@@ -102,7 +110,7 @@ func CreateLeaf(ca, out Pair, o LeafOptions) error {
 	if len(o.DNS) == 0 && len(o.IPs) == 0 && o.Role == RoleNode {
 		t.DNSNames, t.IPAddresses = []string{"localhost"}, []net.IP{net.IPv4(127, 0, 0, 1), net.IPv6loopback}
 	}
-	return sign(out, t, parent, key)
+	return t, nil
 }
 
 // checkAuthority returns an error if ca cannot sign certificates.
@@ -139,23 +147,29 @@ func template(subject pkix.Name, now time.Time, valid, byDefault time.Duration) 
 	}, nil
 }
 
-// sign makes a new key, and a certificate from the template t. It signs the certificate
-// with parentKey, or with the new key if parentKey is nil. It writes either both files or
-// none.
-func sign(out Pair, t, parent *x509.Certificate, parentKey crypto.Signer) error {
-	if filepath.Clean(out.Cert) == filepath.Clean(out.Key) {
-		return fmt.Errorf("certificate and key cannot both be written to %s", out.Cert)
-	}
-	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
-	if err != nil {
-		return fmt.Errorf("make a key: %w", err)
+// certify makes a new key, and a certificate from the template t. It signs the certificate
+// with parentKey, or with the new key if parentKey is nil.
+func certify(t, parent *x509.Certificate, parentKey crypto.Signer) (der []byte, key crypto.Signer, err error) {
+	if key, err = ecdsa.GenerateKey(elliptic.P256(), rand.Reader); err != nil {
+		return nil, nil, fmt.Errorf("make a key: %w", err)
 	}
 	if parentKey == nil {
 		parentKey = key
 	}
-	der, err := x509.CreateCertificate(rand.Reader, t, parent, &key.PublicKey, parentKey)
+	if der, err = x509.CreateCertificate(rand.Reader, t, parent, key.Public(), parentKey); err != nil {
+		return nil, nil, fmt.Errorf("sign the certificate: %w", err)
+	}
+	return der, key, nil
+}
+
+// sign writes the results of certify: either both files or none.
+func sign(out Pair, t, parent *x509.Certificate, parentKey crypto.Signer) error {
+	if filepath.Clean(out.Cert) == filepath.Clean(out.Key) {
+		return fmt.Errorf("certificate and key cannot both be written to %s", out.Cert)
+	}
+	der, key, err := certify(t, parent, parentKey)
 	if err != nil {
-		return fmt.Errorf("sign the certificate: %w", err)
+		return err
 	}
 	keyDER, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {

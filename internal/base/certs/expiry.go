@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"cmp"
 	"crypto/sha256"
 	"crypto/x509"
 	"encoding/hex"
@@ -77,6 +78,6 @@ func (s *Source) Validity() Validity { return s.current().validity }
 func (s *Source) warnOfExpiry(now time.Time) {
 	if w := s.good.validity.Warning(now); w != "" && now.Sub(s.warned) >= warnEvery {
 		s.warned = now
-		s.logger.Warn("TLS: "+w, "file", s.files.Cert)
+		s.logger.Warn("TLS: "+w, "file", cmp.Or(s.files.Cert, s.files.CA))
 	}
 }

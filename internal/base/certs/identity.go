@@ -6,7 +6,7 @@
 // The package is not a complete PKI: there are no intermediate authorities and no
 // revocation lists. So use short-lived certificates and replace them in time; running
 // nodes reload changed files. Read identity.go first, then create.go (creating files)
-// and load.go (using them).
+// and load.go (using them). In issue.go, a node that has the authority's key signs its own certificate.
 package certs
 
 import (

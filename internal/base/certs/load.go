@@ -10,6 +10,7 @@ import (
 	"fmt"
 	"log/slog"
 	"os"
+	"slices"
 	"strings"
 	"sync"
 	"time"
@@ -28,7 +29,7 @@ type Files struct {
 
 // FileError is a problem with one of the files.
 type FileError struct {
-	// Setting is ca_file, cert_file or key_file.
+	// Setting is ca_file, ca_key_file, cert_file or key_file.
 	Setting string
 	Err     error
 }
@@ -41,11 +42,13 @@ const fileBytesMax = 1 << 20
 
 // material is the parsed content of the files at one moment.
 type material struct {
-	roots    *x509.CertPool
-	cert     *tls.Certificate // nil for a client without a certificate
-	id       Identity
-	validity Validity
-	stamps   [3]stamp
+	authorities []*x509.Certificate
+	roots       *x509.CertPool   // the same, as a pool
+	cert        *tls.Certificate // nil for a client without a certificate
+	id          Identity
+	validity    Validity
+	stamps      [3]stamp
+	issued      issued // zero if the certificate is from a file
 }
 
 // stamp identifies a version of a file.
@@ -59,7 +62,8 @@ type stamp struct {
 // modification times and reloads changed files. If the new files cannot be used it logs
 // a warning and keeps the old content. Source is safe for concurrent use.
 type Source struct {
-	files  Files
+	files  Files   // with an issuer, Key is the authority's key
+	issuer *issuer // nil if the certificate is from a file
 	logger *slog.Logger
 
 	mu   sync.Mutex
@@ -67,6 +71,9 @@ type Source struct {
 	seen [3]stamp  // the file versions that were last read, valid or not
 	// warned is the time of the latest expiry warning in the log.
 	warned time.Time
+	// checked is when renew last looked at the certificate.
+	checked time.Time
+	host    string // see ExpectHost
 }
 
 // Load reads the files. Its errors name the file and the problem. The logger may be nil.
@@ -110,12 +117,13 @@ func (s *Source) current() *material {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	defer s.warnOfExpiry(time.Now())
+	s.renew(time.Now())
 	now := stampsOf(s.files)
 	if now == s.seen {
 		return s.good
 	}
 	s.seen = now
-	m, err := read(s.files, time.Now())
+	m, err := s.reread(time.Now())
 	switch {
 	case err != nil:
 		s.logger.Warn("the TLS files have changed and cannot be used; keeping the previous ones", "error", err)
@@ -123,10 +131,45 @@ func (s *Source) current() *material {
 		s.logger.Warn("the new TLS certificate is for another name; keeping the previous one",
 			"file", s.files.Cert, "was", s.good.id.String(), "is", m.id.String())
 	default:
-		s.logger.Info("reloaded the TLS files", "certificate", s.files.Cert)
+		s.logger.Info("reloaded the TLS files", "certificate", cmp.Or(s.files.Cert, s.files.CA))
 		s.good, s.warned = m, time.Time{}
+		if w := s.hostWarning(); w != "" {
+			s.logger.Warn("TLS: "+w, "file", s.files.Cert)
+		}
 	}
 	return s.good
+}
+
+func (s *Source) reread(now time.Time) (*material, error) {
+	if s.issuer != nil {
+		return s.issuer.read(now)
+	}
+	return read(s.files, now)
+}
+
+// ExpectHost names the host that a node advertises to clients. If the certificate is not valid for it, Warnings
+// says so, and so does the log after a reload.
+func (s *Source) ExpectHost(host string) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.host = host
+}
+
+// Warnings describes what is wrong with a certificate that can be used nevertheless.
+func (s *Source) Warnings() []string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	all := []string{s.good.validity.Warning(time.Now()), s.hostWarning()}
+	return slices.DeleteFunc(all, func(w string) bool { return w == "" })
+}
+
+// hostWarning needs mu.
+func (s *Source) hostWarning() string {
+	if s.host == "" || s.good.cert.Leaf.VerifyHostname(s.host) == nil {
+		return ""
+	}
+	return fmt.Sprintf("the certificate is not valid for %s, which this node advertises, so clients cannot fail over to it: "+
+		"add that to the certificate, or set client.advertise to a name that it has", s.host)
 }
 
 // PeerServer returns the settings for a peer port. Peers must present a certificate from
@@ -228,7 +271,7 @@ func read(f Files, now time.Time) (*material, error) {
 	if err != nil {
 		return nil, &FileError{"ca_file", err}
 	}
-	m.roots = x509.NewCertPool()
+	m.authorities, m.roots = authorities, x509.NewCertPool()
 	for _, c := range authorities {
 		if !c.IsCA {
 			return nil, &FileError{"ca_file", fmt.Errorf("%s is not a certificate authority (ca_file): it is the certificate of %q", f.CA, c.Subject.CommonName)}
