@@ -133,7 +133,7 @@ func newRoot(io stdio) *cobra.Command {
 	section(root, "Use a cluster", kvCommand(io), lockCommand(io), proposeCommand(io), queryCommand(io))
 	section(root, "Write and ship a state machine", pluginCommand(io), deployCommand(), groupCommand(io))
 	section(root, "Run nodes",
-		agentCommand(io), validateCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io),
+		initCommand(), agentCommand(io), validateCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io),
 		forceLeaveCommand(io), nodeCommand(io), rebalanceCommand(), standbyCommand(),
 		backupCommand(io), upgradeCommand(io), debugCommand(io))
 	section(root, "Secure a cluster", accessCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io))
