@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/rollout"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -33,7 +34,36 @@ func (n *Node) ClusterHealth(ctx context.Context) (service.ClusterHealth, error)
 
 // Unready implements service.Health.
 func (n *Node) Unready(ctx context.Context, q service.Question) []string {
-	return n.readiness.unready(ctx, q)
+	if q != service.ForTermination {
+		return n.readiness.unready(ctx, q)
+	}
+	for asked := time.Now(); ; {
+		verdict, inTime := n.readiness.termination.join(ctx, n.ctx, n.judgeTermination)
+		if !inTime {
+			return []string{"the other nodes have not answered in time"}
+		}
+		// A survey that began before the question may have counted on the server that the caller has just terminated.
+		if len(verdict.obstacles) > 0 || !verdict.began.Before(asked) {
+			return verdict.obstacles
+		}
+	}
+}
+
+type terminationVerdict struct {
+	began     time.Time
+	obstacles []string
+}
+
+func (n *Node) judgeTermination() terminationVerdict {
+	began := time.Now()
+	if n.views.Get().Formed() && !n.catalogue.renew(n.ctx) {
+		return terminationVerdict{began, []string{"group system: no leader has confirmed the list of groups"}}
+	}
+	h, err := n.ClusterHealth(n.ctx)
+	if err != nil {
+		return terminationVerdict{began, []string{err.Error()}}
+	}
+	return terminationVerdict{began, rollout.Obstacles(h, string(n.cfg.ID))}
 }
 
 // readiness is the part of a node that answers probes.
@@ -47,6 +77,8 @@ type readiness struct {
 	wasBack atomic.Bool // the node's replicas have once held up no restart
 	reach   sharedSurvey[bool]
 	holds   sharedSurvey[restartHolds]
+
+	termination sharedSurvey[terminationVerdict]
 }
 
 // sharedSurvey lets probes share one survey, with a pause between two, because probes need no token.

@@ -73,6 +73,8 @@ func (s *Server) unready(ctx context.Context, q service.Question) []string {
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)
 		defer cancel()
 		out = judge.Unready(ctx, q)
+	} else if q == service.ForTermination {
+		return []string{"this node cannot judge the cluster's health"}
 	} else {
 		q, out = service.ForAll, s.unreadyByStatus()
 	}
@@ -125,6 +127,7 @@ const (
 var healthServices = map[string]service.Question{
 	"": service.ForAll, pb.DiarchyName: service.ForAll,
 	string(service.ForClients): service.ForClients, string(service.ForRestart): service.ForRestart,
+	string(service.ForTermination): service.ForTermination,
 }
 
 // healthHandler serves grpc.health.v1.

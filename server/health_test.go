@@ -6,6 +6,7 @@ import (
 	"net/http/httptest"
 	"reflect"
 	"slices"
+	"strings"
 	"testing"
 
 	"connectrpc.com/connect"
@@ -29,6 +30,23 @@ func (j judged) ClusterHealth(context.Context) (service.ClusterHealth, error) { 
 
 var probes = map[service.Question]string{
 	service.ForAll: "/readyz", service.ForClients: "/readyz/clients", service.ForRestart: "/readyz/restart",
+}
+
+func TestTerminationProbe(t *testing.T) {
+	for want, judge := range map[string]map[service.Question][]string{
+		"ready\n":      {service.ForAll: {"another question"}},
+		"a move":       {service.ForTermination: {"a move"}},
+		"cannot judge": nil,
+	} {
+		p := serve(t, func(cfg *server.Config) {
+			if judge != nil {
+				cfg.Service = judged{Service: cfg.Service, unready: judge}
+			}
+		})
+		if r := p.do("GET", "/readyz/terminate", ""); (r.status == 200) != (want == "ready\n") || !strings.Contains(r.body, want) {
+			t.Errorf("%d %s, want %q", r.status, r.body, want)
+		}
+	}
 }
 
 func TestProbes(t *testing.T) {

@@ -252,11 +252,12 @@ var operations = map[string]operation{
 	"GET " + openAPIPath: {
 		tag: "cluster", id: "getOpenAPI", summary: "Get this description", answers: gives("OpenAPI 3.1.", asJSON(object{"type": "object", "additionalProperties": true})),
 	},
-	"GET /metrics":        {tag: "cluster", id: "getMetrics", summary: "Get the metrics", answers: gives("For Prometheus.", content{"text/plain": aText})},
-	"GET /healthz":        {tag: "cluster", id: "probeAlive", summary: "Does the node serve requests?", answers: gives("Yes.", content{"text/plain": aText})},
-	"GET /readyz":         probe("probeReady", "Does everything on this node work?"),
-	"GET /readyz/clients": probe("probeClients", "May clients be sent to this node?"),
-	"GET /readyz/restart": probe("probeRestart", "Is this node back, so that a rolling restart may go on?"),
+	"GET /metrics":          {tag: "cluster", id: "getMetrics", summary: "Get the metrics", answers: gives("For Prometheus.", content{"text/plain": aText})},
+	"GET /healthz":          {tag: "cluster", id: "probeAlive", summary: "Does the node serve requests?", answers: gives("Yes.", content{"text/plain": aText})},
+	"GET /readyz":           probe("probeReady", "Does everything on this node work?"),
+	"GET /readyz/clients":   probe("probeClients", "May clients be sent to this node?"),
+	"GET /readyz/restart":   probe("probeRestart", "Is this node back, so that a rolling restart may go on?"),
+	"GET /readyz/terminate": probe("probeTerminate", "May this server be terminated?"),
 
 	"GET /":                      internalRoute("getPage", "The live page", "text/html"),
 	"GET /events":                internalRoute("followPage", "The changes of the live page", "text/event-stream"),

@@ -75,7 +75,7 @@ func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
 	rules.set(grant("whole", "orders", ""), grant("keys", "orders", "a/"), grant("other", "stock", ""))
 	guarded, open := newServer(t, Config{Service: telling{rules}, AdminToken: "admin"}), newServer(t, Config{Service: telling{rules}})
 	for _, line := range []string{
-		"GET /readyz", "GET /readyz/clients", "GET /readyz/restart", "GET /v1/groups/orders", "GET /v1/groups/orders?local",
+		"GET /readyz", "GET /readyz/clients", "GET /readyz/restart", "GET /readyz/terminate", "GET /v1/groups/orders", "GET /v1/groups/orders?local",
 		"GET /v1/groups/orders/kv/a/1?index=1", `POST /diarchy.v1.Diarchy/WaitIndex {"group":"orders"}`,
 		`POST /diarchy.v1.Diarchy/Query {"group":"orders","data":"` + base64.StdEncoding.EncodeToString(kv.GetQuery("a/1")) + `"}`,
 		`POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders"}`, `POST /diarchy.v1.Diarchy/GroupStatus {"group":"orders","local":true}`,

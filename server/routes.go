@@ -61,6 +61,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/readyz", public, "", s.readyz(service.ForAll)},
 		{"GET", "/readyz/clients", public, "", s.readyz(service.ForClients)},
 		{"GET", "/readyz/restart", public, "", s.readyz(service.ForRestart)},
+		{"GET", "/readyz/terminate", public, "", s.readyz(service.ForTermination)},
 		{"GET", openAPIPath, need{reader, noData}, "", s.getOpenAPI},
 		{"GET", "/v1/health", need{reader, clusterData}, "timeout", s.getHealth},
 		{"GET", "/v1/status", need{reader, clusterData}, "", s.getStatus},

@@ -110,7 +110,7 @@ func summary(s *catalogue.State, gs *service.GroupStatus) service.GroupSummary {
 	runs := gs.SettingsAt(gs.Term)
 	out := service.GroupSummary{
 		ID: gs.ID, Name: gs.Name, Engine: runs.Engine, Machine: gs.Machine, Durability: runs.Durability, Leader: s.NameOf(gs.Leader), Health: gs.Health,
-		Usage: UsageOf(gs),
+		Usage: UsageOf(gs), Switching: gs.Switch != nil,
 	}
 	for i := range gs.Replicas {
 		r := &gs.Replicas[i]

@@ -26,6 +26,9 @@ const (
 	// ForRestart: is this node back, so that a rolling restart may go on? Its replicas must work, in
 	// all groups that serve. After the loss of its disk, it must have got its votes back.
 	ForRestart Question = "restart"
+	// ForTermination: may this node's server be terminated, and its disk with it? All voters of all groups must work, no
+	// replica may be moving, and no group may need the node for its quorum or its last copy.
+	ForTermination Question = "terminate"
 	// ForAll: the node has been back once, and now each of its replicas knows a leader and has a
 	// running machine.
 	ForAll Question = ""
@@ -195,6 +198,8 @@ type GroupSummary struct {
 	Usage    Usage            `json:"usage,omitzero"`
 	Health   GroupHealth      `json:"health"`
 	Replicas []ReplicaSummary `json:"replicas"`
+	// Switching is true during a switch of engines.
+	Switching bool `json:"switching,omitempty"`
 }
 
 // ReplicaSummary is one replica in GroupSummary.
