@@ -35,7 +35,7 @@ func newLineage(env nodeEnv, replicas *replicaSet) *lineage.Keeper {
 		NameOf: func(id engine.NodeID) string { return env.views.Get().NodeName(id) },
 		Gone: func(id engine.NodeID) bool {
 			v := env.views.Get()
-			return v.Formed() && v.Nodes[id] == nil
+			return v.Formed() && v.Nodes[id] == nil && !v.State.HasExpired(id)
 		},
 		Tell: func(ctx context.Context, to engine.NodeID, stamp []byte) ([]byte, error) {
 			ctx, cancel := context.WithTimeout(ctx, env.cfg.CallTimeout)

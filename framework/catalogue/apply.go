@@ -45,6 +45,7 @@ const (
 	OpStandby     Op = "standby"      // Zones; Nodes: those that are up; Tie, if tied groups may keep their votes there
 	OpTakeOver    Op = "take-over"    // Zones: the standby; Recoveries; Cancel, if the standby is the side that is lost
 	OpLeaderZones Op = "leader-zones" // Zones: where leaders should be by default, the best first
+	opExpire      Op = "expire"       // Target; Nodes: those of its site when it was chosen. See State.Expiry
 )
 
 // Command is one command, as JSON.
@@ -163,6 +164,10 @@ func (s *State) applyByLevel(c Command) (any, error) {
 		if s.FeatureLevel() >= level.Sites {
 			return nil, s.applySites(c)
 		}
+	case opExpire:
+		if s.FeatureLevel() >= level.NodeExpiry {
+			return nil, s.expire(c)
+		}
 	case OpLimit:
 		if s.FeatureLevel() >= level.GrantSettings {
 			return nil, s.changeAccess(c)
@@ -245,6 +250,7 @@ func (s *State) register(c Command) error {
 	if len(s.Nodes) >= nodesMax {
 		return tooManyNodes()
 	}
+	s.unexpire(n.ID)
 	s.addNode(n)
 	return nil
 }

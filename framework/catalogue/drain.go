@@ -21,7 +21,7 @@ func (s *State) drain(c Command) error {
 }
 
 func (s *State) forget(c Command) error {
-	if s.Node(c.Target) == nil {
+	if s.Node(c.Target) == nil && !s.HasExpired(c.Target) {
 		return nil
 	}
 	if s.HasReplicas(c.Target) {
@@ -30,6 +30,7 @@ func (s *State) forget(c Command) error {
 	if s.FeatureLevel() >= level.StaysOut {
 		s.Departed = append(s.Departed[max(0, len(s.Departed)+1-departedMax):], c.Target)
 	}
+	s.unexpire(c.Target)
 	is := func(id engine.NodeID) bool { return id == c.Target }
 	s.Nodes = slices.DeleteFunc(s.Nodes, func(n Node) bool { return is(n.ID) })
 	for i := range s.Destroyed { // destroyed groups no longer wait for this node to remove their data

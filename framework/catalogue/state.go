@@ -44,6 +44,8 @@ type State struct {
 	Forgotten uint64 `json:"forgotten,omitempty"`
 	// Departed has the latest nodes that have left for good, the oldest first.
 	Departed []engine.NodeID `json:"departed,omitempty"`
+	// Expired has the latest nodes that were dropped because they were dead, the oldest first. None is in Nodes. See expire.go.
+	Expired []expiredNode `json:"expired,omitempty"`
 	// Access has the tokens and certificates with rules, see access.go.
 	Access []service.Grant `json:"access,omitempty"`
 	// Restored tells how far the grants of a backup have been restored; nil if none have.
@@ -126,7 +128,7 @@ func (s *State) FeatureLevel() int { return max(1, s.Level) }
 
 func (s *State) clone() *State {
 	c := *s
-	c.Nodes, c.Departed = slices.Clone(s.Nodes), slices.Clone(s.Departed)
+	c.Nodes, c.Departed, c.Expired = slices.Clone(s.Nodes), slices.Clone(s.Departed), slices.Clone(s.Expired)
 	c.Groups, c.Programs = slices.Clone(s.Groups), slices.Clone(s.Programs)
 	for i := range c.Groups {
 		g := &c.Groups[i]

@@ -130,6 +130,8 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 	switch disk := a.Info.Disk; {
 	case n.Former != "": // its groups say what to do
 	case n.Site == catalogue.Out: // see outProblems
+	case !a.Reached && !s.HasReplicas(n.ID):
+		add(unreachable, "cannot be reached, and has no replicas: start it again, or remove it with 'diarchy node drain %s'", n.Name)
 	case !a.Reached:
 		add(unreachable, "cannot be reached: start it again, or repair the network")
 	case disk.Hangs > 0:

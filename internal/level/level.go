@@ -120,6 +120,9 @@ const (
 	StateChecks = 6
 	// Compiled: the catalogue has the engines and built-in machines of each node's program.
 	Compiled = 6
+
+	// NodeExpiry: the catalogue drops dead nodes without replicas, and lets them register again.
+	NodeExpiry = 7
 )
 
 // Check returns an error if this release does not support the given level. The error begins
