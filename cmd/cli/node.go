@@ -9,32 +9,37 @@ import (
 )
 
 func nodeCommand(io stdio) *cobra.Command {
-	cmd := &cobra.Command{Use: "node", Short: "Take a node out of the cluster for good, or accept a copy of one", Example: "  diarchy node drain n3"}
-	parent(cmd, nodeDrainCommand(io), nodeAcceptCommand())
+	cmd := &cobra.Command{Use: "node", Short: "Drain a node, gate its termination, refill it, or accept a copy of it", Example: "  diarchy node drain n3"}
+	parent(cmd, nodeDrainCommand(io), nodeCanTerminateCommand(), nodeRefillCommand(), nodeAcceptCommand())
 	return targetFlags(cmd)
 }
 
 func nodeDrainCommand(stdio) *cobra.Command {
 	var r pb.DrainNodeRequest
 	cmd := &cobra.Command{
-		Use: "drain NODE", Short: "Move a node's replicas to other nodes, then remove the node for good",
+		Use: "drain [NODE]", Short: "Move a node's replicas to other nodes, then remove the node for good",
 		Long: "Move a node's replicas to other nodes, one by one, then remove the node from the cluster\n" +
 			"for good. Every group keeps its quorum meanwhile. After an interruption or an error, run\n" +
 			"the command again: it continues. The command also works for a node that has failed.\n" +
 			"--timeout limits the time of each move: set it high enough to copy a group's whole state.",
-		Example: "  diarchy node drain n3\n  diarchy node drain n3 --cancel",
-		Args:    exactly("NODE"),
+		Example: "  diarchy node drain n3\n  diarchy node drain n3 --cancel\n  diarchy node drain --self",
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r.Node = args[0]
-			return follow(cmd, func(ctx context.Context, t *target) error { return drain(ctx, cmd, t, &r) })
+			return follow(cmd, func(ctx context.Context, t *target) error {
+				node, name, err := t.chosenNode(ctx, args)
+				if err != nil {
+					return err
+				}
+				r.Node = node
+				return drain(ctx, cmd, t, &r, name)
+			})
 		},
 	}
 	cmd.Flags().BoolVar(&r.Shrink, "shrink", false, "leave a group with fewer replicas if no other node can take one")
 	cmd.Flags().BoolVar(&r.Cancel, "cancel", false, "keep the node after all: it gets new replicas again")
-	return cmd
+	return nodeOrSelf(cmd)
 }
 
-func drain(ctx context.Context, cmd *cobra.Command, t *target, r *pb.DrainNodeRequest) error {
+func drain(ctx context.Context, cmd *cobra.Command, t *target, r *pb.DrainNodeRequest, name string) error {
 	type move struct {
 		Group string `json:"group"`
 		To    string `json:"to"`
@@ -48,7 +53,7 @@ func drain(ctx context.Context, cmd *cobra.Command, t *target, r *pb.DrainNodeRe
 		case err != nil:
 			return err
 		case r.Cancel:
-			return done(cmd, map[string]string{"stays": r.GetNode()}, "%s stays and gets new replicas again", r.GetNode())
+			return done(cmd, map[string]string{"stays": name}, "%s stays and gets new replicas again", name)
 		}
 		if s.GetGroup() != "" {
 			moves = append(moves, move{s.GetGroup(), s.GetTo()})
@@ -61,8 +66,8 @@ func drain(ctx context.Context, cmd *cobra.Command, t *target, r *pb.DrainNodeRe
 			}
 		}
 		if s.GetDone() {
-			return done(cmd, map[string]any{"gone": r.GetNode(), "moved": moves},
-				"%s has left the cluster for good; its data directory is not needed any more", r.GetNode())
+			return done(cmd, map[string]any{"gone": name, "moved": moves},
+				"%s has left the cluster for good; its data directory is not needed any more", name)
 		}
 	}
 }

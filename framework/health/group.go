@@ -231,7 +231,8 @@ func LacksVote(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, 
 	case lost && (!gs.Health.Serves || isVoter(Of(gs, node))):
 		return "a voter was lost with this node's earlier data directory; see '" + groupCommand("status", g.Name) + "'"
 	case lost:
-		return "this node has a new data directory, and no vote; run '" + groupCommand("replace", g.Name, name, name) + "'"
+		return "this node has a new data directory, and no vote; run '" + groupCommand("replace", g.Name, name, name) +
+			"', or 'diarchy node refill " + name + "' for all groups"
 	}
 	return ""
 }

@@ -121,6 +121,7 @@ func (e *examination) checkMember(r *service.ReplicaStatus) bool {
 			mention(p, "; start that node, and run '%s'", replace)
 		default:
 			advise(p, "; run '%s'", replace)
+			mention(p, ", or '%s' for all groups", "diarchy node refill "+successor)
 		}
 	}
 	return r.Reachable

@@ -35,7 +35,7 @@ func (r Node) checkName(dir, name string) error {
 
 // nodeFileLostHelp tells the operator what to do when node.json is lost.
 const nodeFileLostHelp = "without it the node has lost its id: restore the file, or move the data directory away, start the node with an empty one, " +
-	"and give the new node its old places with 'diarchy group replace GROUP NAME NAME'"
+	"and give the new node its old places with 'diarchy node refill NAME'"
 
 // Claim returns the content of node.json, and an error if the directory belongs to another node. It
 // writes the file at the node's first start, and repairs it from its copy.

@@ -262,7 +262,9 @@ func TestEverySettingIsInTheExample(t *testing.T) {
 	if err := ps.Err(); err != nil {
 		t.Fatal(err)
 	}
-	elsewhere := map[string]bool{"insecure": true, "gossip.advertise": true, "peer.advertise": true, "client.advertise": true}
+	elsewhere := map[string]bool{
+		"insecure": true, "gossip.advertise": true, "peer.advertise": true, "client.advertise": true, "tls.ca_key_file": true, "tls.hosts": true,
+	}
 	for _, s := range nodeSettings {
 		if _, ok := c.Where[s.path]; !ok && !elsewhere[s.path] {
 			t.Errorf("%s is not in the example", s.path)

@@ -1,0 +1,54 @@
+//go:build unix
+
+package cli
+
+import (
+	"fmt"
+	"strings"
+	"testing"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+func TestCommandsOfARollout(t *testing.T) {
+	addresses := strings.NewReplacer("WELL", judged{health: clusterOf(2, 0)}.serve(t), "ILL", judged{health: clusterOf(2, 2)}.serve(t),
+		"OLD", judged{earlier: true}.serve(t))
+	token := write(t, t.TempDir()+"/token", "right")
+	for _, c := range []struct {
+		line string
+		code int
+		text string
+	}{
+		{"can-terminate n1 --addr WELL", 0, "n1 may be terminated"},
+		{"can-terminate n1 --addr ILL", 1, "group g000: it would lose its quorum"},
+		{"can-terminate n9 --addr WELL", 1, "does not list the node"},
+		{"can-terminate n1 --addr OLD", 1, "do not terminate n1"},
+		{"can-terminate --addr WELL", 2, "needs NODE"},
+		{"drain --self --shrink --addr WELL", 2, "takes no --shrink"},
+		{"drain --self n1 --addr WELL", 2, "either NODE or --self"},
+		{"drain --self --addr WELL,ILL", 2, "about one node"},
+		{"refill n1 --addr WELL", 0, "no replica is left"},
+		{"refill n9 --addr WELL", 1, "no such node"},
+	} {
+		expectExit(t, c.code, c.text, append(strings.Fields("node "+addresses.Replace(c.line)), "--token-file", token)...)
+	}
+}
+
+// The addresses are only compared; nothing connects to them.
+func TestSelfIsOnThisServer(t *testing.T) {
+	for addr, isOwn := range map[string]bool{"127.0.0.1:7960": true, "[::1]:7960": true, "203.0.113.7:7960": false} {
+		if err := checkOwnAddress(t.Context(), addr); (err == nil) != isOwn {
+			t.Errorf("%s: %v", addr, err)
+		}
+	}
+}
+
+func TestLostReplicas(t *testing.T) {
+	var h service.ClusterHealth
+	for _, r := range []lostReplica{{"a", "n1~ab"}, {"b", "n1"}, {"c", "n10~cd"}, {"system", "n1~ab"}} {
+		h.Groups = append(h.Groups, service.GroupSummary{Name: r.group, Replicas: []service.ReplicaSummary{{Name: r.node}}})
+	}
+	if got := fmt.Sprint(lostReplicas(h, "n1")); got != "[{system n1~ab} {a n1~ab}]" {
+		t.Error(got)
+	}
+}
