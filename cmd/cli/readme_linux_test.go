@@ -33,7 +33,9 @@ func ownNetwork() string { return fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), ra
 // TestClusterPage_extended follows docs/operating/cluster.md on three nodes. Each "computer" is a directory and an address.
 func TestClusterPage_extended(t *testing.T) {
 	t.Parallel()
-	section, _, _ := strings.Cut(strings.ReplaceAll(manual(t, "operating/cluster"), "10.0.0.", ownNetwork()), "\n## Next steps")
+	network := ownNetwork()
+	withoutDNS := strings.NewReplacer("ADDR=nodes.example:7960", fmt.Sprintf("ADDR=%s1:7960,%[1]s2:7960,%[1]s3:7960", network), "nodes.example", network+"1")
+	section, _, _ := strings.Cut(withoutDNS.Replace(manual(t, "operating/cluster")), "\n## Next steps")
 	before, rest, _ := strings.Cut(section, "```hcl\n")
 	config, after, _ := strings.Cut(rest, "```")
 	commands := regexp.MustCompile(`(?m)(^    .*\n)+`)
@@ -47,16 +49,14 @@ func TestClusterPage_extended(t *testing.T) {
 	}
 	var nodes []*started
 	for i := 1; i <= 3; i++ {
-		dir, name := tempHere(t), fmt.Sprint("n", i)
-		for _, file := range []string{"gossip.key", "token", "ca.pem", name + ".pem", name + "-key.pem"} {
-			if err := os.Link(filepath.Join(secrets, file), filepath.Join(dir, file)); err != nil {
-				t.Fatal(err)
-			}
+		dir := tempHere(t)
+		if out, err := shell(dir, "cp -pr "+secrets+"/cluster .").Output(); err != nil {
+			t.Fatalf("%v: %s", err, out)
 		}
-		own := strings.NewReplacer("n1", name, "/etc/diarchy", dir, "/var/lib/diarchy", dir+"/data").Replace(config)
-		own = regexp.MustCompile(`(bind += "[\d.]+\.)1:`).ReplaceAllString(own, fmt.Sprintf("${1}%d:", i))
-		write(t, filepath.Join(dir, "node.hcl"), own)
-		nodes = append(nodes, startCommand(t, shell(dir, strings.Replace(blocks[1], "diarchy agent", "exec diarchy agent", 1))))
+		write(t, dir+"/cluster/node/groups.hcl", config)
+		own := fmt.Sprintf("export DIARCHY_NAME=n%d DIARCHY_DATA_DIR=data DIARCHY_GOSSIP_BIND=%s%[1]d:7946 "+
+			"DIARCHY_PEER_BIND=%[2]s%[1]d:7950 DIARCHY_CLIENT_BIND=%[2]s%[1]d:7960\n", i, network)
+		nodes = append(nodes, startCommand(t, shell(dir, own+strings.Replace(blocks[1], "diarchy agent", "exec diarchy agent", 1))))
 	}
 	for _, n := range nodes {
 		n.await(t, `(?s)the configuration is valid.*data +/`)

@@ -27,7 +27,7 @@ func manual(t *testing.T, name string) string {
 func TestReadmeCommands_extended(t *testing.T) {
 	for pattern, least := range map[string]int{
 		"docs/developing/upgrades.md": 4, "docs/developing/rollback.md": 5, "docs/engines/switching.md": 5,
-		"README.md": 5, "docs/operating/cluster.md": 8, "docs/engines/engines.md": 5, "docs/operating/*.md": 50,
+		"README.md": 5, "docs/operating/cluster.md": 7, "docs/engines/engines.md": 5, "docs/operating/*.md": 50,
 		"docs/runbooks/*.md": 30, "docs/getting-started/installing.md": 1,
 	} {
 		pages, err := filepath.Glob("../../" + pattern)
@@ -54,9 +54,9 @@ func TestReadmeCommands_extended(t *testing.T) {
 
 // The manual's configuration of a node must be valid. The test creates the files that the
 // configuration names.
-func TestClusterPageConfiguration(t *testing.T) {
+func TestCertificatesPageConfiguration(t *testing.T) {
 	dir := tempHere(t)
-	_, text, _ := strings.Cut(manual(t, "operating/cluster"), "```hcl\n")
+	_, text, _ := strings.Cut(manual(t, "operating/certificates"), "```hcl\n")
 	text, _, _ = strings.Cut(text, "```")
 	text = strings.ReplaceAll(text, "/etc/diarchy", dir)
 	text = strings.ReplaceAll(text, "/var/lib/diarchy", dir+"/data")
