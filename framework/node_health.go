@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
-	"github.com/diarchy/diarchy/internal/protocol/rollout"
+	"github.com/diarchy/diarchy/internal/protocol/termination"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -63,7 +63,7 @@ func (n *Node) judgeTermination() terminationVerdict {
 	if err != nil {
 		return terminationVerdict{began, []string{err.Error()}}
 	}
-	return terminationVerdict{began, rollout.Obstacles(h, string(n.cfg.ID))}
+	return terminationVerdict{began, termination.Obstacles(h, string(n.cfg.ID))}
 }
 
 // readiness is the part of a node that answers probes.

@@ -11,7 +11,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
-	"github.com/diarchy/diarchy/internal/protocol/rollout"
+	"github.com/diarchy/diarchy/internal/protocol/termination"
 	"github.com/spf13/cobra"
 )
 
@@ -56,7 +56,7 @@ func (t *target) checkTermination(ctx context.Context, node string) error {
 	if err != nil {
 		return err
 	}
-	if why := rollout.Obstacles(h, node); len(why) > 0 {
+	if why := termination.Obstacles(h, node); len(why) > 0 {
 		return errors.New(strings.Join(why, "; "))
 	}
 	return nil

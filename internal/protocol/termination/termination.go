@@ -1,9 +1,9 @@
-// Package rollout decides whether a server may be terminated, and its disk with it.
+// Package termination decides whether a server may be terminated, and its disk with it.
 //
 // It needs only the cluster's health, which nodes of earlier releases report too. So a node's probe and the CLI share
 // one rule, and the CLI can gate a rollout that begins on such a release. The package reserves nothing: two servers
 // that ask at the same moment can both be told yes.
-package rollout
+package termination
 
 import (
 	"fmt"
