@@ -2,7 +2,6 @@ package plan
 
 import (
 	"maps"
-	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -63,9 +62,13 @@ type presence struct {
 func (a *Arrivals) Observe(nodes, away []engine.NodeID, now time.Time) {
 	before := a.nodes
 	a.nodes = make(map[engine.NodeID]presence, len(nodes))
+	isAway := make(map[engine.NodeID]bool, len(away))
+	for _, id := range away {
+		isAway[id] = true
+	}
 	for _, id := range nodes {
 		was, known := before[id]
-		is := presence{slices.Contains(away, id), now}
+		is := presence{isAway[id], now}
 		switch {
 		case known && was.away == is.away:
 			is = was

@@ -24,7 +24,12 @@ func (p *Placer) Drain(ctx context.Context, r service.DrainRequest) (rep service
 		return rep, err
 	}
 	id, known := v.NodeNamed(r.Node)
-	switch {
+	switch expired := expiredNamed(v.State, r.Node); {
+	case !known && expired != "" && r.Cancel:
+		return rep, nil
+	case !known && expired != "": // so that it cannot register again
+		err = p.cfg.Dismiss(ctx, expired)
+		return service.DrainReport{Done: err == nil}, err
 	case !known && (v.State.HasDeparted(engine.NodeID(r.Node)) || p.cfg.Gossip.Roster(v).HasLeft(r.Node)):
 		return service.DrainReport{Done: true}, nil // an earlier call has drained the node
 	case !known:

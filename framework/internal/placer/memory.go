@@ -83,7 +83,8 @@ func newMemory(tick, replaceAfter time.Duration) *memory {
 func (m *memory) observe(v *view.View, roster gossip.Roster, now time.Time) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.arrivals.Observe(slices.Collect(maps.Keys(v.Nodes)), roster.Unseen(), now)
+	expired := expiredIDs(v.State) // one that returns is no new node, and has to wait
+	m.arrivals.Observe(slices.Concat(slices.Collect(maps.Keys(v.Nodes)), expired), slices.Concat(roster.Unseen(), expired), now)
 	m.gone = roster.Absences(m.gone, now)
 	moves := map[engine.UUID]*catalogue.Move{}
 	for id, g := range v.ByID {

@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -50,6 +51,7 @@ type Placer struct {
 	requests chan *request
 	freed    chan struct{} // has an element when a move was made, for which others may have waited
 	stopped  chan struct{}
+	expiring atomic.Bool // see startExpiry
 
 	// Only Run uses these.
 	jobs       sync.WaitGroup
@@ -108,6 +110,7 @@ func (p *Placer) round(ctx context.Context, r *request) {
 	p.memory.observe(v, roster, now)
 	known := p.memory.recall(v, roster, now)
 	want := p.goalsNow(standingGoals(v, roster, known), now)
+	p.startExpiry(ctx, v, want.lost)
 	if r != nil {
 		want.drain, want.shrink, want.rebalance = r.goals.drain, r.goals.shrink, r.goals.rebalance
 	} else if !want.finish {
