@@ -25,6 +25,7 @@ func TestWrongAdviceIsFound_extended(t *testing.T) {
 	}{
 		{`"can stop" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "restart a node")},
 		{`"no problem" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "rehearse a loss")},
+		{`"can terminate" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "terminate servers")},
 		{`"ready" serves`, atSecond(3, "disks hang after a restart"), atSecond(3, "restart a node")},
 		{"a refused command changes nothing", atSecond(3.2, "stranger upgrades the machine"), atSecond(3, "make a mistake")},
 		{ledger.Agree, plan.Step{Kind: "invariants are not checked", At: plan.BeforeStart}, atSecond(3, "stranger upgrades to the broken machine")},
@@ -65,4 +66,20 @@ func TestNodeThatIsNotReplacedIsFound_long(t *testing.T) {
 	p := smallPlan("vsr", atSecond(0, "add a node"), atSecond(4, "last disk hangs for ever"), atSecond(4.5, "lose a node for good"))
 	p.Setup.Spare, p.Setup.ReplaceAfter = 1, 5*time.Second
 	expect(t, "a node that is gone is replaced", p, planted.Operator()...)
+}
+
+func TestNodeThatIsNotForgottenIsFound_long(t *testing.T) {
+	p := smallPlan("vsr", atSecond(2, "add a node"), atSecond(9, "last node dies, and the others ignore replace_after"))
+	p.Length, p.Setup.Spare = 10*time.Second, 1
+	expect(t, "a dead node is forgotten", p, planted.Operator()...)
+}
+
+func TestServersAreTerminatedAsTheGateAllows_long(t *testing.T) {
+	for _, engine := range []string{"raft", "vsr"} {
+		t.Run(engine, func(t *testing.T) {
+			p := smallPlan(engine, atSecond(3, "terminate servers"))
+			p.Length, p.Setup.Nodes, p.Setup.ReplaceAfter = time.Minute, 5, 5*time.Second
+			expect(t, "", p)
+		})
+	}
 }

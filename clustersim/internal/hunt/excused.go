@@ -21,6 +21,7 @@ var excuses = map[string]string{
 	"the cluster forms":                                               slow,
 	"every operation ends":                                            slow,
 	"a node that is gone is replaced":                                 slow,
+	"a dead node is forgotten":                                        slow,
 	"a group serves while its snapshots fail":                         slow,
 	"a snapshot that fails is tried seldom":                           slow,
 	"an upgrade ends failing snapshots":                               slow,
@@ -45,6 +46,9 @@ var excuses = map[string]string{
 	"a restart waits for lost votes":                 advice,
 	"what the machine says of its snapshot is told":  advice,
 	"no intact disk is called damaged":               advice,
+
+	`"can terminate" is true`:                           advice,
+	`"can terminate" knows of a replica that is behind`: advice,
 
 	"goroutines are bounded":  accounting,
 	"connections are bounded": accounting,

@@ -19,7 +19,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// The cluster makes two claims that a node can be spared. The name of a check is a claim, and
+// The cluster makes claims that a node can be spared: these, and canTerminate. The name of a check is a claim, and
 // what it has overlooked.
 const (
 	canStop   = `"can stop"`

@@ -63,6 +63,8 @@ type mending struct {
 	seen    []*pb.GroupStatusResponse
 	advised map[string]time.Time         // since when a command has been advised without a break
 	leaders map[string]*pb.ReplicaStatus // by a group's id
+
+	deadSince time.Time // since when only a dead node's entry has been wrong
 }
 
 // look looks at the cluster once, and acts. It returns what is still wrong.
@@ -102,7 +104,7 @@ func (m *mending) look() error {
 			return fmt.Errorf("%s takes no write: %w", nameOf(s), err)
 		}
 	}
-	return nil
+	return m.listsLiveNodes()
 }
 
 // attempt gives a command its time. If that is not enough, a later look repeats it.

@@ -34,6 +34,12 @@ func Operator() []world.Kind {
 		{Kind: plan.Kind{Name: "former members reach no survivor"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
 			go cutOffSurvivors(w) // a disaster comes after all steps have ended
 		}},
+		{Kind: plan.Kind{Name: "last node dies, and the others ignore replace_after"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			w.Plan.Setup.ReplaceAfter = time.Second // the nodes have started without it
+			last := w.Computers[len(w.Computers)-1]
+			last.Disable()
+			last.PowerCut()
+		}},
 		{Kind: plan.Kind{Name: "disks hang after a restart"}, Do: hangAfterRestart},
 		{Kind: plan.Kind{Name: "stranger removes a voter"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			return g.ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_REMOVE, "n3", 0, false)
