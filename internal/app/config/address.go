@@ -204,6 +204,9 @@ func CheckAddress(addr string) (host string, err error) {
 // IsHost reports whether a text is a host name, or the IP address of one host.
 func IsHost(host string) bool { return plausibleHost(host) && !wildcard(host) }
 
+// certifiedAddrsMax keeps a certificate within the size of a handshake. A Kubernetes host can have an address for every service.
+const certifiedAddrsMax = 64
+
 // CertificateHosts returns the names and addresses at which clients may reach the node now, sorted. A node that issues its
 // own certificate puts them in it.
 func (c *Config) CertificateHosts() []string {
@@ -212,10 +215,9 @@ func (c *Config) CertificateHosts() []string {
 	hosts := append([]string{c.Name, bind, advertised, "localhost", "127.0.0.1", "::1"}, c.TLS.Hosts...)
 	if wildcard(bind) {
 		ips, _ := systemAddrs() // the advertised address is enough to serve
-		for _, ip := range ips {
-			if ip.IsGlobalUnicast() {
-				hosts = append(hosts, ip.String())
-			}
+		ips = slices.DeleteFunc(ips, func(ip net.IP) bool { return !ip.IsGlobalUnicast() })
+		for _, ip := range ips[:min(len(ips), certifiedAddrsMax)] {
+			hosts = append(hosts, ip.String())
 		}
 	}
 	hosts = slices.DeleteFunc(hosts, func(host string) bool { return !IsHost(host) })
