@@ -198,7 +198,7 @@ bench-service: ## Diarchy and etcd as services on loopback; SERVICE='-engines vs
 
 bench-overload: ## open-loop load beyond the capacity: spikes on a slow state machine, then builtin:kv beside etcd
 	$(call beside-etcd,.) -spikes '20ms*3,20ms*10,1ms*3' -length 10s $(SERVICE)
-	$(call beside-etcd,.) -builtin -rates 2000,5000,10000,20000,40000,80000 -length 5s $(SERVICE)
+	$(call beside-etcd,.) -builtin -rates 5000,10000,20000,40000,80000 -length 4s $(SERVICE)
 
 bench-watch: ## watches and locks beside etcd's
 	$(call beside-etcd,.) -builtin -engines vsr -loads idle,fanout,lock -clients 1,100 -rounds 1 -length 15s $(SERVICE)

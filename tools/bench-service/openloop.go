@@ -27,7 +27,11 @@ import (
 // In an open loop, requests begin at random times whether or not earlier ones have been answered. Only such a load can
 // exceed a service's capacity.
 
-const callerTimeout = 2 * time.Second
+const (
+	callerTimeout = 2 * time.Second
+	// lateMax is how far this program may fall behind its schedule. Beyond that it would measure its own queue.
+	lateMax = 100 * time.Millisecond
+)
 
 // A phase is a time with a steady rate of requests per second.
 type phase struct {
@@ -62,6 +66,7 @@ func fateOf(err error) fate {
 }
 
 // offer returns when all requests have ended. A request's time runs from when it was due, even if this program is late.
+// Those for which it is too late are left out.
 func offer(ctx context.Context, send sender, phases ...phase) (all []arrival) {
 	var at, end time.Duration
 	for _, p := range phases {
@@ -70,10 +75,12 @@ func offer(ctx context.Context, send sender, phases ...phase) (all []arrival) {
 		}
 	}
 	var callers sync.WaitGroup
-	defer callers.Wait()
 	for i, start := 0, time.Now(); i < len(all) && ctx.Err() == nil; i++ {
 		a := &all[i]
 		time.Sleep(a.began - time.Since(start))
+		if time.Since(start)-a.began > lateMax {
+			continue
+		}
 		callers.Go(func() {
 			ctx, cancel := context.WithDeadline(ctx, start.Add(a.began+callerTimeout))
 			defer cancel()
@@ -81,10 +88,11 @@ func offer(ctx context.Context, send sender, phases ...phase) (all []arrival) {
 			a.ended = time.Since(start)
 		})
 	}
-	return all
+	callers.Wait()
+	return slices.DeleteFunc(all, func(a arrival) bool { return a.ended == 0 })
 }
 
-const summaryHead = "successes/s | did not happen | may have happened | p50 of successes"
+const summaryHead = "sent/s | successes/s | did not happen | may have happened | p50 of successes"
 
 // summary has the rate of the successes that have ended in a time, and the fates of the requests that have begun in it.
 func summary(all []arrival, from, to time.Duration) string {
@@ -104,7 +112,8 @@ func summary(all []arrival, from, to time.Duration) string {
 	if slices.Sort(took); len(took) > 0 {
 		median = fmt.Sprint(took[len(took)/2].Milliseconds(), " ms")
 	}
-	return fmt.Sprintf("%.0f | %.1f %% | %.1f %% | %s", successes/(to-from).Seconds(), 100*fates[rejected]/begun, 100*fates[unknown]/begun, median)
+	seconds := (to - from).Seconds()
+	return fmt.Sprintf("%.0f | %.0f | %.1f %% | %.1f %% | %s", begun/seconds, successes/seconds, 100*fates[rejected]/begun, 100*fates[unknown]/begun, median)
 }
 
 // recovery is how long after a moment the last request began that failed.
@@ -119,7 +128,7 @@ func recovery(all []arrival, after time.Duration) time.Duration {
 
 // measureRates prints each service's curve. It leaves out the first timeout of each rate, in which queues fill.
 func measureRates(ctx context.Context, o options, services []*service) error {
-	fmt.Printf("| offered/s | service | %s |\n|---|---|---|---|---|---|\n", summaryHead)
+	fmt.Printf("| offered/s | service | %s |\n|---|---|---|---|---|---|---|\n", summaryHead)
 	for text := range strings.SplitSeq(o.rates, ",") {
 		rate, err := strconv.Atoi(text)
 		if err != nil || rate < 1 {
@@ -149,7 +158,7 @@ func settle(ctx context.Context, send sender) error {
 
 // measureSpikes offers half of the capacity before and after each spike. It leaves out the first second of the spike.
 func measureSpikes(ctx context.Context, o options, services []*service) error {
-	fmt.Printf("| spike | service | client | %s | last failure after the spike |\n|---|---|---|---|---|---|---|---|\n", summaryHead)
+	fmt.Printf("| spike | service | client | %s | last failure after the spike |\n|---|---|---|---|---|---|---|---|---|\n", summaryHead)
 	for spike := range strings.SplitSeq(o.spikes, ",") {
 		command, factor, _ := strings.Cut(spike, "*")
 		cost, _ := time.ParseDuration(command)
