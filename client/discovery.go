@@ -16,6 +16,8 @@ import (
 const (
 	// refreshEvery is how often the list is renewed.
 	refreshEvery = 10 * time.Second
+	// refreshTriesMax is how many nodes one renewal may ask, besides a configured one.
+	refreshTriesMax = 8
 	// A new connection renews it too, unless another has done so within discoverAfter.
 	discoverAfter = time.Second
 )
@@ -41,34 +43,36 @@ func (c *Client) discoverNodes(n *node) {
 	}
 }
 
-// refreshNodes runs until the client is closed. It stays with one node for as long as that answers.
+// refreshNodes runs until the client is closed. It asks the configured addresses in turn, because the nodes in use may be the
+// old site of a failover. If one does not answer, it stays with any other node for as long as that does.
 func (c *Client) refreshNodes() {
-	for index := c.nextNode.Load(); notify.Sleep(c.ctx, refreshEvery); {
-		ctx, cancel := context.WithTimeout(c.ctx, c.cfg.DialTimeout)
-		for left := c.nodeCount(); left > 0 && ctx.Err() == nil && !c.refreshAt(ctx, index); left-- {
-			index++
+	for turn, other := 0, c.nextNode.Load(); notify.Sleep(c.ctx, refreshEvery); turn++ {
+		if n, e := c.node(c.cfg.Addresses[turn%len(c.cfg.Addresses)]); e != nil || c.refreshAt(n) {
+			continue
 		}
-		cancel()
+		for left := min(c.nodeCount(), refreshTriesMax); left > 0; left, other = left-1, other+1 {
+			if n, e := c.nodeAt(other); e != nil || c.refreshAt(n) {
+				break
+			}
+		}
 	}
 }
 
-// refreshAt returns false if another node should be asked.
-func (c *Client) refreshAt(ctx context.Context, index uint32) bool {
-	n, e := c.nodeAt(index)
-	if e != nil {
-		return false
-	}
+// refreshAt returns false if another node should be asked. It never makes the client change its cluster.
+func (c *Client) refreshAt(n *node) bool {
+	ctx, cancel := context.WithTimeout(c.ctx, 2*c.cfg.DeadAfter)
+	defer cancel()
 	res, err := n.rpc.ListNodes(ctx, &pb.ListNodesRequest{})
 	if err != nil {
 		rule := pb.RowOf(fromConnect(err).Code).Retry
-		return rule != pb.Elsewhere && rule != pb.InSession
+		return rule != pb.Elsewhere && rule != pb.InSession && !n.configured // which may be another cluster's by now
 	}
-	c.adopt(res.Nodes)
-	return true
+	return c.adopt(res.Nodes)
 }
 
 // adopt takes a node's list. It forgets the learned nodes that are missing there, unless they are still connected.
-func (c *Client) adopt(nodes []*pb.NodeInfo) {
+// It reports whether the list has a node of the client's cluster.
+func (c *Client) adopt(nodes []*pb.NodeInfo) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	var listed []string
@@ -92,6 +96,7 @@ func (c *Client) adopt(nodes []*pb.NodeInfo) {
 			c.rememberLocked(addr)
 		}
 	}
+	return len(listed) > 0
 }
 
 // A watch is reported after unreachedMax attempts in a row that have reached no node, but only one in reportEvery.

@@ -105,6 +105,24 @@ func oldSite(t *testing.T, c *cluster) {
 	}
 }
 
+// The client has only the standby's address, and has found the old site through it.
+func failoverElsewhere(t *testing.T, c *cluster) {
+	old, standby := startSite(t, 1), startSite(t, 1)
+	standby.listed.Store(old)
+	d := startDriver(t, c.command, settings{Addresses: []string{standby.relay.addr}})
+	eventually.True(t, "the client uses the old site", func() bool {
+		standby.relay.lead(standby.port)
+		for range 20 { // the Go client gets the list meanwhile
+			d.do(atSite("get", 0))
+		}
+		standby.relay.lead("")
+		return d.begin(atSite("put", 2))().Code == ""
+	})
+	standby.incarnation.Store(1)
+	standby.relay.lead(standby.port)
+	eventually.True(t, "the client has moved to the new site", func() bool { return d.do(atSite("get", 0)).Number == 0 })
+}
+
 // The client only watches, so it never has a reason to connect again before its only node is gone.
 func replacedServer(t *testing.T, c *cluster) {
 	first, second := startSite(t, 1), startSite(t, 1)

@@ -115,8 +115,8 @@ export class Cluster {
     return this.#configured.includes(address) || this.#learned.includes(address);
   }
 
-  /** Forgets the learned nodes that are missing from this node's list, unless they are still connected. */
-  async #listNodes(link: Link): Promise<void> {
+  /** Forgets the learned nodes that are missing from this node's list, unless they are still connected. False without an answer. */
+  async #listNodes(link: Link): Promise<boolean> {
     const answer = await link.ask((rpc, call) => rpc.listNodes({}, call), this.deadAfterMs).catch(() => undefined);
     const own = (answer?.nodes ?? []).filter(({ cluster }) => !this.#id || !cluster || cluster === this.#id);
     const listed = own.map((node) => node.clientAddr).filter(isAddress);
@@ -125,20 +125,38 @@ export class Cluster {
       if (!listed.includes(address) && address !== link.address && !this.#links.get(address)?.isWorking) this.#forget(address);
     }
     for (const address of listed) if (this.#learned.length < LEARNED_MAX) this.learn(address);
+    return answer !== undefined;
   }
 
-  /** Renews the list of nodes while the client is in use, so that it outlives the replacement of all servers. */
+  /**
+   * Renews the list of nodes while the client is in use, so that it outlives the replacement of all servers.
+   * It asks the configured addresses in turn, because the nodes in use may be the old site of a failover.
+   */
   async #refresh(): Promise<void> {
     this.#isRefreshing = true;
-    let address = "";
+    let turn = 0;
     while (performance.now() - this.#usedAt < REFRESH_IDLE_MAX_MS || [...this.#open].some((link) => link.isBusy)) {
-      await delay(REFRESH_EVERY_MS, undefined, { ref: false });
+      // All clients of a process ask together. One after another, they could keep it alive. A timer may fire a little early.
+      await delay(REFRESH_EVERY_MS + 100 - (performance.now() % REFRESH_EVERY_MS), undefined, { ref: false });
       if (this.closed.aborted) return;
-      const links = [...this.#links.values()].filter((link) => link.isWorking);
-      if (links.length > 0) await this.#listNodes(links[randomInt(links.length)]!);
-      else this.#link((address = this.after(address)));
+      if (!this.#id || (await this.#refreshAt(this.#configured[turn++ % this.#configured.length]!))) continue;
+      const working = [...this.#links.values()].filter((link) => link.isWorking).map((link) => link.address);
+      const others = working.length > 0 ? working : this.#learned;
+      if (others.length > 0 && !this.closed.aborted) await this.#refreshAt(others[randomInt(others.length)]!);
     }
     this.#isRefreshing = false;
+  }
+
+  /** Returns whether the node has answered. It never makes the client change its cluster. */
+  async #refreshAt(address: string): Promise<boolean> {
+    const existing = this.#links.get(address);
+    if (existing?.isWorking) return this.#listNodes(existing);
+    const link = this.#newLink(address, true);
+    link.onIncarnation = () => this.#noteIncarnation(link);
+    const hasAnswered = await this.#listNodes(link);
+    link.fail(new DiarchyError(`the connection to ${address} was closed`, "unavailable"));
+    this.#open.delete(link);
+    return hasAnswered;
   }
 
   #forget(address: string): void {
@@ -153,13 +171,17 @@ export class Cluster {
   #link(address: string): Link {
     let link = this.#links.get(address);
     if (!link || link.isSpent) {
-      const named = this.#id && !this.#configured.includes(address);
-      link = new Link(address, this.#secureContext, named ? { ...this.#headers, [CLUSTER_HEADER]: this.#id } : this.#headers);
-      if (this.#incarnation) link.require(this.#incarnation);
-      this.#links.set(address, link);
-      this.#open.add(link);
+      this.#links.set(address, (link = this.#newLink(address, !this.#configured.includes(address))));
       void this.#run(link);
     }
+    return link;
+  }
+
+  #newLink(address: string, namesCluster: boolean): Link {
+    const headers = this.#id && namesCluster ? { ...this.#headers, [CLUSTER_HEADER]: this.#id } : this.#headers;
+    const link = new Link(address, this.#secureContext, headers);
+    if (this.#incarnation) link.require(this.#incarnation);
+    this.#open.add(link);
     return link;
   }
 

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import itertools
 import logging
 import math
 import random
@@ -126,16 +127,33 @@ class Cluster:
         return [link for link in self._links.values() if link.settled.is_set() and not link.failure and not link.spent]
 
     async def _refresh(self) -> None:
-        """Renews the list of nodes while the client is in use, so that it outlives the replacement of all servers."""
-        address = ""
+        """Renews the list of nodes while the client is in use, so that it outlives the replacement of all servers.
+
+        It asks the configured addresses in turn, because the nodes in use may be the old site of a failover.
+        """
+        configured = itertools.cycle(self._configured)
         while time.monotonic() - self._used_at < _REFRESH_IDLE_MAX or any(link.is_awaited() for link in self._open):
             await asyncio.sleep(_REFRESH_EVERY)
-            if links := self._working():
-                with contextlib.suppress(Error):
-                    await self._list_nodes(random.choice(links))
-            elif not self.closed:
-                self._link(address := self.after(address))
+            if self._id and not await self._refresh_at(next(configured)):
+                others = [link.address for link in self._working()] or self._learned
+                if others:
+                    await self._refresh_at(random.choice(others))
         self._refreshing = False
+
+    async def _refresh_at(self, address: str) -> bool:
+        """Returns whether the node has answered. It never makes the client change its cluster."""
+        working = next((link for link in self._working() if link.address == address), None)
+        link = working or self._new_link(address, names_cluster=True)
+        link.on_incarnation = self._note_incarnation
+        try:
+            await self._list_nodes(link)
+        except Error:
+            return False
+        finally:
+            if not working:
+                self._open.discard(link)
+                await link.close()
+        return True
 
     def report_outage(self, cause: Error) -> None:
         """For the calls that keep trying, whose callers cannot tell an outage from a quiet group."""
@@ -166,12 +184,16 @@ class Cluster:
     def _link(self, address: str) -> Link:
         link = self._links.get(address)
         if link is None or link.spent:
-            named = [(CLUSTER_HEADER, self._id)] if self._id and address not in self._configured else []
-            link = self._links[address] = Link(address, self._credentials, self._headers + named, self._connect_timeout)
-            if self._incarnation:
-                link.require(self._incarnation)
-            self._open.add(link)
+            link = self._links[address] = self._new_link(address, names_cluster=address not in self._configured)
             self.spawn(self._run(link))
+        return link
+
+    def _new_link(self, address: str, *, names_cluster: bool) -> Link:
+        named = [(CLUSTER_HEADER, self._id)] if self._id and names_cluster else []
+        link = Link(address, self._credentials, self._headers + named, self._connect_timeout)
+        if self._incarnation:
+            link.require(self._incarnation)
+        self._open.add(link)
         return link
 
     async def _run(self, link: Link) -> None:
