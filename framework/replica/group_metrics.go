@@ -137,7 +137,7 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("state_bytes", "Size of the state, as the machine counts it; 0 if it does not.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Size) })
 	gauge("quota_bytes", "The group's limit on diarchy_state_bytes; 0 for none.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Quota) })
 	gauge("group_no_room", "1 on a leader that takes only commands that free memory or disk.", func(*service.ReplicaStatus) float64 { return oneIf(g.office.noRoom() != "") })
-	gauge("overloaded", "1 while this replica keeps rejecting requests that its state machine cannot execute in time.", func(s *service.ReplicaStatus) float64 {
+	gauge("overloaded", "1 while this replica keeps rejecting or delaying requests because its state machine is too slow.", func(s *service.ReplicaStatus) float64 {
 		return oneIf(s.Overload != service.Overload{})
 	})
 	gauge("proposals_waiting", "Commands proposed here that have no result yet.", func(*service.ReplicaStatus) float64 { return float64(g.a.pending.waiting()) })
