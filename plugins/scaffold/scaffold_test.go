@@ -68,7 +68,12 @@ func TestProjectWithACopyOfDiarchy_extended(t *testing.T) {
 	t.Run("sql", func(t *testing.T) { checkCopyOfDiarchy(t, true) })
 }
 
-func checkCopyOfDiarchy(t *testing.T, sql bool) {
+// This compiles the whole copy, since the build cache has not seen its directory.
+func TestCopyOfDiarchyRunsTheTestCluster_long(t *testing.T) {
+	runGo(t, projectWithCopy(t, false), "test", "-vet=off", "./machine")
+}
+
+func projectWithCopy(t *testing.T, sql bool) string {
 	from, err := carried(diarchysource.Source)
 	if err != nil {
 		t.Fatal(err)
@@ -81,6 +86,11 @@ func checkCopyOfDiarchy(t *testing.T, sql bool) {
 	if err := write(dir, files); err != nil {
 		t.Fatal(err)
 	}
+	return dir
+}
+
+func checkCopyOfDiarchy(t *testing.T, sql bool) {
+	dir := projectWithCopy(t, sql)
 	// All packages must be found, and Diarchy's packages must come from the copy.
 	packages := runGo(t, dir, "list", "-deps", "-test", "-f", "{{with .Module}}{{.Path}} {{.Dir}}{{end}}", "./...")
 	service := runGo(t, dir, "list", "-deps", diarchy+"/client", "./machine")
