@@ -75,8 +75,8 @@ type Machine interface {
 	Close() error
 }
 
-// A Factory makes an empty machine. The host calls it at the start, and again whenever a
-// machine is lost, but never twice at the same time. The host closes the returned machines.
+// A Factory makes a new, empty machine that shares no state with any other. The host calls it at the start, after a machine is lost,
+// and for spares beside the live one, as to try a backup or an upgrade. One replica's calls never overlap. The host closes the machines.
 type Factory func(ctx context.Context) (Machine, error)
 
 // Opened describes a machine. A plugin sends every field to the host except Lost and

@@ -206,7 +206,7 @@ func nodePB(n service.NodeInfo) *pb.NodeInfo {
 func reportPB(r service.SnapshotReport) *pb.SnapshotReport {
 	out := &pb.SnapshotReport{
 		Number: r.Number, Position: uint64(r.Position), History: uuidText(r.History),
-		MachineName: r.MachineName, MachineVersion: r.MachineVersion, Bytes: r.Bytes, Skipped: r.Skipped,
+		MachineName: r.MachineName, MachineVersion: r.MachineVersion, Bytes: r.Bytes, Skipped: r.Skipped, NotTried: r.NotTried,
 	}
 	if c := r.Catalogue; c != nil {
 		out.Catalogue = &pb.CatalogueReport{Created: c.Created, Existed: c.Existed, Access: c.Access}

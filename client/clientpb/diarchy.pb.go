@@ -7894,7 +7894,9 @@ type SnapshotReport struct {
 	// Only after the restore of a backup of the group "system".
 	Catalogue *CatalogueReport `protobuf:"bytes,8,opt,name=catalogue,proto3" json:"catalogue,omitempty"`
 	// Only for an export. The other fields then describe the state at its end.
-	Export        *ExportReport `protobuf:"bytes,9,opt,name=export,proto3" json:"export,omitempty"`
+	Export *ExportReport `protobuf:"bytes,9,opt,name=export,proto3" json:"export,omitempty"`
+	// Why a backup was restored without a trial on a spare state machine; usually empty.
+	NotTried      string `protobuf:"bytes,10,opt,name=not_tried,json=notTried,proto3" json:"not_tried,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7990,6 +7992,13 @@ func (x *SnapshotReport) GetExport() *ExportReport {
 		return x.Export
 	}
 	return nil
+}
+
+func (x *SnapshotReport) GetNotTried() string {
+	if x != nil {
+		return x.NotTried
+	}
+	return ""
 }
 
 // ExportReport says how far back an export reaches. Times are the group's, in Unix nanoseconds.
@@ -11164,7 +11173,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"acceptLoss\"\x11\n" +
 	"\x0fResolveResponse\"+\n" +
 	"\x13TakeSnapshotRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xc7\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xe4\x02\n" +
 	"\x0eSnapshotReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x18\n" +
@@ -11174,7 +11183,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05bytes\x18\x06 \x01(\x03R\x05bytes\x12\x18\n" +
 	"\askipped\x18\a \x03(\x04R\askipped\x129\n" +
 	"\tcatalogue\x18\b \x01(\v2\x1b.diarchy.v1.CatalogueReportR\tcatalogue\x120\n" +
-	"\x06export\x18\t \x01(\v2\x18.diarchy.v1.ExportReportR\x06export\"\x84\x01\n" +
+	"\x06export\x18\t \x01(\v2\x18.diarchy.v1.ExportReportR\x06export\x12\x1b\n" +
+	"\tnot_tried\x18\n" +
+	" \x01(\tR\bnotTried\"\x84\x01\n" +
 	"\fExportReport\x12!\n" +
 	"\fafter_number\x18\x01 \x01(\x04R\vafterNumber\x12\x1d\n" +
 	"\n" +

@@ -201,6 +201,9 @@ func snapshotRestoreCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if why := r.GetNotTried(); why != "" {
+					fmt.Fprintln(cmd.ErrOrStderr(), "warning: the backup was restored without a trial:", why)
+				}
 				if c := r.GetCatalogue(); c != nil {
 					return done(cmd, r, "%s", catalogueText(c))
 				}

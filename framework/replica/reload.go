@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/machine/reuse"
 )
 
 // reload starts a machine from the newest snapshot and the log after it. A replica
@@ -79,7 +80,10 @@ func (a *applier) serve() {
 }
 
 // open starts and opens the machine that is active at this point of the log.
-func (a *applier) open() error {
+func (a *applier) open(purpose reuse.Purpose) error {
+	if _, isPlayback := a.source.(recordedLog); isPlayback {
+		purpose = reuse.Spare
+	}
 	var err error
 	if a.machineDir, err = a.machineDirs.find(a.st.active); err != nil {
 		return err
@@ -90,7 +94,7 @@ func (a *applier) open() error {
 	}
 	a.machine, a.machineGotTo = m, 0
 	a.state.attach(m)
-	if a.opened, err = a.machineDirs.open(a.ctx, m, a.machineDir); err != nil {
+	if a.opened, err = a.machineDirs.open(reuse.For(a.ctx, purpose), m, a.machineDir); err != nil {
 		return fmt.Errorf("open machine: %w", err)
 	}
 	a.noteCapabilities()
@@ -128,7 +132,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
 	at, r, err := a.source.openSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
-		if err = a.open(); err == nil {
+		if err = a.open(reuse.Replays); err == nil {
 			a.machineStoredTo, err = a.machinePosition()
 		}
 		return 0, err
@@ -146,7 +150,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	if err := a.adoptState(&p.Info, at); err != nil {
 		return 0, err
 	}
-	if err := a.open(); err != nil {
+	if err := a.open(reuse.Restores); err != nil {
 		return 0, err
 	}
 	if err := a.checkMachineName(&p.Info); err != nil {

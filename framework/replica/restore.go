@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/machine/reuse"
 )
 
 // RestoreStaged, called on the leader, makes a staged payload the group's state. A payload is the
@@ -166,7 +167,7 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
 		a.closeMachine(toRestore, nil)
-		if err := a.open(); err != nil {
+		if err := a.open(reuse.Restores); err != nil {
 			return err
 		}
 	}

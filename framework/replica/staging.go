@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/machine/reuse"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -59,14 +60,15 @@ func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]by
 	if how == onItsOwnMachine {
 		kind = staging.Accepted
 	}
-	var machine string
+	var result trialResult
 	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader) (err error) {
-		machine, err = s.tryPayload(ctx, r, how)
+		result, err = s.tryPayload(ctx, r, how)
 		return err
 	})
 	if err == nil && kind == staging.Restore {
-		s.staged.NoteTrial(hash, machine)
+		s.staged.NoteTrial(hash, result.machine)
 	}
+	info.NotTried = result.skipped
 	return hash, info.SnapshotReport, stagingError(err)
 }
 
@@ -94,8 +96,8 @@ func (g *Group) triedOn(ctx context.Context, hash [32]byte) (machine string, err
 		return "", err
 	}
 	defer f.Close()
-	machine, err = g.a.tryPayload(ctx, f, whateverItsVersion)
-	return machine, stagingError(err)
+	result, err := g.a.tryPayload(ctx, f, whateverItsVersion)
+	return result.machine, stagingError(err)
 }
 
 // stagingError adds "nothing was changed" to an error.
@@ -124,59 +126,61 @@ func (g *Group) OpenStaged(hash [32]byte) (io.ReadCloser, error) {
 // trialWait is how long tryPayload waits while this replica's own machine is starting.
 const trialWait = 10 * time.Second
 
+type trialResult struct {
+	machine string // its statefile.ActiveMachine.Name
+	skipped string // why there was no spare machine; "" if one has loaded the payload
+}
+
 // tryPayload restores a payload into a temporary machine. So a backup that cannot be
-// restored is refused before the group agrees on it. The result is the machine's statefile.ActiveMachine.Name.
-func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) (machine string, err error) {
+// restored is refused before the group agrees on it.
+func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) (none trialResult, err error) {
 	if how == onItsOwnMachine && s.life().LacksState() {
-		return "", nil // there is no state to lose, and no machine to compare with
+		return none, nil // there is no state to lose, and no machine to compare with
 	}
 	if s.life().MustStandAside() { // there is no memory for a machine
 		if how == onItsOwnMachine || how == afterTheLeader {
-			return "", nil
+			return none, nil
 		}
-		return "", life.ErrAskAnother
+		return none, life.ErrAskAnother
 	}
 	wait, cancel := context.WithTimeout(ctx, trialWait)
 	defer cancel()
 	select { // the machine's name is known only after its start
 	case <-s.loaded:
 	case <-s.ctx.Done():
-		return "", engine.ErrStopped
+		return none, engine.ErrStopped
 	case <-wait.Done():
-		return "", engine.ErrMachineDown.Because("this replica's machine has not started yet, so the backup cannot be tried on it")
+		return none, engine.ErrMachineDown.Because("this replica's machine has not started yet, so the backup cannot be tried on it")
 	}
 	opened, machine := s.state.openedAs()
 	p, err := statefile.OpenPayload(r)
 	if err != nil {
-		return "", err
+		return none, err
 	}
 	defer p.Close()
 	if opened.Name != p.Info.MachineName {
-		return "", engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.Info.MachineName, opened.Name)
+		return none, engine.ErrInvalid.Because("the backup is of machine %q, the group's machine is %q", p.Info.MachineName, opened.Name)
 	}
 	if err := checkVersion(opened.Version, &p.Info); err != nil && how == onGroupsMachine {
-		return "", err
+		return none, err
 	}
 	if how == onItsOwnMachine || how == beforeTheUpgrade {
 		machine = p.Info.Active.Name
 	}
-	dir, err := s.machineDirs.create(trialDirPrefix)
-	if err != nil {
-		return "", err
+	m, remove, err := s.openSpare(ctx, machine)
+	if errors.Is(err, reuse.ErrInUse) {
+		s.log.Warn("a state is restored without a trial", "why", err)
+		why := err.Error()
+		_, err = io.Copy(io.Discard, p) // which finds damage
+		return trialResult{machine, why}, err
+	} else if err != nil {
+		return none, fmt.Errorf("start a machine to try the backup on: %w", err)
 	}
-	defer s.machineDirs.abandon(dir)()
-	m, err := s.newMachine(ctx, machine)
-	if err != nil {
-		return "", fmt.Errorf("start a machine to try the backup on: %w", err)
-	}
-	defer m.Close()
-	if _, err := m.Open(s.machineDirs.give(ctx, dir)); err != nil {
-		return "", fmt.Errorf("open a machine to try the backup on: %w", err)
-	}
+	defer remove()
 	if err := restoreFrom(ctx, m, &p.Info, p, make([]byte, codec.HostHeadSize)); err != nil {
-		return "", engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
+		return none, engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
 	}
-	return machine, nil
+	return trialResult{machine: machine}, nil
 }
 
 // openOrFetch opens a payload that a restore entry names. If this replica has not stored

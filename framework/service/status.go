@@ -393,6 +393,8 @@ type SnapshotReport struct {
 	Catalogue *CatalogueReport `json:"catalogue,omitempty"`
 	// Export is set only for an export. The other fields then describe the state at its end.
 	Export *ExportReport `json:"export,omitempty"`
+	// NotTried says why a backup was restored without a trial on a spare state machine. It is usually empty.
+	NotTried string `json:"not_tried,omitempty"`
 }
 
 // CatalogueReport says what was restored from a backup of the system group. Created are the

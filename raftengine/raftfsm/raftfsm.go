@@ -1,6 +1,6 @@
 // Package raftfsm runs any raft.FSM, a state machine written for hashicorp/raft, as an
 // [fsm.Machine]. It works with any engine, in the host's process or behind plugins/sdk. It does
-// not run raft. The only other package of Diarchy that it imports is fsm.
+// not run raft. Package raftimport brings the existing data along.
 //
 // Read raftfsm.go first. result.go converts the return values of Apply, and snapshot.go the
 // snapshots.
@@ -22,6 +22,7 @@ import (
 	"github.com/hashicorp/raft"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/reuse"
 )
 
 // Options supply what a raft.FSM lacks.
@@ -40,6 +41,13 @@ type Options struct {
 	// application error, but its changes remain. The default is [EncodeResult].
 	EncodeResult func(result any) ([]byte, error)
 
+	// CanonicalSnapshots promises that equal states persist equal bytes, so that replicas can compare their states.
+	// See [fsm.Capabilities].
+	CanonicalSnapshots bool
+
+	// Commands and Queries generate examples for 'diarchy plugin verify' and 'diarchy compare'. See [fsm.Draw].
+	Commands, Queries fsm.Examples
+
 	// Close, if set, releases the FSM's resources. raft.FSM has no such method.
 	Close func() error
 }
@@ -50,14 +58,20 @@ var ErrConfigurationStore = errors.New("raftfsm: the FSM is a raft.Configuration
 	"remove StoreConfiguration and read membership from the group's status")
 
 type machine struct {
-	fsm      raft.FSM
-	batching raft.BatchingFSM // nil if the FSM does not implement it
-	o        Options
+	fsm       raft.FSM
+	batching  raft.BatchingFSM // nil if the FSM does not implement it
+	o         Options
+	claim     *reuse.Claim // set by Open
+	isRefused bool         // by Open: the FSM is not this machine's to close
 }
 
 // New returns a machine that runs f. No raft.Raft may use f at the same time. If f is a
 // raft.BatchingFSM, the machine calls its ApplyBatch. If f is a raft.ConfigurationStore, New
 // returns [ErrConfigurationStore].
+//
+// A [fsm.Factory] should pass a new FSM each time. If it passes the same one, the machine refuses to open where that would
+// harm the FSM's state. Backups and restores then have no trial, and an upgrade onto that FSM is refused. If the FSM is lost
+// before the first snapshot, the process must be restarted. A new pointer to a wrapper around shared state is not noticed.
 func New(f raft.FSM, o Options) (fsm.Machine, error) {
 	if f == nil {
 		return nil, errors.New("raftfsm: the FSM is nil")
@@ -72,11 +86,23 @@ func New(f raft.FSM, o Options) (fsm.Machine, error) {
 	return &machine{fsm: f, batching: batching, o: o}, nil
 }
 
-func (m *machine) Open(context.Context) (fsm.Opened, error) {
-	return fsm.Opened{Name: m.o.Name, Version: m.o.Version}, nil
+func (m *machine) Open(ctx context.Context) (fsm.Opened, error) {
+	if m.claim == nil {
+		claim, err := reuse.Take(ctx, m.fsm)
+		if m.claim, m.isRefused = claim, err != nil; err != nil {
+			return fsm.Opened{}, fmt.Errorf("raftfsm: %w", err)
+		}
+	}
+	return fsm.Opened{
+		Name: m.o.Name, Version: m.o.Version, Commands: m.o.Commands, Queries: m.o.Queries,
+		Capabilities: fsm.Capabilities{CanonicalSnapshots: m.o.CanonicalSnapshots},
+	}, nil
 }
 
 func (m *machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) error {
+	if err := m.claim.Apply(); err != nil {
+		return fmt.Errorf("raftfsm: %w", err)
+	}
 	logs := make([]raft.Log, len(b.Entries))
 	for i, e := range b.Entries {
 		logs[i] = logOf(e)
@@ -128,7 +154,8 @@ func (m *machine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 func (m *machine) Digest(context.Context) ([]byte, error) { return nil, fsm.ErrUnsupported }
 
 func (m *machine) Close() error {
-	if m.o.Close == nil {
+	defer m.claim.Release()
+	if m.o.Close == nil || m.isRefused {
 		return nil
 	}
 	return m.o.Close()

@@ -94,6 +94,7 @@ func (m *machine) Restore(_ context.Context, info fsm.SnapshotInfo, r io.Reader)
 	if info.Name != "" && m.o.Name != "" && info.Name != m.o.Name {
 		return fmt.Errorf("raftfsm: the snapshot is from machine %q, but this is %q", info.Name, m.o.Name)
 	}
+	m.claim.Restore()
 	from := &source{r: r}
 	if err := m.fsm.Restore(from); err != nil {
 		return err
