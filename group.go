@@ -70,6 +70,16 @@ func (g *Group[C, R]) Propose(ctx context.Context, command C) (answer R, err err
 	return propose[R](ctx, g.g.name, command, g.g.propose)
 }
 
+// ProposeWithIndex is [Group.Propose], and also returns the command's number, which the state machine gets as
+// fsm.Entry.Index. That is 0 unless the command is known to have been executed.
+func (g *Group[C, R]) ProposeWithIndex(ctx context.Context, command C) (answer R, index uint64, err error) {
+	answer, err = propose[R](ctx, g.g.name, command, func(ctx context.Context, data []byte) (value []byte, err error) {
+		value, index, err = g.g.proposeWithIndex(ctx, data)
+		return value, err
+	})
+	return answer, index, err
+}
+
 // propose encodes a command, executes it, and decodes its answer.
 func propose[R, C any](ctx context.Context, group string, command C, execute func(context.Context, []byte) ([]byte, error)) (answer R, err error) {
 	data, err := encode(command)

@@ -51,14 +51,19 @@ var programOwner = service.OwnerOf("embedding program")
 const sessionsMax = 3
 
 func (g *group) propose(ctx context.Context, command []byte) ([]byte, error) {
+	value, _, err := g.proposeWithIndex(ctx, command)
+	return value, err
+}
+
+func (g *group) proposeWithIndex(ctx context.Context, command []byte) ([]byte, uint64, error) {
 	if err := g.n.enter(); err != nil {
-		return nil, err
+		return nil, 0, err
 	}
 	defer g.n.calls.Done()
 	for range sessionsMax {
 		s, err := g.open(ctx)
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
 		r, sentBefore, err := s.send(ctx, command)
 		if errors.Is(err, engine.ErrSessionExpired) {
@@ -68,11 +73,12 @@ func (g *group) propose(ctx context.Context, command []byte) ([]byte, error) {
 			}
 		}
 		if err != nil {
-			return nil, err
+			return nil, 0, err
 		}
-		return s.answer(ctx, r)
+		value, err := s.answer(ctx, r)
+		return value, r.Token.Number, err
 	}
-	return nil, engine.ErrBusy.Because("group %q: it has too many clients, and evicts sessions as soon as they are opened: raise Limits.Sessions", g.name)
+	return nil, 0, engine.ErrBusy.Because("group %q: it has too many clients, and evicts sessions as soon as they are opened: raise Limits.Sessions", g.name)
 }
 
 // send executes one command in a session. sentBefore is true if a try before the last one may

@@ -21,6 +21,17 @@ func (n *Node) GroupStatus(ctx context.Context, group string) (service.GroupStat
 	return n.survey.statusOf(ctx, t.info), nil
 }
 
+// Membership returns a group's members and its leader, as this node's replica knows them. Without one, it asks the others.
+func (n *Node) Membership(ctx context.Context, group string) (engine.Membership, engine.NodeID, error) {
+	if t, ok := n.router.lookup(group); ok && t.local != nil {
+		s := t.local.EngineStatus()
+		s.Membership.Members = slices.Clone(s.Membership.Members)
+		return s.Membership, s.Leader, nil
+	}
+	s, err := n.GroupStatus(ctx, group)
+	return s.Membership, s.Leader, err
+}
+
 // Groups implements Service.
 func (n *Node) Groups(ctx context.Context) ([]service.GroupInfo, error) {
 	n.catalogue.refresh(ctx)

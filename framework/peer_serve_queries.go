@@ -27,7 +27,7 @@ func (s *peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done 
 		}
 		queries[i] = service.ReadQuery{
 			Data: q.Data, Consistency: service.Consistency(q.Consistency), After: service.Token{Number: q.AfterNumber}, AnswerBytes: int(q.AnswerBytes),
-			Client: q.Client,
+			Client: q.Client, PositionOnly: q.PositionOnly,
 		}
 		copy(queries[i].After.History[:], q.AfterHistory)
 	}
@@ -42,7 +42,7 @@ func (s *peerService) read(ctx context.Context, qs []*peerpb.QueryRequest, done 
 		}
 		done(i, &peerpb.QueryReply{
 			Value: a.Value, History: a.Token.History[:], Number: a.Token.Number,
-			TimeNs: a.Time.UnixNano(), AgeNs: int64(a.Age),
+			TimeNs: a.Time.UnixNano(), AgeNs: int64(a.Age), Position: uint64(a.Position),
 		}, nil)
 	})
 }

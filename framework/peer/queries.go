@@ -115,7 +115,7 @@ func (s *readStream) lost(why error) error {
 // QueryGroup forwards a read. A failed read has changed nothing.
 func (p *Peer) QueryGroup(ctx context.Context, group engine.UUID, q service.ReadQuery) (service.Answer, error) {
 	m := &peerpb.QueryRequest{
-		Group: group[:], Data: q.Data, Consistency: uint32(q.Consistency), Client: q.Client,
+		Group: group[:], Data: q.Data, Consistency: uint32(q.Consistency), Client: q.Client, PositionOnly: q.PositionOnly,
 		AfterHistory: q.After.History[:], AfterNumber: q.After.Number, AnswerBytes: uint32(min(max(q.AnswerBytes, 0), service.CommandBytesMax)),
 	}
 	if deadline, ok := ctx.Deadline(); ok {
@@ -132,7 +132,7 @@ func (p *Peer) QueryGroup(ctx context.Context, group engine.UUID, q service.Read
 	}
 	a := service.Answer{
 		Value: reply.Value, Time: time.Unix(0, reply.TimeNs), Age: time.Duration(reply.AgeNs),
-		Token: service.Token{Number: reply.Number},
+		Token: service.Token{Number: reply.Number}, Position: engine.Position(reply.Position),
 	}
 	copy(a.Token.History[:], reply.History)
 	return a, nil

@@ -1119,8 +1119,10 @@ type QueryRequest struct {
 	// The longest answer that the sender has room for; 0 for any. Earlier releases ignore it.
 	AnswerBytes uint32 `protobuf:"varint,8,opt,name=answer_bytes,json=answerBytes,proto3" json:"answer_bytes,omitempty"`
 	// As in Op. Earlier releases ignore both.
-	TimeoutNs     int64  `protobuf:"varint,9,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
-	Client        uint64 `protobuf:"fixed64,10,opt,name=client,proto3" json:"client,omitempty"`
+	TimeoutNs int64  `protobuf:"varint,9,opt,name=timeout_ns,json=timeoutNs,proto3" json:"timeout_ns,omitempty"`
+	Client    uint64 `protobuf:"fixed64,10,opt,name=client,proto3" json:"client,omitempty"`
+	// See service.ReadQuery. Earlier releases ignore it.
+	PositionOnly  bool `protobuf:"varint,11,opt,name=position_only,json=positionOnly,proto3" json:"position_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1225,6 +1227,13 @@ func (x *QueryRequest) GetClient() uint64 {
 	return 0
 }
 
+func (x *QueryRequest) GetPositionOnly() bool {
+	if x != nil {
+		return x.PositionOnly
+	}
+	return false
+}
+
 type QueryBatch struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Queries       []*QueryRequest        `protobuf:"bytes,1,rep,name=queries,proto3" json:"queries,omitempty"`
@@ -1321,8 +1330,10 @@ type QueryReply struct {
 	TimeNs  int64                  `protobuf:"varint,4,opt,name=time_ns,json=timeNs,proto3" json:"time_ns,omitempty"`
 	AgeNs   int64                  `protobuf:"varint,5,opt,name=age_ns,json=ageNs,proto3" json:"age_ns,omitempty"`
 	// Only in Queries.
-	Ref           uint64 `protobuf:"varint,6,opt,name=ref,proto3" json:"ref,omitempty"`
-	Error         *Error `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	Ref   uint64 `protobuf:"varint,6,opt,name=ref,proto3" json:"ref,omitempty"`
+	Error *Error `protobuf:"bytes,7,opt,name=error,proto3" json:"error,omitempty"`
+	// For position_only.
+	Position      uint64 `protobuf:"varint,8,opt,name=position,proto3" json:"position,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1404,6 +1415,13 @@ func (x *QueryReply) GetError() *Error {
 		return x.Error
 	}
 	return nil
+}
+
+func (x *QueryReply) GetPosition() uint64 {
+	if x != nil {
+		return x.Position
+	}
+	return 0
 }
 
 type SessionRequest struct {
@@ -3543,7 +3561,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x1b\n" +
 	"\tapp_error\x18\x06 \x01(\tR\bappError\x12\x1c\n" +
 	"\tduplicate\x18\a \x01(\bR\tduplicate\x12\x1b\n" +
-	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\"\xa6\x02\n" +
+	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\"\xcb\x02\n" +
 	"\fQueryRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12 \n" +
@@ -3556,12 +3574,13 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"timeout_ns\x18\t \x01(\x03R\ttimeoutNs\x12\x16\n" +
 	"\x06client\x18\n" +
-	" \x01(\x06R\x06client\"E\n" +
+	" \x01(\x06R\x06client\x12#\n" +
+	"\rposition_only\x18\v \x01(\bR\fpositionOnly\"E\n" +
 	"\n" +
 	"QueryBatch\x127\n" +
 	"\aqueries\x18\x01 \x03(\v2\x1d.diarchy.peer.v1.QueryRequestR\aqueries\"E\n" +
 	"\fQueryReplies\x125\n" +
-	"\areplies\x18\x01 \x03(\v2\x1b.diarchy.peer.v1.QueryReplyR\areplies\"\xc4\x01\n" +
+	"\areplies\x18\x01 \x03(\v2\x1b.diarchy.peer.v1.QueryReplyR\areplies\"\xe0\x01\n" +
 	"\n" +
 	"QueryReply\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x18\n" +
@@ -3570,7 +3589,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\atime_ns\x18\x04 \x01(\x03R\x06timeNs\x12\x15\n" +
 	"\x06age_ns\x18\x05 \x01(\x03R\x05ageNs\x12\x10\n" +
 	"\x03ref\x18\x06 \x01(\x04R\x03ref\x12,\n" +
-	"\x05error\x18\a \x01(\v2\x16.diarchy.peer.v1.ErrorR\x05error\"\xaf\x01\n" +
+	"\x05error\x18\a \x01(\v2\x16.diarchy.peer.v1.ErrorR\x05error\x12\x1a\n" +
+	"\bposition\x18\b \x01(\x04R\bposition\"\xaf\x01\n" +
 	"\x0eSessionRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x0e\n" +
 	"\x02id\x18\x02 \x01(\fR\x02id\x12\x18\n" +

@@ -173,12 +173,16 @@ func (b *readBatch) askNow() {
 	}
 	q.released.Store(true)
 	for i := range b.reads {
-		if !includes(q.token, b.reads[i].After) {
-			if q.index == nil {
-				q.index = indexes(i, len(b.reads))
-			}
+		isReached := includes(q.token, b.reads[i].After)
+		if q.index == nil && (!isReached || b.reads[i].PositionOnly) {
+			q.index = indexes(i, len(b.reads))
+		}
+		switch {
+		case !isReached:
 			go b.askAfterToken(i)
-		} else if q.index != nil {
+		case b.reads[i].PositionOnly:
+			b.done(i, service.Answer{Token: q.token, Time: q.time, Age: q.age, Position: b.g.a.progress.position()}, nil)
+		case q.index != nil:
 			q.index = append(q.index, i)
 		}
 	}
@@ -232,7 +236,7 @@ func (b *readBatch) earlyQuestion() *question {
 		return nil
 	}
 	_, ok := q.machine.Machine.(batchQuerier)
-	if !ok || slices.ContainsFunc(b.reads, func(r service.ReadQuery) bool { return !includes(q.token, r.After) }) ||
+	if !ok || slices.ContainsFunc(b.reads, func(r service.ReadQuery) bool { return r.PositionOnly || !includes(q.token, r.After) }) ||
 		!b.g.a.valves.queries.Pass(b.ctx, len(b.reads)) {
 		q.close()
 		return nil

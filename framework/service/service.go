@@ -211,6 +211,8 @@ type ReadQuery struct {
 	AnswerBytes int
 	// Client is as in Command.
 	Client uint64
+	// PositionOnly asks for Answer.Position in place of a value. The state machine gets no query.
+	PositionOnly bool
 }
 
 // Answer is the result of a read.
@@ -224,6 +226,8 @@ type Answer struct {
 	// Age is how long ago the replica last heard from its leader (0 on the leader); -1 if
 	// the replica has never heard from a leader.
 	Age time.Duration
+	// Position is set for ReadQuery.PositionOnly: a replica that has applied it may answer the read. Earlier releases leave it 0.
+	Position engine.Position
 }
 
 // TailEntry is one committed command as subscribers see it.

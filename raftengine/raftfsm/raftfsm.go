@@ -150,6 +150,9 @@ func (m *machine) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 	return m.o.Query(ctx, q)
 }
 
+// ViewState implements diarchy.Viewer.
+func (m *machine) ViewState(view func(state any)) { view(m.fsm) }
+
 // Digest is not supported: a raft.FSM has no such method.
 func (m *machine) Digest(context.Context) ([]byte, error) { return nil, fsm.ErrUnsupported }
 
