@@ -3,8 +3,11 @@ package diarchy_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"strings"
 	"sync/atomic"
 	"testing"
@@ -107,4 +110,19 @@ func TestUsedFSMAsksForARestart(t *testing.T) {
 			return strings.Contains(s.Machine.Err, "restart the process")
 		})
 	})
+}
+
+func TestOnlyANewNodeRefusesARaftDirectory(t *testing.T) {
+	used, fresh := config(t.TempDir(), "n1", 1), config(t.TempDir(), "n1", 1)
+	got(0, open(t, used).Close())(t)
+	for _, c := range []diarchy.Config{used, fresh} {
+		got(0, errors.Join(os.MkdirAll(c.Dir, 0o700), os.WriteFile(filepath.Join(c.Dir, "raft.db"), nil, 0o600)))(t)
+	}
+	open(t, used)
+	if _, err := diarchy.Open(t.Context(), fresh); !strings.Contains(fmt.Sprint(err), "raft.db") {
+		t.Errorf("got %v", err)
+	}
+	if files := got(os.ReadDir(fresh.Dir))(t); len(files) != 1 {
+		t.Errorf("the directory has %v", files)
+	}
 }

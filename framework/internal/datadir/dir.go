@@ -100,6 +100,10 @@ func (d *Dir) Lock() error {
 	if err := d.checkMode(); err != nil {
 		return err
 	}
+	if d.exists(d.join("raft.db")) && !d.exists(d.join(nodeFile)) {
+		return engine.ErrConflict.Because("data directory %s has the raft.db of a program on hashicorp/raft, which a node does not read: "+
+			"use an empty directory, and import the data as in docs/developing/from-hashicorp-raft.md", d.path)
+	}
 	held, err := d.fs.Lock(d.join(lockFile), strconv.Itoa(os.Getpid()))
 	var locked *storage.LockedError
 	switch {
