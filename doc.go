@@ -28,6 +28,7 @@
 //   - [github.com/diarchy/diarchy/fsm/sqlite]: a machine whose state is a SQLite database
 //   - [github.com/diarchy/diarchy/fsm/kv]: a key-value machine, ready to use
 //   - [github.com/diarchy/diarchy/raftengine/raftfsm]: runs a machine written for hashicorp/raft
+//   - [github.com/diarchy/diarchy/raftengine/raftimport]: imports the data of a hashicorp/raft cluster
 //
 // To test it:
 //   - [github.com/diarchy/diarchy/fsm/fsmtest]: tests that any machine must pass

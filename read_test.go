@@ -114,3 +114,13 @@ func BenchmarkRead(b *testing.B) {
 		})
 	}
 }
+
+func TestReadOfATypedState(t *testing.T) {
+	ctx, c := within(t), config(t.TempDir(), "a", 1)
+	c.Machines = map[string]fsm.Factory{"ledger": newLedger}
+	ledger := got(open(t, c).OpenGroup(ctx, diarchy.GroupSpec{Name: "ledger"}))(t)
+	got(Pay.Call(ctx, ledger, Transfer{From: "bank", To: "ann", Amount: 10}))(t)
+	if balance := got(diarchy.Read(ctx, ledger, func(l *Ledger) int { return l.Balances["ann"] }))(t); balance != 10 {
+		t.Errorf("ann has %d", balance)
+	}
+}

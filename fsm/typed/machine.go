@@ -165,6 +165,13 @@ func (m *Machine[S]) Query(_ context.Context, q fsm.Query) ([]byte, error) {
 	return m.router.Call(&Context{Entry: fsm.Entry{Index: q.Index, Time: q.Time, Data: q.Data}}, envelope.Query, q.Data)
 }
 
+// ViewState shows diarchy.Read a *S. Commands wait meanwhile.
+func (m *Machine[S]) ViewState(view func(state any)) {
+	m.mu.RLock()
+	defer m.mu.RUnlock()
+	view(&m.state)
+}
+
 // Snapshot implements [fsm.Machine], with [fsm.SnapshotJSON].
 func (m *Machine[S]) Snapshot(context.Context) (fsm.Snapshot, error) {
 	return fsm.SnapshotJSON(&m.state)
