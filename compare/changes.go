@@ -38,8 +38,8 @@ func Baseline(old, now *Result) (caution string, err error) {
 		was.Machine = is.Machine
 	}
 	if is.Commands > 0 && (was.Commands > 0 || old.Work.Machine == now.Work.Machine) { // a new version of a machine may have other example commands, so ignore their number and size
-		is = is.withCommands([][]byte{nil})
-		was = was.withCommands([][]byte{nil})
+		is = is.withCommands([][]byte{nil}, true)
+		was = was.withCommands([][]byte{nil}, was.Commands > 0)
 		if refusedBefore(old) {
 			cautions = append(cautions, "The baseline did not count commands that the machine refused, and this comparison does: repeat the baseline.")
 		}

@@ -58,6 +58,8 @@ const (
 	Scan  = "scan"
 	// Command executes Value, one of the machine's own commands.
 	Command = "command"
+	// Query sends Value, one of the machine's own queries.
+	Query = "query"
 )
 
 // ScanItems is the number of keys that a scan reads.
@@ -69,13 +71,15 @@ type Op struct {
 	Key  string
 	// Value must not be modified, nor kept after Do returns.
 	Value []byte
-	// Level is the consistency of Get, Count and Scan: "linearizable" (also ""), "leader"
+	// Level is the consistency of Get, Count, Scan and Query: "linearizable" (also ""), "leader"
 	// or "stale".
 	Level string
 }
 
 // writes reports whether the operation changes the machine's state.
-func (op Op) writes() bool { return op.Kind != Get && op.Kind != Count && op.Kind != Scan }
+func (op Op) writes() bool {
+	return op.Kind != Get && op.Kind != Count && op.Kind != Scan && op.Kind != Query
+}
 
 // Answer is the result of an operation.
 type Answer struct {

@@ -93,6 +93,13 @@ var faultKinds = []faultKind{
 		model: "Bytes that were held up arrive as soon as the link is back. Real TCP would wait for its next retransmission, " +
 			"which can take as long again as the cut. Clients reach the node all the time.",
 	},
+	{
+		name: overload, clause: "in a traffic spike", made: "spike begins", undone: "spike ends",
+		sentence: "callers that wait 2 s send three times as many operations as the engine has just served to 256 clients",
+		hold:     spikeLasts, alone: true,
+		model: "The timeline shows a light load beside the spike, from the same client. The callers share this host with the nodes, " +
+			"so with a fast state machine they may run out of CPU, and send less.",
+	},
 }
 
 // How slow the slow faults are. The descriptions above quote these values.
@@ -146,6 +153,9 @@ func (c *Config) checkFaults() error {
 		if FaultText(name) == "" {
 			return fmt.Errorf("no fault %q: expected one of %s", name, strings.Join(FaultNames(), ", "))
 		}
+		if name == overload { // it needs nothing of the cluster
+			continue
+		}
 		if c.Work.voters() < 3 && (name != loseSite || c.Work.Layout == nil) {
 			return fmt.Errorf("fault %s: the group needs at least 3 nodes to continue without one, and has %d", name, c.Work.voters())
 		}
@@ -185,12 +195,20 @@ const (
 // fault injects a fault and undoes it while the given client keeps working. It returns
 // what the client saw.
 func (s *stage) fault(ctx context.Context, kind trial, from Client) (FaultRound, error) {
+	if kind.faultKind.name == overload {
+		return s.overload(ctx, kind, from)
+	}
 	cluster, ok := s.cluster.(Breakable)
 	if !ok {
 		return FaultRound{}, errors.New("this cluster does not support faults")
 	}
-	seen := newObserver(from, kind.faultKind, s.keys.work)
 	keys, offered := kind.load(s.keys)
+	return s.faultUnder(ctx, kind, cluster, from, keys, offered)
+}
+
+// faultUnder is the method "fault" with a given load.
+func (s *stage) faultUnder(ctx context.Context, kind trial, cluster Breakable, from Client, keys *keyspace, offered Offered) (FaultRound, error) {
+	seen := newObserver(from, kind.faultKind, s.keys.work)
 	t := startTraffic(seen, keys, offered, fmt.Sprintf("%d.%s", s.turn, kind.name()))
 	h, marks, err := kind.make(ctx, cluster, t, seen)
 	if err != nil || ctx.Err() != nil {

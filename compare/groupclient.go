@@ -2,6 +2,7 @@ package compare
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"strconv"
 	"sync/atomic"
@@ -65,6 +66,11 @@ func (g *groupClient) Do(ctx context.Context, op Op) (a Answer, err error) {
 		_, err = g.g.Query(ctx, kv.ListQuery(kv.List{After: op.Key, Limit: ScanItems}), client.ReadOptions{Consistency: levels[op.Level]})
 	case Command:
 		a, err = g.propose(lifeline.Impatient(ctx), op.Value)
+	case Query:
+		_, err = g.g.Query(ctx, op.Value, client.ReadOptions{Consistency: levels[op.Level]})
+		if errors.Is(err, client.ErrInvalid) { // the machine's own answer, such as "no such order"
+			err = nil
+		}
 	default:
 		return a, fmt.Errorf("no operation %q", op.Kind)
 	}

@@ -17,7 +17,7 @@ func Headline(r *Result) string {
 	if len(j.wrong) > 0 {
 		return figure.List(slices.Sorted(maps.Keys(j.wrong))) + " gave its clients wrong answers or lost writes in this test: do not use it before you know why."
 	}
-	parts := slices.DeleteFunc([]string{j.placesClause(), j.throughputClause(), j.outageClause()}, func(s string) bool { return s == "" })
+	parts := slices.DeleteFunc([]string{j.placesClause(), j.throughputClause(), j.outageClause(), j.rejectionClause()}, func(s string) bool { return s == "" })
 	if len(parts) == 0 {
 		return "This comparison has no figures."
 	}
@@ -49,12 +49,28 @@ func (j judge) throughputClause() string {
 		return fmt.Sprintf("%s did %s times as much work as %s, but one round proves little", first, times, second)
 	case s.Outcome == Different && len(s.Level) == 1:
 		return fmt.Sprintf("%s did %s times as much work as %s", first, times, second)
+	case s.Outcome == Different && s.Undecided:
+		return fmt.Sprintf("%s did %s times as much work as %s, and the rounds differ too much to rank it against %s", first, times, second, figure.List(s.Level[1:]))
 	case s.Outcome == Different:
 		return fmt.Sprintf("%s did the same amount of work, %s times as much as %s", figure.List(s.Level), times, second)
 	case s.Outcome == Even:
 		return figure.List(s.Level) + " did the same amount of work"
 	}
-	return figure.List(s.Level) + " did about the same amount of work, but the rounds differ too much to be sure"
+	return fmt.Sprintf("%s did %s times as much work as %s, but the rounds differ too much to be sure", first, times, second)
+}
+
+// rejectionClause warns of a workload that has mostly measured how fast the state machine says no.
+func (j judge) rejectionClause() string {
+	var commands, rejected float64
+	for _, l := range j.Loads {
+		for _, r := range l.Rounds {
+			commands, rejected = commands+float64(r.Done)*(1-j.Work.ReadPercent/100), rejected+float64(r.Refused)
+		}
+	}
+	if rejected <= commands/2 {
+		return ""
+	}
+	return fmt.Sprintf("the state machine rejected %s of the commands, so try a --corpus that it accepts", figure.Percent(min(1, rejected/commands)))
 }
 
 // outageClause says how long writes stopped on each engine after one kind of fault. It chooses the
@@ -63,7 +79,7 @@ func (j judge) throughputClause() string {
 func (j judge) outageClause() string {
 	for _, k := range faultKinds {
 		own, longest := j.outageTimes(k.name)
-		if longest < j.Work.OutageMinS() {
+		if longest < j.Work.OutageMinS() || k.name == overload {
 			continue
 		}
 		text := j.Work.harm(&k) + " " + own

@@ -59,6 +59,8 @@ type Standing struct {
 	// engine. A ratio above 1 means that the first engine is better, also for latency.
 	Ratio   Ratio
 	Outcome Outcome
+	// Undecided is true if the noise could hide a large difference within Level. Its engines are then not known to be equal.
+	Undecided bool
 }
 
 // Ahead returns the engine that is better than all others by more than the noise, or "" if there
@@ -89,6 +91,7 @@ func rank(at string, entries []entry, lowerIsBetter bool) (Standing, bool) {
 		return cmp.Compare(Typical(b.rounds), Typical(a.rounds))
 	})
 	s := Standing{At: at, Level: []string{entries[0].engine}}
+	var unsure Ratio
 	for _, e := range entries[1:] {
 		s.Ratio = RatioOf(entries[0].rounds, e.rounds)
 		if lowerIsBetter {
@@ -98,7 +101,12 @@ func rank(at string, entries []entry, lowerIsBetter bool) (Standing, bool) {
 			s.Next = e.engine
 			break
 		}
-		s.Level = append(s.Level, e.engine)
+		if s.Level = append(s.Level, e.engine); s.Outcome == TooNoisy {
+			s.Undecided, unsure = true, s.Ratio
+		}
+	}
+	if s.Undecided && s.Outcome == Even { // the last engine is steady, but an earlier one is not
+		s.Outcome, s.Ratio.Low, s.Ratio.High = TooNoisy, min(s.Ratio.Low, unsure.Low), max(s.Ratio.High, unsure.High)
 	}
 	return s, true
 }

@@ -32,7 +32,7 @@ func (r *run) placements(ctx context.Context, s *stage) error {
 	}
 	w := r.Work
 	w.Mix, w.ReadPercent, w.Arrivals = "", placementReadPercent, Random
-	keys := newKeyspace(w, r.Commands)
+	keys := newKeyspace(w, r.Commands, r.Queries...)
 	for _, leader := range w.Layout.places() {
 		if err := r.placement(ctx, s, leader, clients, keys); err != nil || ctx.Err() != nil {
 			return err

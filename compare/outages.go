@@ -56,6 +56,9 @@ func (j judge) outages() []Finding {
 }
 
 func (j judge) outage(name string) Finding {
+	if name == overload {
+		return j.spikes()
+	}
 	out := Finding{Topic: Outages, Name: name}
 	var entries []entry
 	var kept, dead, outlasted []string

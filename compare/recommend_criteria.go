@@ -104,7 +104,9 @@ func (j judge) criteria(names []string) (out []criterion) {
 	}
 	all = append(all, j.loadCriteria()...)
 	for i := range faultKinds {
-		all = append(all, j.faultCriterion(&faultKinds[i]))
+		if faultKinds[i].name != overload { // each engine gets a spike of its own size
+			all = append(all, j.faultCriterion(&faultKinds[i]))
+		}
 	}
 	for _, c := range all {
 		c.entries = slices.DeleteFunc(c.entries, func(e entry) bool { return !slices.Contains(names, e.engine) || Typical(e.rounds) <= 0 })

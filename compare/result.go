@@ -70,8 +70,7 @@ type Work struct {
 	RoundS  float64 `json:"round_s"`
 	Repeats int     `json:"repeats"`
 	// Commands is the number of different example commands, if the clients sent these instead of
-	// puts and gets. SizeBytes is then their mean size, and Keys and the fields about reads are
-	// empty.
+	// puts and gets. SizeBytes is then their mean size, Keys is 0, and the reads are the machine's own queries.
 	Commands int `json:"commands,omitempty"`
 	// RTTus is added to the round trip between any two nodes, and LossPercent of the packets
 	// between them are lost and sent again. SyncUS is added to each sync of a node's disk.
@@ -255,6 +254,8 @@ type FaultRound struct {
 	Pauses []Pause `json:"pauses,omitempty"`
 	// Outlasted is true if writes went on only after the fault was ended. A longer fault may then stop them for longer.
 	Outlasted bool `json:"outlasted,omitempty"`
+	// Spike is set for the fault "overload".
+	Spike *Spike `json:"spike,omitempty"`
 	// SilenceS is the longest time without any answer.
 	SilenceS float64 `json:"silence_s"`
 	// Dip is the greatest drop in throughput, as a share of the throughput before the fault.

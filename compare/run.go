@@ -35,6 +35,8 @@ type Config struct {
 	// Commands, if set, are the workload instead of puts and gets. Any state machine except
 	// the bundled one needs Commands.
 	Commands [][]byte
+	// Queries are the reads beside Commands. Without them, Work.ReadPercent is ignored there.
+	Queries [][]byte
 	// Dir is the directory for the clusters' data, so it decides which disk is measured. ""
 	// is the system's temporary directory.
 	Dir string
@@ -92,7 +94,7 @@ func (c *Config) fill() (err error) {
 	if c.Work, err = c.Work.check(); err != nil {
 		return err
 	}
-	c.Work = c.Work.withCommands(c.Commands)
+	c.Work = c.Work.withCommands(c.Commands, len(c.Queries) > 0)
 	if err := c.checkConditions(); err != nil {
 		return err
 	}
@@ -305,7 +307,7 @@ func (r *run) withCluster(ctx context.Context, x Contestant, turn int, w Work, f
 		return err
 	}
 	defer to.Close()
-	s := &stage{engine: x.Name, turn: turn, cluster: cluster, client: to, keys: newKeyspace(r.Work, r.Commands)}
+	s := &stage{engine: x.Name, turn: turn, cluster: cluster, client: to, keys: newKeyspace(r.Work, r.Commands, r.Queries...)}
 	if w.Layout != nil {
 		var ok bool
 		if s.sites, ok = cluster.(sited); !ok {

@@ -62,7 +62,7 @@ func sameClause(a, b Standing) bool {
 	if a.Outcome == Even || a.Outcome == TooNoisy { // then the order has no meaning
 		x, y = slices.Sorted(slices.Values(x)), slices.Sorted(slices.Values(y))
 	}
-	return a.Outcome == b.Outcome && a.Next == b.Next && slices.Equal(x, y)
+	return a.Outcome == b.Outcome && a.Next == b.Next && a.Undecided == b.Undecided && slices.Equal(x, y)
 }
 
 func (w wording) clause(same []Standing, every bool) string {
@@ -80,6 +80,9 @@ func (w wording) clause(same []Standing, every bool) string {
 		return fmt.Sprintf(tooNoisy+" between %s in %s %s: the noise hides differences of up to %s times", best, w.name, at, figure.Times(widestRatio(same)))
 	case first.Outcome == Even:
 		return fmt.Sprintf("%s are equal in %s %s: no difference beyond the noise, %s times at most", best, w.name, at, figure.Times(widestRatio(same)))
+	case first.Undecided:
+		return fmt.Sprintf("%s %s %s: %s%s, but the rounds differ too much to rank it against %s",
+			first.Level[0], w.verb, at, by, intervals(same), figure.List(first.Level[1:]))
 	case len(first.Level) > 1:
 		return fmt.Sprintf("%s are equal in %s %s and ahead of the others: %s%s", best, w.name, at, by, intervals(same))
 	}

@@ -84,10 +84,10 @@ func (w Work) check() (Work, error) {
 }
 
 // hasReads reports whether any load reads. That of a Placement always does, unless it has a machine's own commands.
-func (w Work) hasReads() bool { return w.Commands == 0 && (w.ReadPercent > 0 || w.Layout != nil) }
+func (w Work) hasReads() bool { return w.ReadPercent > 0 || w.Commands == 0 && w.Layout != nil }
 
 // withCommands adapts the description of the work to a machine's own commands.
-func (w Work) withCommands(commands [][]byte) Work {
+func (w Work) withCommands(commands [][]byte, hasQueries bool) Work {
 	if len(commands) == 0 {
 		return w
 	}
@@ -96,7 +96,10 @@ func (w Work) withCommands(commands [][]byte) Work {
 		size += len(c)
 	}
 	w.Commands, w.SizeBytes = len(commands), size/len(commands)
-	w.Keys, w.Distribution, w.ReadPercent, w.ReadLevel, w.Mix = 0, "", 0, "", ""
+	if !hasQueries || w.ReadPercent == 0 || w.Mix != "" {
+		w.ReadPercent, w.ReadLevel = 0, ""
+	}
+	w.Keys, w.Distribution, w.Mix = 0, "", ""
 	return w
 }
 
@@ -108,10 +111,12 @@ type keyspace struct {
 	newest   atomic.Int64
 	zipf     *zipf
 	commands [][]byte // used instead of keys for every machine but the bundled one
+	queries  [][]byte
+	sent     atomic.Int64 // commands; all clients go through them together, so that few are repeated
 }
 
-func newKeyspace(w Work, commands [][]byte) *keyspace {
-	k := &keyspace{work: w, mix: mix{read: w.ReadPercent}, commands: commands}
+func newKeyspace(w Work, commands [][]byte, queries ...[]byte) *keyspace {
+	k := &keyspace{work: w, mix: mix{read: w.ReadPercent}, commands: commands, queries: queries}
 	if w.Mix != "" {
 		k.mix = mixes[w.Mix]
 	}
@@ -150,11 +155,10 @@ type draws struct {
 	*keyspace
 	rng   *rand.Rand
 	value []byte
-	n     int
 }
 
 func (k *keyspace) client(i int) *draws {
-	d := &draws{keyspace: k, rng: rand.New(rand.NewPCG(1, uint64(i))), value: make([]byte, k.work.SizeBytes), n: i}
+	d := &draws{keyspace: k, rng: rand.New(rand.NewPCG(1, uint64(i))), value: make([]byte, k.work.SizeBytes)}
 	for j := range d.value { // random, so that the value does not compress
 		d.value[j] = byte(d.rng.Uint32())
 	}
@@ -164,11 +168,11 @@ func (k *keyspace) client(i int) *draws {
 // next returns the next operation. If writeBack is true, the caller then writes to the key
 // that it read.
 func (d *draws) next() (op Op, writeBack bool) {
-	if len(d.commands) > 0 {
-		d.n++
-		return Op{Kind: Command, Value: d.commands[d.n%len(d.commands)]}, false
-	}
 	switch p := d.rng.Float64() * 100; {
+	case len(d.queries) > 0 && p < d.mix.read:
+		return Op{Kind: Query, Value: d.queries[d.rng.IntN(len(d.queries))], Level: d.work.ReadLevel}, false
+	case len(d.commands) > 0:
+		return d.write(d.sent.Add(1)-1, nil), false
 	case p < d.mix.read:
 		return Op{Kind: Get, Key: d.key(), Level: d.work.ReadLevel}, false
 	case p < d.mix.read+d.mix.scan:

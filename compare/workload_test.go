@@ -74,3 +74,20 @@ func TestZipfStaysInRange(t *testing.T) {
 		}
 	}
 }
+
+func TestOwnCommandsAndQueries(t *testing.T) {
+	commands := [][]byte{{0}, {1}, {2}}
+	k := newKeyspace(Work{ReadPercent: 80, ReadLevel: "stale"}.withCommands(commands, true), commands, []byte("?"))
+	clients, writes := []*draws{k.client(0), k.client(1)}, 0
+	for i := range 1000 {
+		switch op, _ := clients[i%2].next(); {
+		case op.Kind == Command && int(op.Value[0]) == writes%3:
+			writes++
+		case op.Kind != Query || op.Level != "stale" || op.writes():
+			t.Fatalf("after %d commands: %+v", writes, op)
+		}
+	}
+	if writes < 150 || writes > 250 {
+		t.Errorf("%d of 1000 operations are commands", writes)
+	}
+}

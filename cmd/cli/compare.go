@@ -48,6 +48,7 @@ type compareFlags struct {
 	inProcess bool
 	machine   string
 	files     []string
+	corpus    string
 }
 
 func compareCommand(io stdio) *cobra.Command {
@@ -75,6 +76,7 @@ func compareCommand(io stdio) *cobra.Command {
 	fs.StringVar(&f.machine, "machine", "builtin:kv", "state machine: "+strings.Join(builtinNames(), ", ")+
 		", plugin:kv (builtin:kv in its own process), or plugin:PATH for your own")
 	fs.StringSliceVar(&f.files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
+	fs.StringVar(&f.corpus, "corpus", "", "file of commands for your own state machine, one a line, in place of its examples")
 	fs.BoolVar(&f.Recovery, "recovery", false, "also measure how fast a restarted replica and a new replica catch up")
 	fs.BoolVar(&f.inProcess, "in-process", false, "run all nodes in this process: a quick look, without the cost of each engine")
 	complete(cmd, "engines", engineNames()...)
@@ -112,12 +114,15 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 		return err
 	}
 	defer os.RemoveAll(home)
-	m, err := comparedMachine(ctx, f.machine, f.files, exe, home)
+	m, err := comparedMachine(ctx, f, exe, home)
 	if err != nil {
 		return err
 	}
-	f.Work.Machine, f.Commands = m.name, m.commands
-	for _, name := range []string{"size", "keys", "distribution", "reads", "consistency", "mix"} {
+	f.Work.Machine, f.Commands, f.Queries = m.name, m.commands, m.queries
+	if len(m.commands) > 0 && len(m.queries) == 0 && cmd.Flags().Changed("reads") {
+		fmt.Fprintf(io.err, "--reads is ignored: %s has no example queries\n", m.name)
+	}
+	for _, name := range []string{"size", "keys", "distribution", "mix"} {
 		if len(m.commands) > 0 && cmd.Flags().Changed(name) {
 			fmt.Fprintf(io.err, "--%s is ignored: %s gets its own example commands\n", name, m.name)
 		}

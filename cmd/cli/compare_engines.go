@@ -86,9 +86,9 @@ type machineUnderTest struct {
 	// The field "name" is the group's setting "machine". The field "plugins" has the plugin
 	// blocks that the nodes need for that machine.
 	name, plugins string
-	// commands are the workload. For the bundled machine the list is empty, and the
+	// commands and queries are the workload. For the bundled machine they are empty, and the
 	// comparison uses a built-in workload.
-	commands [][]byte
+	commands, queries [][]byte
 	// builtin is nil unless the machine is one of Options.Machines.
 	builtin fsm.Factory
 }

@@ -27,16 +27,22 @@ const (
 // comparedMachine parses --machine. It verifies a plugin first, because a machine whose
 // replicas differ would look like a fault of the engine. If the plugin's program must be
 // built, the program goes into the given directory.
-func comparedMachine(ctx context.Context, text string, files []string, exe, home string) (m machineUnderTest, err error) {
+func comparedMachine(ctx context.Context, f *compareFlags, exe, home string) (m machineUnderTest, _ error) {
+	text, files := f.machine, f.files
+	corpus, err := readCorpus(f.corpus)
 	kind, path, _ := strings.Cut(text, ":")
 	switch {
+	case err != nil:
+		return m, err
+	case corpus != nil && path == "kv":
+		return m, usagef("--corpus needs your own state machine: add --machine plugin:PATH")
 	case len(files) > 0 && (kind != "plugin" || path == "kv"):
 		return m, usagef("--plugin-files needs --machine plugin:PATH")
 	case text == "builtin:kv":
 		return machineUnderTest{name: text}, nil
 	case kind == "builtin" && builtins[path] != nil:
 		m = machineUnderTest{name: text, builtin: builtins[path]}
-		if m.commands, _, err = examplesFrom(ctx, m.builtin, "fsm.Opened.Commands", comparedCommands); err != nil {
+		if m.commands, m.queries, err = examplesFrom(ctx, m.builtin, "fsm.Opened.Commands", comparedCommands, corpus); err != nil {
 			return m, fmt.Errorf("--machine %s: %w", text, err)
 		}
 		return m, nil
@@ -54,11 +60,11 @@ func comparedMachine(ctx context.Context, text string, files []string, exe, home
 	if err != nil {
 		return m, fmt.Errorf("--machine: %w", err)
 	}
-	if err := quickVerify(ctx, spec, filepath.Join(home, "v")); err != nil {
+	if err := quickVerify(ctx, spec, corpus, filepath.Join(home, "v")); err != nil {
 		return m, fmt.Errorf("--machine %s: %w", text, err)
 	}
 	m = machineUnderTest{name: "plugin:" + spec.Name, plugins: block}
-	if m.commands, _, err = examplesOf(ctx, spec, filepath.Join(home, "r"), comparedCommands); err != nil {
+	if m.commands, m.queries, err = examplesOf(ctx, spec, filepath.Join(home, "r"), comparedCommands, corpus); err != nil {
 		return m, fmt.Errorf("--machine %s: %w", text, err)
 	}
 	return m, nil
@@ -81,8 +87,9 @@ func pin(s *plugins.Spec) (block string, err error) {
 }
 
 // quickVerify returns an error for a machine that is unfit to be replicated.
-func quickVerify(ctx context.Context, spec plugins.Spec, dir string) error {
-	r, err := verify.Run(ctx, verify.Options{Plugin: spec, RunDir: dir, Commands: quickCommands, Seed: 1, Only: quickChecks})
+func quickVerify(ctx context.Context, spec plugins.Spec, corpus [][]byte, dir string) error {
+	corpus = corpus[:min(len(corpus), quickCommands)]
+	r, err := verify.Run(ctx, verify.Options{Plugin: spec, RunDir: dir, Corpus: corpus, Commands: quickCommands, Seed: 1, Only: quickChecks})
 	if err != nil {
 		return err
 	}
@@ -95,14 +102,14 @@ func quickVerify(ctx context.Context, spec plugins.Spec, dir string) error {
 	return nil
 }
 
-// queriesTried is how many example queries to request from the machine. The user sees only
+// queriesTried is how many example queries to request from the machine. 'diarchy dev' shows only
 // one. It should be one that the machine can answer, and there may be few of those.
 const queriesTried = 100
 
 // examplesOf requests n example commands and some example queries from the machine. It orders
 // them so that a new machine accepts the first command, and can then answer the first query.
-// If no example is suitable, the order stays as it is.
-func examplesOf(ctx context.Context, spec plugins.Spec, dir string, n int) (commands, queries [][]byte, err error) {
+// If no example is suitable, the order stays as it is. A corpus takes the place of the commands, in its own order.
+func examplesOf(ctx context.Context, spec plugins.Spec, dir string, n int, corpus [][]byte) (commands, queries [][]byte, err error) {
 	host, err := plugins.New(plugins.Options{RunDir: dir, Specs: []plugins.Spec{spec}})
 	if err != nil {
 		return nil, nil, err
@@ -112,11 +119,11 @@ func examplesOf(ctx context.Context, spec plugins.Spec, dir string, n int) (comm
 	if err != nil {
 		return nil, nil, err
 	}
-	return examplesFrom(ctx, start, verify.PlaceOfExamples(spec.Path), n)
+	return examplesFrom(ctx, start, verify.PlaceOfExamples(spec.Path), n, corpus)
 }
 
 // examplesFrom is examplesOf for any machine. If that has no examples, the error names the given place for them.
-func examplesFrom(ctx context.Context, start fsm.Factory, place string, n int) (commands, queries [][]byte, err error) {
+func examplesFrom(ctx context.Context, start fsm.Factory, place string, n int, corpus [][]byte) (commands, queries [][]byte, err error) {
 	machine, err := start(ctx)
 	if err != nil {
 		return nil, nil, err
@@ -126,14 +133,15 @@ func examplesFrom(ctx context.Context, start fsm.Factory, place string, n int) (
 	if err != nil {
 		return nil, nil, err
 	}
-	if opened.Commands == nil {
-		return nil, nil, fmt.Errorf("machine %s has no example commands, so there is nothing to send: write some (%s)", opened.Name, place)
+	if commands = corpus; corpus == nil {
+		if opened.Commands == nil {
+			return nil, nil, fmt.Errorf("machine %s has no example commands, so there is nothing to send: write some (%s)", opened.Name, place)
+		}
+		if commands, err = opened.Commands(ctx, 1, n); err != nil {
+			return nil, nil, err
+		}
+		acceptedFirst(ctx, machine, commands)
 	}
-	commands, err = opened.Commands(ctx, 1, n)
-	if err != nil {
-		return nil, nil, err
-	}
-	acceptedFirst(ctx, machine, commands)
 	if opened.Queries != nil {
 		queries, _ = opened.Queries(ctx, 1, queriesTried) // ignore the error, because queries are only examples for the user
 		answeredFirst(ctx, machine, queries)

@@ -210,7 +210,7 @@ func devExamples(ctx context.Context, spec plugins.Spec) (commands, queries [][]
 		return nil, nil, err
 	}
 	defer os.RemoveAll(home)
-	return examplesOf(ctx, spec, home, writtenCommands)
+	return examplesOf(ctx, spec, home, writtenCommands, nil)
 }
 
 func devDebug(io stdio, flags debugFlags, spec plugins.Spec, dir string) (*dev.Debug, error) {

@@ -18,7 +18,6 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
-	"github.com/diarchy/diarchy/internal/base/files/textfile"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/machine/script"
@@ -237,23 +236,9 @@ func (f *verifyFlags) fill(o *verify.Options) error {
 			return usagef("--script: %v", err)
 		}
 	}
-	if f.corpus == "" {
-		return nil
-	}
-	text, err := os.ReadFile(f.corpus)
-	if err != nil {
-		return usagef("--corpus: %v", err)
-	}
-	if text, err = textfile.Decode(text); err == nil {
-		o.Corpus, err = verify.ReadCorpus(bytes.NewReader(text))
-	}
-	if err == nil && len(o.Corpus) == 0 {
-		err = errors.New("it holds no command")
-	}
-	if err != nil {
-		return usagef("--corpus %s: %v", f.corpus, err)
-	}
-	return nil
+	corpus, err := readCorpus(f.corpus)
+	o.Corpus = corpus
+	return err
 }
 
 // sourceOf returns the directory with a plugin's Go source, or "" if there is none. If path

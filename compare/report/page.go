@@ -357,7 +357,11 @@ func (p *page) problems() []string {
 func (p *page) work() string {
 	w := p.Work
 	if w.Commands > 0 {
-		return fmt.Sprintf("%s example commands of %s, of %s", figure.Whole(int64(w.Commands)), w.Machine, figure.Bytes(float64(w.SizeBytes)))
+		out := fmt.Sprintf("%s example commands of %s, of %s", figure.Whole(int64(w.Commands)), w.Machine, figure.Bytes(float64(w.SizeBytes)))
+		if w.ReadPercent > 0 {
+			out += fmt.Sprintf(", and %s example queries (%s)", figure.Percent(w.ReadPercent/100), w.ReadLevel)
+		}
+		return out
 	}
 	out := "writes"
 	if w.ReadPercent > 0 {
