@@ -74,6 +74,11 @@ func (j *Journal) prepare() bool {
 		base, write := j.nextBase, j.roomWanted.Load()
 		kept := base - j.segs[0].base
 		size := max(j.c.sizeAfter(kept, write, large), j.grownSize.Load())
+		if !enough && j.hasOversizedFile(size) {
+			j.mu.Unlock()
+			j.limitOldFiles(0)
+			continue
+		}
 		var old oldFile
 		if !enough {
 			if f, ok := j.takeOldFile(size, j.c.sizeAfter(0, write, large)); ok {

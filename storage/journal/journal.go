@@ -59,6 +59,7 @@ type Journal struct {
 	idle           *time.Timer
 	idleSet        bool          // the timer "idle" is running
 	lastWriteAt    time.Duration // since start
+	flushesBefore  uint64        // the value of "flushes" when the current segment began
 	segmentBegunAt time.Duration // since start
 
 	bootMu    sync.Mutex
@@ -115,6 +116,25 @@ func (j *Journal) Stats() Stats {
 		}
 	}
 	return s
+}
+
+// Span returns the disk space of the log from one op through another, with the padding between them. Ops that are not
+// written yet take none. The result is 0 if the first op has been trimmed.
+func (j *Journal) Span(from, through vsr.Op) int64 {
+	j.mu.Lock()
+	defer j.mu.Unlock()
+	first, ok := j.index.newest(from)
+	if !ok || from > through {
+		return 0
+	}
+	for seq := first; ok; seq, ok = j.index.older(seq) { // a repair appends the entry again
+		first = seq
+	}
+	last, ok := j.index.newest(through)
+	if !ok {
+		last = j.index.next - 1
+	}
+	return max(0, int64(j.index.at(last).end()-j.index.at(first).pos))
 }
 
 // Close writes what is queued, marks the end of the log, and releases the directory. If

@@ -34,6 +34,13 @@ func (j *Journal) takeOldFile(size, least uint64) (f oldFile, ok bool) {
 	return f, true
 }
 
+// hasOversizedFile reports whether a log that has become quiet would reuse a large file of a busier time. It gets the
+// size of the next segment. j.mu is held.
+func (j *Journal) hasOversizedFile(size uint64) bool {
+	n := len(j.oldFiles)
+	return n > 0 && j.grownSize.Load() <= quietSegmentBytes && j.oldFiles[n-1].size >= 2*max(size, quietSegmentBytes)
+}
+
 // keepOldFile adds a file. j.mu is held.
 func (j *Journal) keepOldFile(f oldFile) {
 	at, _ := slices.BinarySearchFunc(j.oldFiles, f, func(a, b oldFile) int { return cmp.Compare(a.size, b.size) })

@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
@@ -45,6 +46,22 @@ func (c *Config) fitRecord(n int64) uint64 {
 	return roundUp(max(uint64(n), 3*block+recordSize(int(largest))), block)
 }
 
+// quietSegmentBytes is the size beyond which only a busy or a long log makes its segments grow. A log takes up to four
+// segments more than its entries need: a part of the first and of the last, and those that are prepared.
+const quietSegmentBytes = 4 << 20
+
+// sizeForRate returns the least size of the next segment, if one was filled in so much time and so many writes.
+func sizeForRate(filled uint64, took time.Duration, writes uint64) uint64 {
+	size := 2 * filled
+	for ; took >= segmentTimeMin; took /= 2 {
+		size /= 2
+	}
+	if 2*block*writes >= filled { // among so many syncs, those for a new segment do not matter
+		size = min(size, quietSegmentBytes)
+	}
+	return size / block * block
+}
+
 // sizeAfter returns the size of the next segment, from the size of the present log and
 // the size of the next write. Segments grow with the log, so that a group with little
 // data uses little disk space. If large is true, the largest record fits.
@@ -53,7 +70,10 @@ func (c *Config) sizeAfter(kept, write uint64, large bool) uint64 {
 	if !large {
 		size = roundUp(max(uint64(c.SegmentFirst), 4*block, write+2*block), block)
 	}
-	for size < top && size <= kept/2 {
+	for size < quietSegmentBytes && size <= kept/2 {
+		size = min(2*size, quietSegmentBytes)
+	}
+	for size < top && size <= kept/32 { // each file takes a descriptor
 		size *= 2
 	}
 	return min(size, top)

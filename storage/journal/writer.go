@@ -415,18 +415,18 @@ func (j *Journal) nextSegment() bool {
 // be prepared, and the syncs for this delay the syncs of the log.
 const segmentTimeMin = 5 * time.Second
 
-// sizeNextSegment doubles the size of the next segment if the current segment was filled too fast.
+// sizeNextSegment adapts the size of the next segment to the rate at which the current one was filled.
 func (j *Journal) sizeNextSegment() {
-	now := time.Since(j.start)
+	now, flushes := time.Since(j.start), j.flushes.Load()
 	size := uint64(0)
-	if (j.c.Plain || j.c.SmallBatch > 0) && j.cur != nil && now-j.segmentBegunAt < segmentTimeMin {
-		size = min(2*j.cur.size, j.c.segmentSize())
+	if (j.c.Plain || j.c.SmallBatch > 0) && j.cur != nil {
+		size = min(sizeForRate(j.cur.size, now-j.segmentBegunAt, flushes-j.flushesBefore), j.c.segmentSize())
 		if size >= j.c.fitRecord(0) && !j.c.Plain {
 			j.largeWanted.Store(true) // with segments of this size, room for large batches costs little more
 		}
 	}
 	j.grownSize.Store(size)
-	j.segmentBegunAt = now
+	j.segmentBegunAt, j.flushesBefore = now, flushes
 }
 
 // replaceRecord writes the view record durably.
