@@ -53,8 +53,9 @@ type replica struct {
 	committed *commitNote
 	isFounder bool // this start has written the group's first entry
 
-	shortForLog func() bool   // the node is short of what the log is stored in; may be nil
-	refused     atomic.Uint64 // the index of the snapshot that was last sent here, if the disk had no room for it
+	shortForLog func() bool                         // the node is short of what the log is stored in; may be nil
+	retain      func([]engine.StoredSnapshot) []int // engine.Config.Retain
+	refused     atomic.Uint64                       // the index of the snapshot that was last sent here, if the disk had no room for it
 
 	raft atomic.Pointer[raft.Raft] // restart.go replaces it
 
@@ -201,7 +202,7 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if e.set.stock {
 		e.store.cache = newCache(0, 0)
 	}
-	e.store.cache.short, e.shortForLog = c.ShortOfMemory, c.ShortOfDisk
+	e.store.cache.short, e.shortForLog, e.retain = c.ShortOfMemory, c.ShortOfDisk, c.Retain
 	e.store.onChange, e.store.onFail = e.wake, e.storageFailed
 	if _, memory := e.disk.(memoryBackend); !memory {
 		e.store.onSynced = c.LogSynced

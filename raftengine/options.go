@@ -52,6 +52,7 @@ type settings struct {
 	numbering           numbering
 	stock               bool // only the additions that are mends (stock.go)
 	trailing            uint64
+	trailingIsSet       bool
 	heartbeat, election time.Duration
 	stallAfter          time.Duration
 	entryBytes          int
@@ -123,6 +124,7 @@ func (s *settings) set(key, value string) (err error) {
 			err = fmt.Errorf("option %s = %q: expected %q, %q or %q", key, value, storeJournal, storeWAL, storeBolt)
 		}
 	case trailingLogsOption:
+		s.trailingIsSet = true
 		if s.trailing, err = strconv.ParseUint(value, 10, 63); err != nil {
 			err = fmt.Errorf("option %s = %q: expected a whole number of entries", key, value)
 		}

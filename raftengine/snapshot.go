@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
@@ -70,14 +71,17 @@ func (e *replica) Snapshot(ctx context.Context, at engine.Position, payload io.W
 	if err != nil {
 		return fmt.Errorf("snapshot at position %d: %w", at, err)
 	}
-	if _, err := payload.WriteTo(&cancelableWriter{ctx, sink, e.Stopping()}); err != nil {
+	size, err := payload.WriteTo(&cancelableWriter{ctx, sink, e.Stopping()})
+	if err != nil {
 		return errors.Join(fmt.Errorf("snapshot at position %d: write: %w", at, err), sink.Cancel())
 	}
+	retained := e.retainedBeside(raft.SnapshotMeta{Index: index, Size: size})
+	snapstore.Retain(sink, retained)
 	if err := sink.Close(); err != nil {
 		return fmt.Errorf("snapshot at position %d: make durable: %w", at, err)
 	}
 	e.wake()
-	return e.compactLog()
+	return e.compactLog(retained)
 }
 
 // cancelableWriter stops a long write when its context ends or the engine stops.
@@ -103,22 +107,20 @@ func (b *cancelableWriter) Write(p []byte) (int, error) {
 const deleteStep = 16 << 10
 
 // compactLog deletes the oldest entries of the log, but none after the index of the older of the
-// two stored snapshots. It keeps the newest set.trailing entries if the node has room, and those
+// two newest snapshots, or after a retained index. It keeps the trailing entries, and those
 // that a follower needs after a snapshot (catchup.go).
-func (e *replica) compactLog() error {
+func (e *replica) compactLog(retained []uint64) error {
 	all := e.snaps.Intact()
 	if len(all) < snapstore.Kept {
 		return nil
 	}
 	first, last := e.store.bounds()
-	trailing := e.set.trailing
-	if e.shortForLog != nil && e.shortForLog() {
-		trailing = 0
-	}
+	trailing := e.trailingEntries(first, last)
 	if last <= trailing {
 		return nil
 	}
-	high := min(all[len(all)-1].Index, all[0].Index-1, last-trailing)
+	oldest := slices.Min(append([]uint64{all[len(all)-1].Index}, retained...))
+	high := min(oldest, all[0].Index-1, last-trailing)
 	if from := e.trans.peers.keepFrom(last); from != 0 && !e.set.stock {
 		high = min(high, from-1)
 	}
@@ -127,7 +129,7 @@ func (e *replica) compactLog() error {
 			return fmt.Errorf("compact the log: %w", err)
 		}
 	}
-	e.confs.forgetBelow(all[len(all)-1].Index)
+	e.confs.forgetBelow(oldest)
 	return nil
 }
 
@@ -155,11 +157,11 @@ func (e *replica) OpenSnapshot() (engine.Position, io.ReadCloser, error) {
 
 // OpenOldestSnapshot implements engine.SnapshotKeeper.
 func (e *replica) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
-	all := e.snaps.Intact()
+	all := e.continuedSnapshots()
 	if len(all) < 2 || e.CheckRunning() != nil {
 		return e.OpenSnapshot()
 	}
-	meta, r, err := e.snaps.Open(all[len(all)-1].ID)
+	meta, r, err := e.snaps.Open(all[0].ID)
 	if err != nil {
 		return 0, nil, err
 	}
@@ -168,7 +170,7 @@ func (e *replica) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
 
 // OlderSnapshotBytes implements engine.SnapshotDropper.
 func (e *replica) OlderSnapshotBytes() (bytes int64) {
-	for i, m := range e.snaps.Intact() {
+	for i, m := range e.snaps.All() {
 		if i > 0 {
 			bytes += m.Size
 		}

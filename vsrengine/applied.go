@@ -127,6 +127,13 @@ func (a *applied) oldest() vsr.Position {
 	return a.start + 1
 }
 
+// opOf returns the first op that has a command at or after a position, or else the next op.
+func (a *applied) opOf(at vsr.Position) vsr.Op {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	return a.first + vsr.Op(sort.Search(len(a.items), func(i int) bool { return a.items[i].next > at }))
+}
+
 // opsAt returns all ops that end at the given position, in descending order. The lowest
 // of them is the batch whose last command has this position. The others contain no
 // commands. opsAt returns false if the position is within a batch.

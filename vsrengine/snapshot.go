@@ -80,11 +80,12 @@ func (e *replica) storeSnapshot(ctx context.Context, s vsr.Snapshot, payload io.
 		return fmt.Errorf("snapshot: make durable: %w", err)
 	}
 	short := e.conf.ShortOfDisk != nil && e.conf.ShortOfDisk()
+	retained := e.retainedBeside(whole)
 	return e.runInLoop(func() error {
 		if short {
 			e.core.DropIdlePins()
 		}
-		e.core.Snapshotted(whole)
+		e.core.SnapshottedRetaining(whole, retained)
 		if e.core.Status().Snapshot == whole.Header.Op {
 			e.keptSnapshots = append(e.keptSnapshots, whole)
 			e.snapshots.Store(&whole)
@@ -151,12 +152,11 @@ func (e *replica) onSnapshotLost(op vsr.Op) {
 // the newest one turns out to be damaged.
 func (e *replica) restoreIndex(found []vsr.Snapshot) {
 	newest := &found[len(found)-1]
-	for i := range found[:len(found)-1] {
-		s := &found[i]
+	for _, s := range slices.Concat([]vsr.Snapshot{newGroup}, found[:len(found)-1]) {
 		var between []vsr.Entry
 		for op := s.Header.Op + 1; op <= newest.Header.Op; op++ {
 			h, ok := e.core.Held(op)
-			if !ok {
+			if n := len(between); !ok || n > 0 && h.Parent != between[n-1].Checksum {
 				break
 			}
 			between = append(between, vsr.Entry{Header: h})

@@ -407,6 +407,10 @@ type Config struct {
 	// is also true while another replica has no room for those entries, or they hold on to too many deployed programs.
 	// They are quick, and may be nil.
 	ShortOfMemory, ShortOfDisk func() bool
+	// Retain may be asked during Snapshot by an engine that can keep more than two snapshots. It gets them all, oldest
+	// first, and the last is the new one. It returns the indexes of those to keep, with their log, besides the two newest.
+	// It is quick, and nil if the operator has chosen the interval of snapshots.
+	Retain func([]StoredSnapshot) []int
 	// MayGrow is to be asked before the log takes more disk space, with its present size and the bytes that
 	// it wants. While the answer is no, the engine should act as on a full disk, and ask again about once
 	// a second. Snapshots need no permission. It may call Status and wait for the disk, and may be nil.

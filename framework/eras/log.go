@@ -243,6 +243,15 @@ func (l *Log) OpenOldestSnapshot() (engine.Position, io.ReadCloser, error) {
 	})
 }
 
+// LogBytes implements engine.LogSizer, for any engine. It counts only the present era.
+func (l *Log) LogBytes(after, through engine.Position) int64 {
+	e := l.row.Load().now
+	if s, ok := e.engine.(engine.LogSizer); ok && through > e.global(0) {
+		return s.LogBytes(max(after, e.global(0))-e.global(0), through-e.global(0))
+	}
+	return 0
+}
+
 // SnapshotDropper returns that of the present era's engine. It returns nil if there is none, and while
 // the engine of the era before still runs.
 func (l *Log) SnapshotDropper() engine.SnapshotDropper {

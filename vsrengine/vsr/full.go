@@ -15,7 +15,7 @@ func (r *Replica) Full(on bool) {
 		r.fetch = fetch{}
 	}
 	if on {
-		r.trim() // what is kept for peers may be what fills the disk
+		r.trim(nil) // what is kept for peers may be what fills the disk
 	}
 	switch {
 	case r.held || r.booting:

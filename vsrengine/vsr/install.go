@@ -41,13 +41,17 @@ func (r *Replica) SnapshotAt(op Op) (Snapshot, bool) {
 }
 
 // Snapshotted tells the replica that this snapshot is durable and was read back.
-func (r *Replica) Snapshotted(s Snapshot) {
+func (r *Replica) Snapshotted(s Snapshot) { r.SnapshottedRetaining(s, nil) }
+
+// SnapshottedRetaining is Snapshotted, but also keeps the snapshots at the given ops and the log after them, until
+// the next snapshot. Op 0 keeps the whole log.
+func (r *Replica) SnapshottedRetaining(s Snapshot, retained []Op) {
 	r.Wake()
 	if s.Header.Op <= r.snapshotOp() || s.Header.Op > r.applied {
 		return
 	}
 	r.snapshots = append(r.snapshots, s)
-	r.trim()
+	r.trim(retained)
 	r.check()
 }
 
@@ -81,8 +85,8 @@ func (r *Replica) DropOlderSnapshots() {
 }
 
 // trim deletes all snapshots but the two newest, and the log below the older of those. It keeps at
-// least the last 2*PipelineMax ops, and what is pinned for peers.
-func (r *Replica) trim() {
+// least the last 2*PipelineMax ops, what is pinned for peers, and what the host retains.
+func (r *Replica) trim(retained []Op) {
 	n := len(r.snapshots)
 	if n < 2 {
 		return
@@ -90,6 +94,9 @@ func (r *Replica) trim() {
 	newest := r.snapshots[n-1].Header.Op
 	first := r.snapshots[n-2].Header.Op + 1
 	first = min(first, newest-min(newest, 2*Op(r.cfg.PipelineMax))+1)
+	for _, op := range retained {
+		first = min(first, op+1)
+	}
 	r.reviewPins(first)
 	for i := range r.peers {
 		if p := &r.peers[i]; p.pin.on {
@@ -99,7 +106,8 @@ func (r *Replica) trim() {
 	var kept []Snapshot
 	var dropped []Op
 	for i, s := range r.snapshots {
-		if i >= n-2 || slices.ContainsFunc(r.peers, func(p peer) bool { return p.pin.on && p.pin.after == s.Header.Op }) {
+		pinned := slices.ContainsFunc(r.peers, func(p peer) bool { return p.pin.on && p.pin.after == s.Header.Op })
+		if i >= n-2 || pinned || slices.Contains(retained, s.Header.Op) {
 			kept = append(kept, s)
 		} else if len(kept) > 0 {
 			dropped = append(dropped, s.Header.Op)

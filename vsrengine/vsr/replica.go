@@ -56,7 +56,7 @@ type Replica struct {
 	journalDamaged bool       // the journal has damaged records, so this replica may have acknowledged an entry that it lacks now
 	headUncertain  bool       // the op of a damaged record is unknown, so the log may be longer than it looks
 	spares         []Entry    // intact entries found at start whose op has another entry in log; one of them may prove to be the right entry
-	snapshots      []Snapshot // oldest first: the two newest, and older ones while they are being sent
+	snapshots      []Snapshot // oldest first: the two newest, and older ones while they are being sent or retained
 
 	executed     Executed // the newest entry that was known to be committed before this start, or when a view began
 	disputed     Op       // the log of a view lacks this op's committed entry, so the replica has refused it; 0 if there is none

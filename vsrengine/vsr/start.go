@@ -90,9 +90,6 @@ func (r *Replica) load(st *State) *Log {
 	r.beginHead = rec.Begin
 	r.headUncertain, r.journalDamaged = st.Unplaced, st.Unplaced
 	r.snapshots = slices.DeleteFunc(slices.Clone(st.Snapshots), func(s Snapshot) bool { return !s.wellFormed() })
-	if n := len(r.snapshots); n > 2 {
-		r.snapshots = r.snapshots[n-2:]
-	}
 	if n := len(r.snapshots); n > 0 {
 		s := &r.snapshots[n-1]
 		r.applied, r.nextPosition, r.appliedHeader, r.bodiesFreed = s.Header.Op, s.Next, s.Header, s.Header.Op

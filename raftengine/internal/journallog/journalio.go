@@ -330,6 +330,9 @@ func (l *Log) GetUint64(key []byte) (uint64, error) {
 // Stats returns the journal's counters.
 func (l *Log) Stats() journal.Stats { return l.j.Stats() }
 
+// Span is journal.Journal.Span.
+func (l *Log) Span(from, through uint64) int64 { return l.j.Span(vsr.Op(from), vsr.Op(through)) }
+
 // MakeRoom is journal.Journal.MakeRoom.
 func (l *Log) MakeRoom() { l.j.MakeRoom() }
 

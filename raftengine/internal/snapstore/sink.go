@@ -59,7 +59,12 @@ type sink struct {
 	sum    hash.Hash
 	buffer *bufio.Writer
 	ended  bool // published or removed
+
+	retained []uint64
 }
+
+// Retain keeps a result of CreateOwn from replacing the snapshots at the given indexes. Call it before Close.
+func Retain(own raft.SnapshotSink, indexes []uint64) { own.(*sink).retained = indexes }
 
 // makeDir chooses an ID that no other snapshot has, and creates the directory.
 func (k *sink) makeDir() error {
@@ -138,7 +143,7 @@ func (k *sink) Close() error {
 		return errors.Join(err, k.Cancel())
 	}
 	k.ended = true
-	return k.store.publish(k.meta.SnapshotMeta)
+	return k.store.publish(k.meta.SnapshotMeta, k.retained)
 }
 
 // makeDurable gives the snapshot its name only when all its files and their names are durable.

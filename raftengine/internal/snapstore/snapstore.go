@@ -26,7 +26,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Kept is the number of snapshots that a store keeps.
+// Kept is the number of snapshots that a store keeps for raft. It keeps older ones only on request: see Retain.
 const Kept = 2
 
 // Store holds the newest snapshots of one replica. It reads its directory only when it is
@@ -43,7 +43,7 @@ type Store struct {
 	log *slog.Logger
 
 	mu      sync.Mutex          // never held while the disk is used
-	intact  []raft.SnapshotMeta // newest first; a crash may have left more than Kept
+	intact  []raft.SnapshotMeta // newest first; more than Kept after Retain or a crash
 	damaged []string            // the names of the other snapshots
 	stuck   []string            // the names of snapshots whose removal has failed
 }
@@ -115,6 +115,13 @@ func (s *Store) Intact() (all []*raft.SnapshotMeta) {
 	return all
 }
 
+// All is Intact with the older snapshots too.
+func (s *Store) All() []raft.SnapshotMeta {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return slices.Clone(s.intact)
+}
+
 // List implements raft.SnapshotStore.
 func (s *Store) List() ([]*raft.SnapshotMeta, error) { return s.Intact(), nil }
 
@@ -169,11 +176,13 @@ func (s *Store) markDamaged(id string, cause error) {
 	}
 	s.mu.Lock()
 	i := slices.IndexFunc(s.intact, func(m raft.SnapshotMeta) bool { return m.ID == id })
-	if i >= 0 {
+	if i >= Kept { // the replica does not need it, and a crash may have brought it back in part
+		s.intact, s.stuck = slices.Delete(s.intact, i, i+1), append(s.stuck, id)
+	} else if i >= 0 {
 		s.intact, s.damaged = slices.Delete(s.intact, i, i+1), append(s.damaged, id)
 	}
 	s.mu.Unlock()
-	if i >= 0 {
+	if i >= 0 && i < Kept {
 		s.reportDamage(id, cause)
 	}
 }
@@ -218,13 +227,17 @@ func (s *Store) RemoveOlder() error {
 }
 
 // publish lists a snapshot that has become durable. It removes the snapshots that are too
-// old now, and the damaged ones that are not newer.
-func (s *Store) publish(m raft.SnapshotMeta) error {
+// old now and not retained, and the damaged ones that are not newer.
+func (s *Store) publish(m raft.SnapshotMeta, retained []uint64) error {
 	s.mu.Lock()
 	old := s.stuck
 	s.stuck = nil
-	for s.add(m); len(s.intact) > Kept; s.intact = s.intact[:len(s.intact)-1] {
-		old = append(old, s.intact[len(s.intact)-1].ID)
+	s.add(m)
+	for i := len(s.intact) - 1; i >= Kept; i-- {
+		if !slices.Contains(retained, s.intact[i].Index) {
+			old = append(old, s.intact[i].ID)
+			s.intact = slices.Delete(s.intact, i, i+1)
+		}
 	}
 	s.damaged = slices.DeleteFunc(s.damaged, func(name string) bool {
 		if last, _ := lastOf(name); last.Index > m.Index {
