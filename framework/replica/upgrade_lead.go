@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 const (
@@ -37,8 +38,14 @@ func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uin
 	}
 	defer g.trials.showSwitch(t.Machine)()
 	g.calledOff.Store(nil)
-	r, err := g.proposer.control(ctx, encodeUpgrade(to, timeout))
-	return r.Token.Number, g.calledOff.Load().explain(t.Machine, err)
+	// The caller's retry would repeat the trial, and meet a full queue just as likely.
+	for end := time.Now().Add(withinHalf(ctx, upgradeTimeoutMin)); ; {
+		r, err := g.proposer.control(ctx, encodeUpgrade(to, timeout))
+		queueIsFull := err == engine.ErrBusy // other refusals name their cause
+		if !queueIsFull || time.Now().After(end) || !notify.Sleep(ctx, upgradePollEvery) {
+			return r.Token.Number, g.calledOff.Load().explain(t.Machine, err)
+		}
+	}
 }
 
 // An upgradeFailure is why a leader has called an upgrade off. The log has only the outcome.
