@@ -144,6 +144,7 @@ type shared struct {
 	trail          digests.Trail
 	checker        stateChecker
 	former         formerBuild
+	retention      retention
 
 	// These are for those who look at the machine (service.Inspector).
 	showcase showcase
@@ -188,6 +189,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.captures.replica, s.captures.slot = s, slot.New()
+	s.retention.replica = s
 	s.timekeeper = newTimekeeper(s)
 	s.progress.awaited = s.ring.endGathering
 	s.putOff.none = make(chan struct{}, 1)

@@ -213,6 +213,7 @@ func (a *applier) callApply(to engine.Position) error {
 	}
 	a.state.end()
 	b.took = time.Since(start)
+	a.countWork(b.took)
 	if b.took >= a.cfg.MachineStallAfter {
 		a.log.Warn("the machine is slow", "took", b.took, "commands", last+1, "from", b.entries[0].Index)
 	}

@@ -64,6 +64,7 @@ func (p purpose) request() life.Request {
 var (
 	forSnapshot     = purpose{name: "a snapshot", borrows: true, replaces: true}
 	forOwnSnapshot  = purpose{name: "a snapshot", replaces: true}
+	forFeed         = purpose{name: "a snapshot for the continuous backup", borrows: true, replaces: true}
 	forBackup       = purpose{name: "a backup", borrows: true}
 	forOwnBackup    = purpose{name: "a backup"}
 	forOtherReplica = purpose{name: "another replica's rebuild", borrows: true}

@@ -56,7 +56,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 		}
 		return e.Driver.New(ctx, engine.Config{
 			Cluster: cfg.Cluster, Group: EraIdentity(cfg.Identity, e.ID), Self: cfg.Self, Dir: EraDir(cfg.Dir, e.ID), FS: cfg.FS, Bootstrap: e.Bootstrap, Streams: cfg.Streams, Host: h,
-			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.isDistrusted,
+			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.isDistrusted, Retain: s.retention.forEngine(),
 			Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), Options: e.Options,
 			ShortOfMemory: cfg.shortOf(service.Memory), ShortOfDisk: s.keepsLogShort, MayGrow: cfg.MayGrow, SnapshotFits: snapshotFits,
 			Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults, ClusterLevel: cfg.ClusterLevel,
@@ -64,6 +64,10 @@ func (c *consensus) era(e EraConfig) eras.Era {
 			Logger: cfg.Logger, Metrics: metrics, LogSynced: func(took time.Duration) { s.metrics.syncs.Observe(took.Seconds()) },
 		})
 	}}
+}
+
+func (c *consensus) logBytes(after, through engine.Position) int64 {
+	return c.log.LogBytes(after, through)
 }
 
 // volatile reports whether the present engine has the durability "memory".
@@ -169,6 +173,7 @@ func (c *consensus) scan(from engine.Position, visit func(*engine.Entry) bool) (
 }
 
 func (c *consensus) storeSnapshot(ctx context.Context, at engine.Position, payload io.WriterTo) error {
+	c.shared.retention.at.Store(uint64(at))
 	return c.log.Snapshot(ctx, at, payload)
 }
 

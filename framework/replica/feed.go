@@ -33,6 +33,7 @@ type Feed struct {
 	behind   atomic.Pointer[Behind]
 	check    atomic.Pointer[service.ArchiveCheck]
 	reached  service.LogPoint // see Reach
+	stored   atomic.Uint64    // the position of the last Drop
 }
 
 // Behind says since when the store has lacked entries, and why. The zero value means that it lacks none.
@@ -105,7 +106,10 @@ func (f *Feed) Backlog(after engine.Position, bytes int) Backlog {
 }
 
 // Drop lets go of the entries up to a position, which the store has.
-func (f *Feed) Drop(through engine.Position) { f.spool.Drop(through) }
+func (f *Feed) Drop(through engine.Position) {
+	f.stored.Store(uint64(through))
+	f.spool.Drop(through)
+}
 
 // Reach is Drop for a point of this replica's own past, after which the next piece begins. The point's time is 0 if the
 // caller knows only its position.
@@ -178,7 +182,7 @@ func (f *Feed) WriteState(ctx context.Context, atLeast engine.Position, w io.Wri
 		if g.a.needsOldSnapshot() {
 			return Part{}, engine.ErrBusy.Because("the leader's file is damaged, so it takes no snapshot")
 		}
-		if _, err := g.Snapshot(ctx); err != nil {
+		if _, err := g.a.takeSnapshot(ctx, forFeed); err != nil {
 			return Part{}, err
 		}
 	}

@@ -56,7 +56,7 @@ func (f *formerBuild) cut(g *Group) error {
 	}
 	f.isCutting.Store(true)
 	defer f.isCutting.Store(false)
-	// Status.First cannot tell that this is needless: after a restart, vsr sends its peers older entries than it gives its host.
+	// Status.First cannot tell that this is needless: an engine may send its peers older entries than it gives its host.
 	if g.consensus.status().Snapshot == 0 {
 		if _, err := g.a.takeSnapshot(g.a.ctx, forOwnSnapshot); err != nil {
 			return err

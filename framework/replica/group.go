@@ -146,6 +146,7 @@ func NewNeighbours() *Neighbours { return turns.NewNeighbours() }
 // SnapshotPolicy says when a replica takes snapshots by itself. A field that is zero gets
 // the default value, which is at the end of the field's comment. The defaults of Entries and Bytes are only the least
 // interval: unless the log is in memory, they let snapshots cost no more bytes than the log, and a fifth of the machine's time.
+// If both are zero, a log that is slow to replay or takes much disk space gets a snapshot earlier.
 type SnapshotPolicy struct {
 	Entries     int64 // positions applied since the last snapshot: 100,000
 	Bytes       int64 // command bytes applied since the last snapshot: 64 MiB
@@ -252,6 +253,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	}
 	g := &Group{cfg: c, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{})}
 	s := newShared(&g.cfg, drawOrigin(), h, staged, g.changes.Raise)
+	s.retention.enabled = schedule.IsDefault()
 	g.consensus, err = startConsensus(ctx, s)
 	if err != nil {
 		return nil, fmt.Errorf("group %s: start engine: %w", c.Identity.Name, err)

@@ -29,7 +29,8 @@ func (a *applier) applyInPortions(b fsm.Batch) error {
 // applyTick executes the tick at a position, and passes its outputs on. It returns the machine's next deadline.
 func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, err error) {
 	var result [1]fsm.Result
-	a.state.begin(time.Now(), at.Tick)
+	began := time.Now()
+	a.state.begin(began, at.Tick)
 	a.showcase.outdate(at.Tick)
 	a.recorder.Begin(at.Tick)
 	defer a.recorder.End()
@@ -38,6 +39,7 @@ func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, e
 	} else {
 		err = portion.Call(a.stepCtx, a.machine, b, result[:])
 	}
+	a.countWork(time.Since(began))
 	if a.state.end(); err == nil {
 		a.passOn(result[0].Out, at, b.Time)
 	}

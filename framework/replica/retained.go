@@ -73,6 +73,7 @@ func (a *applier) retainSnapshot(info *statefile.Info, at engine.Position) error
 func (a *applier) retainFrom(at engine.Position) {
 	if a.st.newestEvent.History = a.history; a.lacksOutputs(at) {
 		a.events.RestartAt(a.st.newestEvent)
+		a.retention.loadEvents(at)
 	} else if at == a.outputsAt { // otherwise the replica has been further, and still has these events
 		a.skipEvents()
 	}

@@ -10,25 +10,47 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
+	"github.com/diarchy/diarchy/framework/replica/internal/events"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
 // isSnapshotDue reports whether enough was applied since the last snapshot, or the pause after a failure has ended.
-func (a *applier) isSnapshotDue() bool {
+// An early snapshot is due only because of what the log costs.
+func (a *applier) isSnapshotDue() (due, early bool) {
 	if f := a.state.unsaved.last.Load(); f != nil {
-		return f.untilRetry(a.runningSince) <= 0
+		return f.untilRetry(a.runningSince) <= 0, false
 	}
-	newest := a.newestSnapshot.Load()
+	newest, volatile := a.newestSnapshot.Load(), a.source.volatile()
 	a.schedule.Cover(newest.At, a.at)
-	return a.schedule.IsDue(newest, a.source.volatile(), time.Now)
+	if a.schedule.IsDue(newest, volatile, time.Now) {
+		return true, false
+	}
+	// Until the next snapshot, the former build can undo what a replay has changed.
+	if volatile || a.at < a.replayTo || a.audit.OnProbation() || a.audit.Found != nil {
+		return false, false
+	}
+	a.schedule.Measure(a.at, a.source.logBytes, time.Now)
+	early = a.schedule.IsDueEarly(newest, time.Now)
+	return early, early
+}
+
+// countWork tells the schedule how long a call has taken. A durable machine does not repeat it after a restart.
+func (a *applier) countWork(took time.Duration) {
+	if !a.opened.Capabilities.Durable {
+		a.schedule.AddWork(took)
+	}
 }
 
 // snapshotIfDue starts a snapshot if one is due. Only the applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
 	// The slot comes first, because the snapshot that is being written changes what is due.
-	if a.noSnapshots || a.isDistrusted() || a.captures.areBusy() || !a.isSnapshotDue() || !a.life().IsSound() {
+	if a.noSnapshots || a.isDistrusted() || a.captures.areBusy() {
+		return
+	}
+	due, early := a.isSnapshotDue()
+	if !due || !a.life().IsSound() {
 		return
 	}
 	if a.kept.Load().isUnfinished() {
@@ -60,9 +82,15 @@ func (a *applier) snapshotIfDue() {
 		return
 	}
 	a.schedule.Restart(at)
+	var recent events.Excerpt
+	if early && !a.opened.Capabilities.Durable {
+		recent = a.events.Excerpt(savedEventBytes)
+	}
 	go func() {
 		_, err := a.storeSnapshot(a.ctx, w, at)
-		if err != nil && a.ctx.Err() == nil {
+		if err == nil {
+			a.retention.saveEvents(recent, at)
+		} else if a.ctx.Err() == nil {
 			a.log.Error("snapshot failed", "position", at, "err", err)
 		}
 		end(err)
@@ -151,6 +179,7 @@ func (s *shared) storeSnapshot(ctx context.Context, w *statefile.PayloadWriter, 
 	s.staged.Prune(at, s.source.status().First)
 	rep := s.snapshotReport(&w.Info, at)
 	if rep.Bytes = s.snapshotBytes.Load(); rep.Bytes > 0 { // 0 if the engine had this snapshot already
+		s.retention.dropEvents()
 		bytes, cost := w.Machine.(measuredSnapshot).measure()
 		s.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: max(bytes, rep.Bytes), Cost: cost, RestUntil: time.Now().Add(cadence.Rest(cost))})
 	}
@@ -177,6 +206,8 @@ func (g *Group) Snapshot(ctx context.Context) (service.SnapshotReport, error) {
 // takeSnapshot stores the present state as a snapshot.
 func (s *shared) takeSnapshot(ctx context.Context, p purpose) (rep service.SnapshotReport, err error) {
 	err = s.captures.withState(ctx, p, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
+		s.retention.requested.Store(p != forFeed)
+		defer s.retention.requested.Store(false)
 		rep, err = s.storeSnapshot(ctx, w, at)
 		return err
 	})

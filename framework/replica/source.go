@@ -32,6 +32,8 @@ type logSource interface {
 	propose(batch []engine.Proposal)
 	// status says what the replica is in its group now, and how far its log reaches.
 	status() engine.Status
+	// logBytes is engine.LogSizer.LogBytes.
+	logBytes(after, through engine.Position) int64
 	// volatile reports whether nothing of the log outlives the process.
 	volatile() bool
 }
@@ -85,3 +87,5 @@ func (recordedLog) storeSnapshot(context.Context, engine.Position, io.WriterTo) 
 func (recordedLog) propose([]engine.Proposal) {}
 func (recordedLog) status() engine.Status     { return engine.Status{} }
 func (recordedLog) volatile() bool            { return true }
+
+func (recordedLog) logBytes(_, _ engine.Position) int64 { return 0 }

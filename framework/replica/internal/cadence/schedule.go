@@ -5,6 +5,9 @@
 // one, and until the machine has had four times as long for commands as the last one has cost it. The price is a
 // longer replay. An interval that the operator has set is kept, whatever it costs.
 //
+// A log can cost far more than its data: slow commands take long to replay, and lone ones take whole blocks of the
+// disk. Then a snapshot is due early (early.go), and older ones stay, so that the history is no shorter than it must be (retain.go).
+//
 // The package only computes. Which replica then captures the state is decided in package health.
 package cadence
 
@@ -15,7 +18,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 )
 
-// By default, no snapshot is due before the log has grown by so many entries, or by so many bytes.
+// By default, only an early snapshot is due before the log has grown by so many entries, or by so many bytes.
 const (
 	Entries = 100_000
 	Bytes   = 64 << 20
@@ -42,6 +45,7 @@ type Schedule struct {
 	from           engine.Position // the counts begin after this position
 	entries, bytes int64
 	urgentAt       engine.Position // a snapshot of this position is wanted soon; 0 for none
+	costs          logCosts
 }
 
 // Add counts an entry.
@@ -69,6 +73,7 @@ func (s *Schedule) Cover(snapshot, now engine.Position) {
 	}
 	left := float64(now-snapshot) / float64(now-s.from)
 	s.from, s.entries, s.bytes = snapshot, int64(left*float64(s.entries)), int64(left*float64(s.bytes))
+	s.costs = logCosts{work: time.Duration(left * float64(s.costs.work))}
 	if s.urgentAt <= snapshot {
 		s.urgentAt = 0
 	}

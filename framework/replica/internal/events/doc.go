@@ -8,5 +8,5 @@
 //   - A replay adds nothing that the ring has had.
 //   - The cost of an event does not grow with the number of waiters for other topics.
 //
-// Read ring.go first. waiters.go finds the waiters for a topic.
+// Read ring.go first. waiters.go finds the waiters for a topic, and excerpt.go takes events through a restart.
 package events
