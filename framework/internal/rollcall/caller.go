@@ -47,9 +47,8 @@ type Caller struct {
 
 	bearings atomic.Pointer[bearings] // nil until Run has begun
 	leapt    chan struct{}            // buffers one signal that a request has found the bearings outdated
-	// agreed is the last time that a majority agreed on, and agreedAt the moment by the monotonic clock.
-	// Only Run uses them.
-	agreed, agreedAt time.Time
+	// agreed is the last time that a majority agreed on. Only Run uses it.
+	agreed moment
 }
 
 // New returns a caller that lets no replica acknowledge anything until it runs.
@@ -113,12 +112,25 @@ func (rc *Caller) callUntilLeap(ctx context.Context) {
 	defer calls.Wait()
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	r, replies := newRoll(time.Now(), rc.patience()), make(chan reply)
-	for now := rc.cfg.Now(); ; {
-		views, own, members := rc.cfg.Views.Changed(), rc.cfg.Changed.Wait(), rc.cfg.Gossip.Changed()
-		nodes := rc.otherNodes()
-		rc.recovered.forget(func(id engine.NodeID) bool { _, known := nodes[id]; return !known })
-		for _, id := range r.advance(time.Now(), nodes) {
+	r, replies := newRoll(rc.cfg.ID, time.Now(), rc.patience()), make(chan reply)
+	var views, own, members <-chan struct{}
+	var listed time.Time // zero after a change
+	var told uint64
+	for now := momentOf(rc.cfg.Now); ; {
+		if !r.answered || time.Since(listed) >= r.patience {
+			views, own, members = rc.cfg.Views.Changed(), rc.cfg.Changed.Wait(), rc.cfg.Gossip.Changed()
+			nodes := rc.otherNodes()
+			rc.recovered.forget(func(id engine.NodeID) bool { _, known := nodes[id]; return !known })
+			r.list(nodes)
+			if listed.IsZero() {
+				if news := fingerprint(rc.greeting().Recoveries); news != told {
+					told = news
+					r.greetAll()
+				}
+			}
+			listed = time.Now()
+		}
+		for _, id := range r.advance(time.Now()) {
 			calls.Go(func() {
 				select {
 				case replies <- rc.greet(ctx, id):
@@ -133,26 +145,29 @@ func (rc *Caller) callUntilLeap(ctx context.Context) {
 		case <-time.After(r.pause()):
 		case <-rc.leapt:
 		case <-views:
+			listed = time.Time{}
 		case <-own:
+			listed = time.Time{}
 		case <-members:
+			listed = time.Time{}
 		case <-ctx.Done():
 			return
 		}
-		if now = rc.cfg.Now(); !rc.bearings.Load().holdAt(now) {
+		if now = momentOf(rc.cfg.Now); !rc.bearings.Load().holdAt(now.wall) {
 			return
 		}
 	}
 }
 
-// publish renews the bearings.
-func (rc *Caller) publish(r *roll, now time.Time) {
-	now, clocks := now.Round(0), r.clocks()
-	if !rc.agreedAt.IsZero() {
-		clocks.Agreed = new(rc.agreed.Add(time.Since(rc.agreedAt)).Sub(now))
+// publish renews the bearings. The moment may be long past.
+func (rc *Caller) publish(r *roll, now moment) {
+	clocks := r.clocks()
+	if last := rc.agreed; !last.monotonic.IsZero() {
+		clocks.Agreed = new(last.wall.Add(now.monotonic.Sub(last.monotonic)).Sub(now.wall))
 	}
 	correction, agreed := clocks.Correction()
 	if agreed {
-		rc.agreed, rc.agreedAt = now.Add(correction), time.Now()
+		rc.agreed = moment{now.wall.Add(correction), now.monotonic}
 	}
 	if !r.asked { // too few have answered to blame a clock
 		correction = 0
@@ -160,7 +175,7 @@ func (rc *Caller) publish(r *roll, now time.Time) {
 	if correction != 0 && rc.ClockAhead() == 0 {
 		rc.cfg.Log.Warn("this node's clock is far from the cluster's time, and is not used: check the time service", "ahead", -correction.Round(time.Second))
 	}
-	rc.bearings.Store(&bearings{at: now.UnixNano(), correction: correction, agreed: agreed, sole: clocks.Nodes == 1, asked: r.asked, answered: r.answered})
+	rc.bearings.Store(&bearings{at: now.wall.UnixNano(), correction: correction, agreed: agreed, sole: clocks.Nodes == 1, asked: r.asked, answered: r.answered})
 }
 
 // otherNodes returns the nodes to ask. The catalogue may be old or missing, so gossip and the replicas' records
@@ -175,10 +190,12 @@ func (rc *Caller) otherNodes() map[engine.NodeID]presence {
 			nodes[id] = presence{}
 		}
 	}
+	partners := map[engine.NodeID]bool{}
 	for g := range rc.cfg.Hosted {
 		for _, id := range g.Placed {
-			nodes[id] = presence{}
+			nodes[id], partners[id] = presence{}, true
 		}
+		partners[rc.Witness(g.ID, g.Incarnation)] = true // it may take that back, or stop
 	}
 	for _, m := range rc.cfg.Gossip.Members() {
 		switch _, listed := nodes[m.ID]; {
@@ -192,6 +209,12 @@ func (rc *Caller) otherNodes() map[engine.NodeID]presence {
 	for _, id := range rc.cfg.Gossip.Strangers() {
 		if _, listed := nodes[id]; !v.IsPast(id) {
 			nodes[id] = presence{alive: true, outsider: !listed}
+		}
+	}
+	for id := range partners {
+		if p, listed := nodes[id]; listed {
+			p.partner = true
+			nodes[id] = p
 		}
 	}
 	delete(nodes, rc.cfg.ID)
@@ -218,8 +241,8 @@ func (rc *Caller) greet(ctx context.Context, id engine.NodeID) reply {
 		}
 		return reply{from: id, answered: status.Code(err) == codes.Unimplemented} // an earlier release
 	}
-	ahead := health.ReadClock(time.Unix(0, theirs.ClockNs), time.Unix(0, own.ClockNs), rc.cfg.Now())
-	return reply{from: id, answered: rc.hear(id, theirs) == nil, ahead: &ahead}
+	clock := &reading{asked: time.Unix(0, own.ClockNs), theirs: time.Unix(0, theirs.ClockNs), answered: rc.cfg.Now()}
+	return reply{from: id, answered: rc.hear(id, theirs) == nil, clock: clock}
 }
 
 // hear notes the recoveries in a greeting, unless its sender has left the cluster or was replaced.

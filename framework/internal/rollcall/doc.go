@@ -3,7 +3,8 @@
 //
 // A node acknowledges nothing until the others have answered, or have had their time. That holds after
 // its start, and after each leap of its clock, which means that the clock was set or the process was
-// paused. Elections and replication go on meanwhile. Afterwards the node asks again now and then.
+// paused. Elections and replication go on meanwhile. Afterwards the node keeps asking those that it shares
+// groups with, and a bounded number of others. It asks all again when it learns of a recovery, or a clock has moved.
 //
 // It stops no replica and sets no clock. Replicas ask it before they acknowledge, and health.Clocks
 // has the rule by which clocks are compared. A leader holds its own clock to a narrower bound, by the same rule.

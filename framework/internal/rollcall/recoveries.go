@@ -1,6 +1,7 @@
 package rollcall
 
 import (
+	"hash/maphash"
 	"iter"
 	"maps"
 	"sync"
@@ -55,6 +56,16 @@ func knownRecoveries(v *view.View, hosted iter.Seq[service.GroupInfo]) (out []*p
 	}
 	return out
 }
+
+// fingerprint changes with the recoveries, but not with their order.
+func fingerprint(all []*peerpb.Recovery) (sum uint64) {
+	for _, r := range all {
+		sum += maphash.Comparable(fingerprintSeed, [2]uint64{maphash.Bytes(fingerprintSeed, r.Group), uint64(r.Incarnation)})
+	}
+	return sum
+}
+
+var fingerprintSeed = maphash.MakeSeed()
 
 // put replaces what a node has said.
 func (rs *recoveries) put(from engine.NodeID, said []*peerpb.Recovery) error {

@@ -2,6 +2,7 @@ package rollcall
 
 import (
 	"maps"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -9,11 +10,19 @@ import (
 )
 
 // roll decides whom a roll call greets next, and when it has waited enough. It calls nobody and reads no clock.
+//
+// It greets every node once. Only the regulars are greeted again and again: the partners, the neighbours, and those
+// whose clocks are far off. The others are greeted when there is news, and otherwise take turns.
 type roll struct {
+	self               engine.NodeID
 	patience           time.Duration // with the nodes that do not answer
 	began, firstAnswer time.Time
 	nodes              map[engine.NodeID]*called
 	asked, answered    bool // as in bearings; they never become false again
+
+	ring     []engine.NodeID // the keys of "nodes" in order, beginning after "self"
+	turn     int             // counts the turns
+	nextTurn time.Time
 }
 
 // presence is what is known of a node before it is called.
@@ -24,45 +33,102 @@ type presence struct {
 	outsider bool
 	// former: the node has left the cluster. Nobody waits for its answer, and that does not count as one.
 	former bool
+	// partner: the node shares a group with this one, or says that one of those was recovered.
+	partner bool
 }
 
 // called is another node in a roll call.
 type called struct {
 	presence
-	reply             // the last one that was an answer
-	calling bool      // a call is under way
-	next    time.Time // of the next call
+	answered bool
+	ahead    *time.Duration // how far its clock is ahead; nil if it has not said
+	calling  bool           // a call is under way
+	owed     bool           // it is to be greeted even if it is no regular
+	failed   bool           // the last call got no answer
+	next     time.Time      // no call begins earlier
 }
+
+func (c *called) isFar() bool { return c.ahead != nil && c.ahead.Abs() > health.ClockFar }
 
 // reply is how a greeting has ended.
 type reply struct {
 	from     engine.NodeID
 	answered bool
-	ahead    *time.Duration // how far that node's clock is ahead; nil if it has not said
+	clock    *reading // nil if the node has not told its time
 }
 
-// againAfter is how many times its patience a roll call leaves a node alone that has answered.
-const againAfter = 10
+const (
+	// againAfter is how many times its patience a roll call leaves a node alone that has answered.
+	againAfter = 10
+	// neighbours is how many of the next nodes in the ring are regulars. Up to as many others are retried at a time.
+	neighbours = 6
+	// turnAfter is the time from one turn to the next, as a multiple of the patience. Each turn opens a connection.
+	turnAfter = 30
+)
 
-func newRoll(now time.Time, patience time.Duration) *roll {
-	return &roll{patience: patience, began: now, nodes: map[engine.NodeID]*called{}}
+func newRoll(self engine.NodeID, now time.Time, patience time.Duration) *roll {
+	return &roll{self: self, patience: patience, began: now, nodes: map[engine.NodeID]*called{}, nextTurn: now.Add(turnAfter * patience)}
 }
 
-// advance takes the result of Caller.otherNodes, and returns the nodes to greet now.
-func (r *roll) advance(now time.Time, nodes map[engine.NodeID]presence) (greet []engine.NodeID) {
+// list takes the result of Caller.otherNodes.
+func (r *roll) list(nodes map[engine.NodeID]presence) {
 	maps.DeleteFunc(r.nodes, func(id engine.NodeID, _ *called) bool { _, known := nodes[id]; return !known })
-	all, patience := true, r.patience
+	changed := len(nodes) != len(r.ring)
 	for id, s := range nodes {
-		if r.nodes[id] == nil {
-			r.nodes[id] = new(called)
-		}
 		c := r.nodes[id]
-		if c.presence = s; s.alive && !c.answered { // it may be far away, or a packet was lost
+		if c == nil {
+			c, changed = &called{owed: true}, true
+			r.nodes[id] = c
+		}
+		if s.alive && !c.alive { // it may have been on the other side of a partition
+			c.owed, c.failed = true, false
+		}
+		c.presence = s
+	}
+	if changed {
+		ids := slices.Sorted(maps.Keys(nodes))
+		at, _ := slices.BinarySearch(ids, r.self)
+		r.ring = slices.Concat(ids[at:], ids[:at])
+	}
+}
+
+// greetAll makes the roll call greet every node once more.
+func (r *roll) greetAll() {
+	for _, c := range r.nodes {
+		c.owed = true
+	}
+}
+
+// advance returns the nodes to greet now.
+func (r *roll) advance(now time.Time) (greet []engine.NodeID) {
+	if rest := r.ring[min(neighbours, len(r.ring)):]; len(rest) > 0 && !now.Before(r.nextTurn) {
+		r.nodes[rest[r.turn%len(rest)]].owed = true
+		r.turn, r.nextTurn = r.turn+1, now.Add(turnAfter*r.patience)
+	}
+	all, patience := true, r.patience
+	var retries []engine.NodeID
+	slots := neighbours
+	for i, id := range r.ring {
+		c := r.nodes[id]
+		if c.alive && !c.answered { // it may be far away, or a packet was lost
 			patience = 2 * r.patience
 		}
-		if all = all && (c.answered || s.former); !c.calling && !now.Before(c.next) {
-			c.calling, greet = true, append(greet, id)
+		all = all && (c.answered || c.former)
+		regular := i < neighbours || c.partner || c.outsider || c.isFar()
+		rationed, waits := r.answered && c.failed && !regular, c.calling || now.Before(c.next)
+		switch {
+		case rationed && waits:
+			slots--
+		case rationed:
+			retries = append(retries, id)
+		case !waits && (regular || c.owed):
+			greet = append(greet, id)
 		}
+	}
+	slices.SortStableFunc(retries, func(a, b engine.NodeID) int { return r.nodes[a].next.Compare(r.nodes[b].next) })
+	greet = append(greet, retries[:min(max(slots, 0), len(retries))]...)
+	for _, id := range greet {
+		r.nodes[id].calling, r.nodes[id].owed = true, false
 	}
 	r.asked = r.asked || all || now.Sub(r.began) >= r.patience
 	r.answered = r.answered || !r.firstAnswer.IsZero() && (all || now.Sub(r.firstAnswer) >= patience)
@@ -74,14 +140,19 @@ func (r *roll) note(now time.Time, a reply) {
 	if c == nil {
 		return
 	}
-	if c.calling, c.next = false, now.Add(r.pause()); !a.answered {
+	if c.calling, c.failed, c.next = false, !a.answered, now.Add(r.pause()); c.failed {
+		c.owed = true
 		return
 	}
-	if c.reply = a; r.firstAnswer.IsZero() && !c.former {
+	if r.firstAnswer.IsZero() && !c.former {
 		r.firstAnswer = now
 	}
-	if a.ahead == nil || a.ahead.Abs() <= health.ClockFar { // otherwise one of the two clocks may be set soon
+	wasNear := c.ahead != nil && !c.isFar()
+	c.answered, c.ahead = true, a.clock.ahead(c.ahead)
+	if !c.isFar() { // otherwise one of the two clocks may be set soon
 		c.next = now.Add(againAfter * r.patience)
+	} else if wasNear { // old readings must not decide which of the two has moved
+		r.greetAll()
 	}
 }
 

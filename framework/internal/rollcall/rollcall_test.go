@@ -26,15 +26,16 @@ func TestRollWaitsForThoseThatMayAnswer(t *testing.T) {
 		"none answers":            {presence{}, nil, patience, time.Hour},
 	} {
 		began, nodes := time.Unix(1, 0), map[engine.NodeID]presence{"b": {}, "c": c.silent}
-		r := newRoll(began, patience)
-		if first, again := r.advance(began, nodes), r.advance(began, nodes); len(first) != 2 || len(again) > 0 {
+		r := newRoll("a", began, patience)
+		r.list(nodes)
+		if first, again := r.advance(began), r.advance(began); len(first) != 2 || len(again) > 0 {
 			t.Errorf("%s: greets %v, and then %v", name, first, again)
 		}
 		for _, id := range c.answer {
 			r.note(began, reply{from: id, answered: true})
 		}
 		for after := time.Duration(0); after < 4*patience; after += patience / 2 {
-			if r.advance(began.Add(after), nodes); r.asked != (after >= c.asked) || r.answered != (after >= c.answered) {
+			if r.advance(began.Add(after)); r.asked != (after >= c.asked) || r.answered != (after >= c.answered) {
 				t.Errorf("%s, after %v: asked %t, answered %t", name, after, r.asked, r.answered)
 			}
 		}
