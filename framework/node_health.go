@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/termination"
@@ -196,10 +197,15 @@ func (rd *readiness) notBack() (why restartHolds) {
 const reachGroupsMax = 16
 
 // findsAnyLeader tells whether a node without replicas can pass requests on. No leader sends such a node
-// anything, so it asks the nodes about some of their replicas, until one of these knows a leader.
+// anything, so it asks the nodes about some of their replicas, until one of these knows a leader. The members
+// of the system group come first, so that probes do not keep a connection to every node.
 func (sv *survey) findsAnyLeader() bool {
 	ask := map[engine.NodeID][]engine.UUID{}
+	var first []engine.NodeID
 	for _, g := range sv.views.Get().State.AllGroups() {
+		if g.System {
+			first = g.Placed
+		}
 		for _, id := range g.Placed {
 			if g.System || len(ask[id]) < reachGroupsMax {
 				ask[id] = append(ask[id], g.ID)
@@ -212,6 +218,9 @@ func (sv *survey) findsAnyLeader() bool {
 	var wg sync.WaitGroup
 	for id, groups := range ask {
 		wg.Go(func() {
+			if !slices.Contains(first, id) && !notify.Sleep(ctx, others.AskNextAfter) {
+				return
+			}
 			for _, r := range sv.askOne(ctx, id, groups).Reports {
 				if r.Status.Leader != "" {
 					found.Store(true)

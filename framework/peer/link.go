@@ -2,15 +2,17 @@ package peer
 
 import (
 	"context"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/flow/pipeline"
 	"google.golang.org/grpc"
 )
 
 // link carries requests Q and their answers A to one node, in messages Out and In of a gRPC stream. It
 // opens a stream when it has something to send. If the stream breaks, the requests that were sent on it
-// fail, and the queued ones go on the next.
+// fail, and the queued ones go on the next. It closes a stream that is idle, which would keep its connection open.
 type link[Q, A, Out, In any] struct {
 	ps     *Pool
 	node   engine.NodeID
@@ -28,6 +30,10 @@ type linkStream[Out, In any] struct {
 	grpc.BidiStreamingClient[Out, In]
 	err   error
 	ended chan struct{}
+
+	close   context.CancelFunc
+	idle    atomic.Bool // nothing was sent since the last look of watchIdle
+	expired atomic.Bool // that was so at two looks; the sender resets it
 }
 
 var errClosing = engine.ErrStopped.Because("this node is shutting down")
@@ -46,7 +52,7 @@ func (l *link[Q, A, Out, In]) start(cfg pipeline.Config[Q]) {
 }
 
 func (l *link[Q, A, Out, In]) send() {
-	if l.stream != nil && l.stream.hasEnded() {
+	if l.stream != nil && (l.stream.hasEnded() || l.closeIfIdle()) {
 		l.drop()
 	}
 	if l.stream == nil {
@@ -58,17 +64,43 @@ func (l *link[Q, A, Out, In]) send() {
 			return
 		}
 	}
-	if m := l.pack(); m != nil && l.stream.Send(m) != nil {
-		l.drop()
+	if m := l.pack(); m != nil {
+		if l.stream.idle.Store(false); l.stream.Send(m) != nil {
+			l.drop()
+		}
+	}
+}
+
+// closeIfIdle fails no request: one that comes meanwhile is only queued, because the caller is the one that sends.
+func (l *link[Q, A, Out, In]) closeIfIdle() bool {
+	if !l.stream.expired.Swap(false) {
+		return false
+	}
+	open, _ := l.mux.Len()
+	if open == 0 {
+		l.stream.close()
+	}
+	return open == 0
+}
+
+func (l *link[Q, A, Out, In]) watchIdle(ctx context.Context, s *linkStream[Out, In]) {
+	for notify.Sleep(ctx, idleAfter) {
+		if s.idle.Swap(true) {
+			s.expired.Store(true)
+			l.mux.Wake()
+		}
 	}
 }
 
 func (l *link[Q, A, Out, In]) connect() error {
-	stream, err := l.open(l.ps.ctx)
+	ctx, cancel := context.WithCancel(l.ps.ctx)
+	stream, err := l.open(ctx)
 	if err != nil {
+		cancel()
 		return err
 	}
-	l.stream = &linkStream[Out, In]{BidiStreamingClient: stream, ended: make(chan struct{})}
+	l.stream = &linkStream[Out, In]{BidiStreamingClient: stream, ended: make(chan struct{}), close: cancel}
+	go l.watchIdle(ctx, l.stream)
 	go l.receive(l.stream)
 	return nil
 }
@@ -78,6 +110,7 @@ func (l *link[Q, A, Out, In]) receive(s *linkStream[Out, In]) {
 		m, err := s.Recv()
 		if err != nil {
 			s.err = err
+			s.close()
 			close(s.ended)
 			l.mux.Wake()
 			return

@@ -5,6 +5,8 @@ import (
 	"errors"
 	"io"
 	"testing"
+	"testing/synctest"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peerpb"
@@ -71,4 +73,40 @@ func TestQueuedCommandsOutliveTheirStream(t *testing.T) {
 	if !errors.Is(errs[LaneBatchOps], engine.ErrMaybe) || !errors.Is(errs[LaneBatchOps+1], engine.ErrStopped) {
 		t.Fatalf("at the end, a command that was sent: %v; one that was queued: %v", errs[LaneBatchOps], errs[LaneBatchOps+1])
 	}
+}
+
+// openStream takes any message, and never answers.
+type openStream struct{ stuckStream }
+
+func (*openStream) Send(*peerpb.Ops) error { return nil }
+
+type silentNode struct {
+	peerpb.PeerClient
+	streams chan context.Context
+}
+
+func (n silentNode) Propose(ctx context.Context, _ ...grpc.CallOption) (grpc.BidiStreamingClient[peerpb.Ops, peerpb.Outcomes], error) {
+	n.streams <- ctx
+	return &openStream{stuckStream{ctx: ctx}}, nil
+}
+
+func TestStreamClosesOnlyWhenIdle(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		ps := NewPool(nil, Limits{Ops: 10, Bytes: 1000})
+		defer ps.Close()
+		far := silentNode{streams: make(chan context.Context, 1)}
+		l := newLane(ps, &Peer{Node: node(2), PeerClient: far})
+		for range 2 {
+			ctx, giveUp := context.WithCancel(t.Context())
+			l.Submit(ctx, engine.UUID{7}, make([]service.Command, 1), nil, func(int, service.Receipt, error) {})
+			stream := <-far.streams
+			if time.Sleep(4 * idleAfter); stream.Err() != nil {
+				t.Error("a stream with an open request was closed")
+			}
+			giveUp()
+			if time.Sleep(4 * idleAfter); stream.Err() == nil {
+				t.Fatal("an idle stream is still open")
+			}
+		}
+	})
 }

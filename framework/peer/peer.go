@@ -30,6 +30,9 @@ const (
 	peerMessageBytesMax = 2*service.CommandBytesMax + 1<<20
 	ChunkBytes          = 256 << 10
 	peerDialTimeout     = 10 * time.Second // with the handshakes, which take four round trips; a node that does not answer at all fails sooner
+
+	// idleAfter is when an unused stream or connection closes. Nodes that share a group call each other more often.
+	idleAfter = 25 * time.Second
 )
 
 // Server accepts the other nodes' connections.
@@ -187,7 +190,7 @@ func (ps *Pool) connect(id engine.NodeID) (*grpc.ClientConn, error) {
 		}),
 		grpc.WithConnectParams(grpc.ConnectParams{Backoff: wait, MinConnectTimeout: peerDialTimeout}),
 		grpc.WithKeepaliveParams(keepalive.ClientParameters{Time: 10 * time.Second, Timeout: 5 * time.Second, PermitWithoutStream: true}),
-		grpc.WithIdleTimeout(5*time.Minute),
+		grpc.WithIdleTimeout(idleAfter),
 		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(peerMessageBytesMax), grpc.MaxCallSendMsgSize(peerMessageBytesMax)),
 		grpc.WithStatsHandler(sentWatch{}),
 		grpc.WithDisableServiceConfig(),

@@ -3,6 +3,7 @@ package streamnet
 import (
 	"cmp"
 	"log/slog"
+	"maps"
 	"math"
 	"slices"
 	"sync/atomic"
@@ -32,6 +33,8 @@ const (
 	sweepEvery = 400 * time.Millisecond
 	// askAfter is the number of sweeps after a write at which an answer is overdue.
 	askAfter = 2
+	// dismissEvery is the number of sweeps between two searches for auditors without work.
+	dismissEvery = 10
 	// patienceMin is the number of rounds without progress, after the first, that make a connection dead. On a link
 	// that loses many packets a new connection is no better, and a long transfer would begin again and again.
 	// So the patience doubles with each verdict, until there has been none for forgiveAfter.
@@ -51,7 +54,11 @@ func (s *Net) audit() {
 		case <-s.ctx.Done():
 			return
 		}
-		for node, conns := range s.overdue(s.sweeps.Add(1)) {
+		now := s.sweeps.Add(1)
+		if now%dismissEvery == 0 {
+			s.dismiss(auditors)
+		}
+		for node, conns := range s.overdue(now) {
 			a := auditors[node]
 			if a == nil {
 				a = &auditor{net: s, line: auditLine{net: s, to: node}}
@@ -65,6 +72,24 @@ func (s *Net) audit() {
 			}
 		}
 		next.Reset(untilSweep())
+	}
+}
+
+// dismiss closes the lines to the nodes with which there is no other connection. After a verdict, new ones are to be expected.
+func (s *Net) dismiss(auditors map[engine.NodeID]*auditor) {
+	idle := maps.Clone(auditors)
+	s.mu.Lock()
+	for _, c := range s.audited {
+		if delete(idle, c.from); len(idle) == 0 {
+			break
+		}
+	}
+	s.mu.Unlock()
+	for node, a := range idle {
+		if !a.busy.Load() && time.Since(a.verdictAt) > forgiveAfter {
+			a.line.hangUp()
+			delete(auditors, node)
+		}
 	}
 }
 

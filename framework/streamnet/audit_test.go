@@ -236,3 +236,17 @@ func TestMalformedAuditRequestEndsItsConnection(t *testing.T) {
 		}
 	})
 }
+
+func TestAuditLineClosesWithTheLastConnection(t *testing.T) {
+	audited(t, func(t *testing.T, r *auditRig) {
+		mine, theirs := r.connectAndRead()
+		mine.put(1)
+		if time.Sleep(time.Minute); r.b.value(t, "connections") != 2 {
+			t.Errorf("%v connections, with the audit's", r.b.value(t, "connections"))
+		}
+		_, _ = mine.Close(), theirs.Close()
+		if time.Sleep(time.Minute); r.b.value(t, "connections") != 0 {
+			t.Errorf("%v connections are left", r.b.value(t, "connections"))
+		}
+	})
+}

@@ -118,8 +118,8 @@ func readReceipts(r io.Reader) ([]receipt, error) {
 	return all, nil
 }
 
-// auditLine carries an auditor's requests. Its connection stays open, because a handshake of TLS is dear, and
-// has long packets.
+// auditLine carries an auditor's requests. Its connection stays open while there are others to that node, because a
+// handshake of TLS is dear, and has long packets.
 type auditLine struct {
 	net *Net
 	to  engine.NodeID
