@@ -92,7 +92,7 @@ func tooMany(dir string, names []string, s service.ReplicaStatus) string {
 	return ""
 }
 
-// snapshotsMax is far more than the two that engines keep. Until the next snapshot, vsr may keep one more
+// snapshotsMax is far more than the two to four that engines keep in a run. Until the next snapshot, vsr may keep one more
 // for each peer, and each crash may leave one that was about to be removed.
 const snapshotsMax = 12
 

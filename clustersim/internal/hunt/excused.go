@@ -28,6 +28,8 @@ var excuses = map[string]string{
 	"no client waits for a long capture":                              slow,
 	"a leader with a narrow link gives way":                           slow,
 	"a node that keeps failing is offered no leadership":              slow,
+	"a restart repeats little work":                                   slow,
+	"early snapshots leave the history":                               accounting,
 	"a healthy group can switch":                                      slow,
 	"a replica catches up over a link that is faster than the writes": slow,
 	"a follower stops at the reserve of its disk":                     slow,

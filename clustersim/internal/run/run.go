@@ -37,7 +37,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
 		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(),
-		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), planted)
+		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -50,7 +50,7 @@ func Counters() []string {
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
 	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried, operator.CapturesTried)
-	names = append(names, operator.LoanTried, operator.RotTried)
+	names = append(names, operator.LoanTried, operator.RotTried, operator.AgeTried)
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
@@ -124,6 +124,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Rehearse,
 		op.ChangeBuilds,
 		users.Stop,
+		op.Age,
 		op.Fork,
 		func() { bounds.Check(w) },
 		func() { bounds.Stop(w) },
