@@ -217,6 +217,11 @@ bench-size: ## what a large state costs in each language, on Linux: 20 minutes; 
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
 	cd tools/bench-service && $(GO) run ./size -diarchy $(CURDIR)/bin/diarchy $(SIZE)
 
+bench-costs: ## restarts, disk use and idle nodes as a cluster ages and grows, on Linux as root: 8 minutes; COSTS='-parts nodes -nodes 30' measures less
+	$(GO) test -count=1 -v -run '^TestLightLoadTakesLittleDisk' ./framework
+	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
+	cd tools/bench-service && $(GO) run ./costs -diarchy $(CURDIR)/bin/diarchy $(COSTS)
+
 fuzz: ## every fuzz target for a minute
 	@for p in $$(grep -lr --include='*_test.go' '^func Fuzz' . | xargs -n1 dirname | sort -u); do \
 	  for f in $$(grep -h '^func Fuzz' $$p/*_test.go | sed 's/func \(Fuzz[A-Za-z0-9]*\).*/\1/'); do \
