@@ -32,7 +32,7 @@ func (a *applier) isSnapshotDue() (due, early bool) {
 		return false, false
 	}
 	a.schedule.Measure(a.at, a.source.logBytes, time.Now)
-	early = a.schedule.IsDueEarly(newest, time.Now)
+	early = a.schedule.IsDueEarly(newest, a.usage.now.Size, time.Now) // only this goroutine writes the usage
 	return early, early
 }
 

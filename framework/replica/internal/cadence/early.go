@@ -48,9 +48,10 @@ func (s *Schedule) Measure(at engine.Position, logBytes func(after, through engi
 	}
 }
 
-// IsDueEarly reports whether the log costs enough for a snapshot, whatever IsDue says.
-func (s *Schedule) IsDueEarly(last *Snapshot, now func() time.Time) bool {
-	c, limit := &s.costs, max(DiskBytes, last.Bytes)
+// IsDueEarly reports whether the log costs enough for a snapshot, whatever IsDue says. It gets the size that the
+// machine counts, or 0: a state can have grown a hundredfold since the last snapshot.
+func (s *Schedule) IsDueEarly(last *Snapshot, size int64, now func() time.Time) bool {
+	c, limit := &s.costs, max(DiskBytes, last.Bytes, size)
 	slow := c.work.Seconds()/ReplayTime.Seconds() >= float64(limit)/DiskBytes
 	padding := c.disk - s.bytes - s.entries*headerBytes
 	bulky := padding >= limit || c.disk >= limit && now().Sub(c.since) >= busyWithin

@@ -30,9 +30,12 @@ func TestWhenASnapshotIsDueEarly(t *testing.T) {
 		{"set entries", Schedule{SetEntries: Entries, costs: slow}, Snapshot{}, false},
 		{"set bytes", Schedule{SetBytes: Bytes, costs: padded}, Snapshot{}, false},
 	} {
-		if got := x.s.IsDueEarly(&x.last, func() time.Time { return now }); got != x.want {
+		if got := x.s.IsDueEarly(&x.last, 0, func() time.Time { return now }); got != x.want {
 			t.Errorf("%s: due is %t", x.name, got)
 		}
+	}
+	if s := (Schedule{costs: padded}); s.IsDueEarly(&Snapshot{}, large.Bytes, time.Now) {
+		t.Error("a state that has become large counts as small")
 	}
 }
 
