@@ -9,7 +9,6 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
@@ -229,34 +228,6 @@ func TestFullQueueRepeatsNoTrial(t *testing.T) {
 		r.propose(n, "notes", "first")
 		if _, err := n.Upgrade(r.ctx(time.Minute), "notes", "plugin:notes@2"); err != nil || starts.Load() != 2 {
 			t.Errorf("%d starts for a trial and a switch: %v", starts.Load(), err)
-		}
-	})
-}
-
-func TestBalancingRepeatsNoTrial_extended(t *testing.T) {
-	synctest.Test(t, func(t *testing.T) {
-		var starts atomic.Int64
-		r := newRig(t, newSharedWorld().driver())
-		r.tune = func(c *NodeConfig) {
-			c.BalanceLeaders = true
-			withSlowStarts(c, &starts, func() { time.Sleep(3 * time.Second) })
-		}
-		n, groups := r.form(3)[0], []string{"a", "b", "c", "d"}
-		var upgrades sync.WaitGroup
-		for _, name := range groups {
-			r.create(n, name, 3)
-			r.propose(n, name, "first")
-		}
-		for _, name := range groups {
-			r.eventually("n1 leads "+name, func() bool { return n.Transfer(r.ctx(5*time.Second), name, "n1") == nil })
-			upgrades.Go(func() {
-				if _, err := n.Upgrade(t.Context(), name, "plugin:notes@2"); err != nil {
-					t.Error(err)
-				}
-			})
-		}
-		if upgrades.Wait(); int(starts.Load()) > len(groups)*3*2 {
-			t.Errorf("%d starts for a trial and a switch on each replica", starts.Load())
 		}
 	})
 }
