@@ -35,7 +35,7 @@ func refill(ctx context.Context, cmd *cobra.Command, t *target, node string) err
 	var errs []error
 	groups := []string{}
 	for _, lost := range lostReplicas(h, node) {
-		if err := replaceLost(ctx, cmd, t, lost, node); err != nil {
+		if err := replaceLost(ctx, t, lost, node); err != nil {
 			if errs = append(errs, fmt.Errorf("group %s: %w", lost.group, err)); ctx.Err() != nil {
 				break
 			}
@@ -49,7 +49,7 @@ func refill(ctx context.Context, cmd *cobra.Command, t *target, node string) err
 	return done(cmd, map[string]any{"node": node, "groups": groups}, "no replica is left on a lost disk of %s", node)
 }
 
-func replaceLost(ctx context.Context, _ *cobra.Command, t *target, lost lostReplica, node string) error {
+func replaceLost(ctx context.Context, t *target, lost lostReplica, node string) error {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	return t.Group(lost.group).Replace(ctx, lost.node, node, false)
