@@ -1,8 +1,11 @@
 package typed
 
 import (
+	"cmp"
+	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"reflect"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -19,7 +22,16 @@ type Handler[S any] struct {
 // OnCommand handles a command. An error rejects the command but undoes nothing, so validate before you change the state.
 // To defer the result, return the error of [fsm.Calls.Wait], and call [Context.Answer] later.
 func OnCommand[S, A, R any](command Command[A, R], handle func(*S, *Context, A) (R, error)) Handler[S] {
-	return onRequest(envelope.Command, string(command), handle)
+	if !hasTime(reflect.TypeFor[A](), map[reflect.Type]bool{}) {
+		return onRequest(envelope.Command, string(command), handle)
+	}
+	// A time.Time reads offsets such as +24:00, but cannot write them. In the state, one would make every snapshot fail.
+	return onRequest(envelope.Command, string(command), func(s *S, c *Context, args A) (none R, _ error) {
+		if _, err := json.Marshal(&args); err != nil {
+			return none, fmt.Errorf("invalid arguments for %s: a time is out of range", command)
+		}
+		return handle(s, c, args)
+	})
 }
 
 // OnQuery handles a query. It must not change the state. Queries run concurrently with each other, but never with a command.
@@ -45,7 +57,7 @@ func OnTimer[S, T any](handle func(*S, *Context, fsm.Timer[T])) Handler[S] {
 			return errors.New("OnTimer is given twice")
 		}
 		m.hasTimers = true
-		m.executor.Timers = timers[0].OnFire(func(t fsm.Timer[T]) { handle(&m.state, m.tickContext(), t) })
+		m.executor.Timers = timers[0].OnFire(func(t fsm.Timer[T]) { handle(&m.state, m.timerContext(t.Key, t.At), t) })
 		return nil
 	}}
 }
@@ -67,12 +79,21 @@ func OnNotice[S any](handle func(s *S, c *Context, n fsm.Notice, withdrawn []fsm
 // A Context gives a handler the replicated time, identifiers and random numbers, and takes its events and deferred results.
 // It is valid until the handler returns. It is not a context.Context: a deadline would end a command on some replicas only.
 type Context struct {
-	// Entry is the command. In a query it has Index, Time and Data. In a timer or notice it has only Time, so ID and Rand
-	// repeat for those that are handled together.
+	// Entry is the command. In a query it has Index, Time and Data. In a timer or notice it has only Time.
 	fsm.Entry
 
 	executor *executor // nil in a query
+	timer    uint64    // takes the place of Index in ID and Rand; 0 outside a timer
 }
+
+// ID is [fsm.Entry.ID]. Each command and each timer has one, so a second call returns the same. Notices that are handled
+// together share theirs.
+func (c *Context) ID() string { return c.seed().ID() }
+
+// Rand is [fsm.Entry.Rand]. Each call starts the sequence again, which is the same wherever ID is.
+func (c *Context) Rand() *rand.Rand { return c.seed().Rand() }
+
+func (c *Context) seed() fsm.Entry { return fsm.Entry{Index: cmp.Or(c.timer, c.Index), Time: c.Time} }
 
 // Emit sends an event to the subscribers of a topic. It panics in a query, or if v cannot be written as JSON.
 func (c *Context) Emit(topic string, v any) {

@@ -3,6 +3,8 @@ package typed
 import (
 	"cmp"
 	"context"
+	"crypto/sha256"
+	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -157,6 +159,14 @@ func (m *Machine[S]) contextOf(e fsm.Entry) *Context {
 }
 
 func (m *Machine[S]) tickContext() *Context { return m.contextOf(fsm.Entry{Time: m.executor.Now()}) }
+
+// timerContext tells apart the timers that fire at one time. Its hash reaches the state, so it must never change.
+func (m *Machine[S]) timerContext(key string, at int64) *Context {
+	sum := sha256.Sum256(binary.BigEndian.AppendUint64([]byte(key), uint64(at)))
+	c := m.tickContext()
+	c.timer = binary.BigEndian.Uint64(sum[:])
+	return c
+}
 
 // Query implements [fsm.Machine].
 func (m *Machine[S]) Query(_ context.Context, q fsm.Query) ([]byte, error) {

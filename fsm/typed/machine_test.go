@@ -92,6 +92,53 @@ func TestTimersEventsAndCalls(t *testing.T) {
 	}
 }
 
+func TestTimersThatFireTogetherHaveTheirOwnIDs(t *testing.T) {
+	type state struct{ Renewals fsm.Timers[int] }
+	const subscribe = typed.Command[string, int]("subscribe")
+	ids, numbers := map[string]int{}, map[uint64]int{}
+	for range 2 { // replicas
+		r := fsmtest.Start(t, machineOf(
+			typed.OnCommand(subscribe, func(s *state, c *typed.Context, key string) (int, error) {
+				s.Renewals.Set(key, c.When().Add(time.Minute).UnixNano(), 0)
+				return 0, nil
+			}),
+			typed.OnTimer(func(_ *state, c *typed.Context, _ fsm.Timer[int]) {
+				ids[c.ID()]++
+				numbers[c.Rand().Uint64()]++
+			})))
+		for _, key := range []string{"ann", "bob", "cy"} {
+			if _, err := subscribe.Call(t.Context(), r, key); err != nil {
+				t.Fatal(err)
+			}
+		}
+		r.Advance(time.Hour)
+	}
+	if len(ids) != 3 || len(numbers) != 3 {
+		t.Errorf("three timers on two replicas got %v and %v", ids, numbers)
+	}
+}
+
+func TestClientsTimeCannotBreakSnapshots(t *testing.T) {
+	type booking struct {
+		Next *booking
+		Days map[string][]time.Time
+	}
+	m := machineOf(typed.OnCommand(typed.Command[booking, int]("book"), func(s *booking, _ *typed.Context, b booking) (int, error) {
+		*s = b
+		return 0, nil
+	}))
+	r := fsmtest.Start(t, m)
+	for offset, isValid := range map[string]bool{"Z": true, "-23:59": true, "+24:00": false, "-23:60": false} {
+		args := json.RawMessage(`{"Days":{"a":["2030-01-01T00:00:00` + offset + `"]}}`)
+		if err := r.CallCommand(t.Context(), "book", args, new(int)); (err == nil) != isValid {
+			t.Errorf("%s: %v", offset, err)
+		}
+		if _, err := m.Snapshot(t.Context()); err != nil {
+			t.Errorf("after %s: %v", offset, err)
+		}
+	}
+}
+
 func TestPanicNamesItsCommand(t *testing.T) {
 	b := fsm.Batch{Entries: []fsm.Entry{{Index: 1, Data: refuseCommand.MustEncode(0)}, {Index: 2, Data: refuseCommand.MustEncode(-1)}}}
 	err := portion.Call(t.Context(), newRefuser(), b, make([]fsm.Result, 2))

@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/envelope"
@@ -65,6 +66,8 @@ func (s *shape) check(t reflect.Type, at place) error {
 		return nil
 	case envelope.Marshals(reflect.PointerTo(t)):
 		return checkMarshaler(t, at)
+	case needsText(t) && !implements[json.Unmarshaler](reflect.PointerTo(t)):
+		return at.refuse("%s has UnmarshalText, but no MarshalText; add it", t)
 	}
 	s.seen[visit{t, at.copied}] = true
 	switch t.Kind() {
@@ -78,7 +81,7 @@ func (s *shape) check(t reflect.Type, at place) error {
 		return s.check(t.Elem(), at.inside("[]", at.copied))
 	case reflect.Map:
 		if !isKey(t.Key()) {
-			return at.refuse("JSON has no keys of type %s; use strings, integers, or a type with MarshalText and UnmarshalText", t.Key())
+			return at.refuse("JSON has no keys of type %s; use strings, integers, or a type with MarshalText (on a value receiver) and UnmarshalText", t.Key())
 		}
 		return s.check(t.Elem(), at.inside("[]", true))
 	case reflect.Interface:
@@ -146,7 +149,33 @@ func isKey(t reflect.Type) bool {
 		return implements[encoding.TextUnmarshaler](reflect.PointerTo(t))
 	}
 	zero := reflect.Zero(t)
-	return t.Kind() == reflect.String || zero.CanInt() || zero.CanUint()
+	return t.Kind() == reflect.String || (zero.CanInt() || zero.CanUint()) && !needsText(t)
+}
+
+// needsText reports whether JSON reads a type from a text that only MarshalText would write.
+func needsText(t reflect.Type) bool {
+	return t.Kind() != reflect.String && implements[encoding.TextUnmarshaler](reflect.PointerTo(t))
+}
+
+// hasTime reports whether a value of the type can contain a time.Time.
+func hasTime(t reflect.Type, seen map[reflect.Type]bool) bool {
+	if seen[t] {
+		return false
+	}
+	seen[t] = true
+	switch t.Kind() {
+	case reflect.Pointer, reflect.Slice, reflect.Array:
+		return hasTime(t.Elem(), seen)
+	case reflect.Map:
+		return hasTime(t.Key(), seen) || hasTime(t.Elem(), seen)
+	case reflect.Struct:
+		for f := range t.Fields() {
+			if hasTime(f.Type, seen) {
+				return true
+			}
+		}
+	}
+	return t == reflect.TypeFor[time.Time]()
 }
 
 func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }

@@ -23,6 +23,8 @@ func machineOf[S any](handlers ...typed.Handler[S]) fsm.Machine {
 type (
 	secret    struct{ key string }
 	writeOnly struct{}
+	readOnly  int
+	byPointer int
 	named     struct{ Name string }
 	stamped   struct {
 		time.Time
@@ -40,7 +42,10 @@ type (
 	}
 )
 
-func (writeOnly) MarshalText() ([]byte, error) { return nil, nil }
+func (writeOnly) MarshalText() ([]byte, error)  { return nil, nil }
+func (*readOnly) UnmarshalText([]byte) error    { return nil }
+func (*byPointer) MarshalText() ([]byte, error) { return nil, nil }
+func (*byPointer) UnmarshalText([]byte) error   { return nil }
 
 func TestMistakesAreRefusedAtTheStart(t *testing.T) {
 	buy, expire := typed.OnCommand(Buy, (*Seats).buy), typed.OnTimer((*counter).expire)
@@ -55,6 +60,8 @@ func TestMistakesAreRefusedAtTheStart(t *testing.T) {
 		"no keys of type typed_test.named": machineOf[struct{ A map[named]int }](),
 		"the methods of *big.Int":          machineOf[struct{ A map[int]big.Int }](),
 		"neither UnmarshalJSON":            machineOf[struct{ A writeOnly }](),
+		"but no MarshalText":               machineOf[struct{ A []readOnly }](),
+		"type typed_test.byPointer;":       machineOf[struct{ A map[byPointer]int }](),
 		"its embedded Time":                machineOf[struct{ A stamped }](),
 		"its embedded Calls":               machineOf[struct{ fsm.Calls }](),
 		"an embedded pointer":              machineOf[struct{ *named }](),
