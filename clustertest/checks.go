@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"runtime/debug"
 	"sync"
 	"sync/atomic"
 
@@ -106,6 +107,17 @@ func (m *checked) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 	}
 	m.report(ctx, "after "+shown(b), errors.Join(m.player.Check(ctx, last), m.results.compare(m.node, b.Entries, results)))
 	return nil
+}
+
+// Query reports a panic, which a node would only turn into the query's error.
+func (m *checked) Query(ctx context.Context, q fsm.Query) (answer []byte, err error) {
+	defer func() {
+		if cause := recover(); cause != nil {
+			err = fmt.Errorf("%v\n%s", cause, debug.Stack())
+			m.report(ctx, fmt.Sprintf("the state machine has panicked in the query %.200q", q.Data), err)
+		}
+	}()
+	return m.Machine.Query(ctx, q)
 }
 
 func (m *checked) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {

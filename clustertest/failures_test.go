@@ -38,6 +38,10 @@ func (forgetful) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) err
 	return err
 }
 
+type panicsInQueries struct{ fsm.Machine }
+
+func (panicsInQueries) Query(context.Context, fsm.Query) ([]byte, error) { panic("a bug") }
+
 func chargeOnce(t *testing.T, c *clustertest.Cluster) { _, _ = charge.Call(t.Context(), c.Group(), 1) }
 
 // failures are tests that must fail, by the message that they must show.
@@ -54,6 +58,9 @@ var failures = map[string]struct {
 	"has had no leader": {newAccount, func(t *testing.T, c *clustertest.Cluster) {
 		c.Kill(c.Nodes()...)
 		chargeOnce(t, c)
+	}},
+	"has panicked in the query": {func() fsm.Machine { return panicsInQueries{newAccount()} }, func(t *testing.T, c *clustertest.Cluster) {
+		_ = c.Group().CallQuery(t.Context(), "any", 0, new(int))
 	}},
 	"the workload has failed: EOF": {newAccount, func(_ *testing.T, c *clustertest.Cluster) {
 		c.Chaos(time.Hour, func(context.Context, *rand.Rand) error { return io.EOF })
