@@ -39,7 +39,7 @@ type Config struct {
 	AcceptLoss bool
 	// FSM must be new. It gets the snapshot, and then the commands with their original raft.Log.
 	FSM raft.FSM
-	// Options must have the Name and Version that the group will use.
+	// Options must have the Name and Version that the group will use. Its Close is not called: FSM is yours to close.
 	Options raftfsm.Options
 }
 
@@ -90,6 +90,7 @@ func writeBackup(ctx context.Context, w io.Writer, c Config) (none Report, _ err
 	if err := checkMajority(configuration, c.Servers); err != nil && !c.AcceptLoss {
 		return none, err
 	}
+	c.Options.Close = nil // it may close the FSM of the running group
 	m, err := raftfsm.New(c.FSM, c.Options)
 	if err != nil {
 		return none, err

@@ -83,6 +83,10 @@ func store(t *testing.T, line string) raftimport.Server {
 // imported returns the state in the backup, in brackets, or the error.
 func imported(t *testing.T, c raftimport.Config) string {
 	c.FSM, c.Options = new(diary), raftfsm.Options{Name: "diary"}
+	c.Options.Close = func() error {
+		t.Error("the import has closed the resources of the group's FSM")
+		return nil
+	}
 	var backup, state bytes.Buffer
 	if _, err := raftimport.WriteBackup(t.Context(), &backup, c); err != nil {
 		return err.Error()
