@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"maps"
+	"reflect"
 	"sync"
 )
 
@@ -58,8 +59,9 @@ type record struct {
 }
 
 var (
-	mu      sync.Mutex // also for each usage
-	records = map[string]*record{}
+	mu          sync.Mutex // also for each usage
+	records     = map[string]*record{}
+	servedEmpty = map[reflect.Type]bool{} // see takeEmpty
 )
 
 // A Claim is one state machine's hold on a state. Apply and Restore must not run concurrently. A nil Claim allows everything.
@@ -71,13 +73,13 @@ type Claim struct {
 
 // Take claims a state until Release. The claim is nil if the value has no identity.
 func Take(ctx context.Context, state any) (*Claim, error) {
-	id, ok := identify(state)
-	if !ok {
-		return nil, nil
-	}
 	purpose, _ := ctx.Value(purposeKey{}).(Purpose)
 	mu.Lock()
 	defer mu.Unlock()
+	id, ok := identify(state)
+	if !ok {
+		return nil, takeEmpty(state, purpose)
+	}
 	maps.DeleteFunc(records, func(_ string, r *record) bool { return !r.isAlive() })
 	r := records[id.key]
 	if r == nil {
@@ -89,6 +91,19 @@ func Take(ctx context.Context, state any) (*Claim, error) {
 	}
 	r.isOpen, r.hasServed = true, r.hasServed || purpose != Spare
 	return &Claim{record: r}, nil
+}
+
+// takeEmpty keeps spares away from a type without fields once a replica has had it, because its state can only be in package
+// variables or files. It refuses no replica, because the type may have no state at all.
+func takeEmpty(state any, p Purpose) error {
+	switch v := reflect.Indirect(reflect.ValueOf(state)); {
+	case !v.IsValid() || v.Type().Size() > 0:
+	case p != Spare:
+		servedEmpty[v.Type()] = true
+	case servedEmpty[v.Type()]:
+		return ErrInUse
+	}
+	return nil
 }
 
 // Apply is called before the state gets commands. It refuses them if the state may have them already.

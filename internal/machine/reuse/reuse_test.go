@@ -70,6 +70,20 @@ func TestUsedStateGetsNoCommandTwice(t *testing.T) {
 	}
 }
 
+func TestStateInPackageVariablesGetsNoSpare(t *testing.T) {
+	type empty struct{}
+	for _, state := range []any{empty{}, new(empty)} {
+		for range 2 { // it may also have no state at all, and run on several nodes of a process
+			if _, err := Take(For(t.Context(), Replays), state); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := Take(t.Context(), state); !errors.Is(err, ErrInUse) {
+			t.Errorf("a spare of %T: %v", state, err)
+		}
+	}
+}
+
 func TestStatesAreNotKeptInMemory(t *testing.T) {
 	for range 20 {
 		if _, err := Take(t.Context(), new(store)); err != nil {
