@@ -94,7 +94,8 @@ func (want goals) concerns(s *catalogue.State, candidates []engine.NodeID, p pas
 		mayGain = append(mayGain, plan.Improvable(s, ready)...)
 	}
 	isDue := func(g *catalogue.Group) bool {
-		return want.rebalance || slices.Contains(g.Placed, want.drain) || want.attends(g, p) || slices.Contains(mayGain, g)
+		canHelp := want.attends(g, p) && (g.Move != nil || p.repairsLeft() > 0)
+		return canHelp || want.rebalance || slices.Contains(g.Placed, want.drain) || slices.Contains(mayGain, g)
 	}
 	all := s.AllGroups()
 	if !slices.ContainsFunc(all, isDue) {
@@ -156,13 +157,19 @@ func (c *chooser) delaysRepair(g plan.Group) bool {
 	return repair != nil && !c.failed[try{g.ID, repair.To}].isRecent // or one that keeps failing would undo move after move
 }
 
-func (c *chooser) replaceLost() {
+// repairsLeft is how many more repairs may begin.
+func (p past) repairsLeft() int {
 	left := movesMax
-	for _, r := range c.running {
+	for _, r := range p.running {
 		if r.cause == repairing {
 			left--
 		}
 	}
+	return left
+}
+
+func (c *chooser) replaceLost() {
+	left := c.repairsLeft()
 	for _, g := range c.byLastFailure() {
 		if g.Move != nil || !c.attends(g.Group, c.past) {
 			continue
