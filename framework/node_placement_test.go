@@ -111,3 +111,42 @@ func TestBalancingLeavesAnUpgradesLeaderAlone_extended(t *testing.T) {
 		r.eventually("it moves afterwards", func() bool { return r.leaderOf(first, "notes") != leader })
 	})
 }
+
+func TestVotesReturnAfterADrainThatShrinks_extended(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+		r := newRig(t, driver)
+		r.inZones("abccd", withoutMachines("n4"))
+		first := r.form(3)[0]
+		r.create(first, "notes", 3)
+		r.propose(first, "notes", "one")
+		r.drainAll(first, service.DrainRequest{Node: "n3", Shrink: true})
+		r.stop("n3")
+		r.joinAll(first, "n4")
+		r.eventually("n4 is tried", func() bool { return r.placeOf(first, "notes") == "ABc" })
+		time.Sleep(20 * time.Second) // in the bubble
+		r.eventually("that is undone, and reported", func() bool { return slices.Contains(r.problemNames(first), "group-too-small") })
+		r.joinAll(first, "n5")
+		r.awaitPlace(first, "notes", "ABD")
+		r.awaitPlace(first, "system", "ABCd")
+	})
+}
+
+func TestVotesReturnAfterASmallStandbyTakesOver_extended(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+		s := &twoSites{rig: newRig(t, driver)}
+		s.inZones("aaaxxx", nil)
+		first := s.form(3)[0]
+		s.create(first, "notes", 3)
+		west := s.start("n4")
+		s.must(west.Join(s.ctx(time.Minute), first.Cluster()))
+		s.registered(west)
+		s.must(first.SetStandby(s.ctx(time.Minute), []string{"x"}, false))
+		s.awaitPlace(west, "notes", "AAAx")
+		for _, name := range eastNames {
+			s.stop(name)
+		}
+		s.takeOver(west)
+		s.joinAll(west, "n5", "n6")
+		s.eventually("both groups have three voters", func() bool { return s.placeOf(west, "notes")+s.placeOf(west, "system") == "XXXXXX" })
+	})
+}

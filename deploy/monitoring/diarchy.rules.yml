@@ -35,7 +35,7 @@ groups:
           description: 'It has {{ $value }} fewer than it should. ''diarchy status'' names the command that helps.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/too-few-voters.md
       - alert: DiarchyBadlyPlaced
-        expr: 'max by (job, group, problem) (diarchy_group_problem{problem=~"needs-zone|system-too-small|zone-without-catalogue",severity="warning"}) == 1'
+        expr: 'max by (job, group, problem) (diarchy_group_problem{problem=~"needs-zone|system-too-small|group-too-small|zone-without-catalogue",severity="warning"}) == 1'
         for: 30m
         labels: {severity: warning}
         annotations:

@@ -418,10 +418,13 @@ func (s *State) bumpIncarnation(g *Group, c Command) error {
 	if c.Incarnation <= g.Incarnation {
 		return nil
 	}
-	gone, owed := g.Placed, g.votesOwed()
+	gone, owed, takenOver := g.Placed, g.votesOwed(), s.isTakenOver(g, service.SortedIDs(c.Nodes))
 	g.Incarnation, g.Placed = c.Incarnation, service.SortedIDs(c.Nodes)
 	if s.FeatureLevel() >= level.Moves {
 		g.Move, g.Learners, g.Lost = nil, nil, max(0, owed-len(g.Placed))
+	}
+	if g.Vacant = max(0, g.Vacant-max(0, len(g.Placed)-owed)); takenOver { // learners may have filled vacancies
+		s.vacateLost(g)
 	}
 	if c.Eras != nil && c.Spec != nil && s.FeatureLevel() >= level.Eras { // the survivors' eras count, even if they are older
 		g.takeEras(c)

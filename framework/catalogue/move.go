@@ -142,6 +142,7 @@ func (s *State) reach(g *Group, stage Stage, votes bool) error {
 			s.unplace(g, m.To)
 		}
 	case Finished:
+		before := len(g.Voters())
 		if g.Move = nil; votes {
 			g.Learners = without(without(g.Learners, m.To), m.Second)
 		}
@@ -156,6 +157,7 @@ func (s *State) reach(g *Group, stage Stage, votes bool) error {
 		} else if !m.InPlace() {
 			s.unplace(g, m.From)
 		}
+		s.noteVacancies(g, &m, before)
 	default:
 		return engine.ErrInvalid.Because("unknown stage %q of a move", stage)
 	}
@@ -185,7 +187,9 @@ func without(ids []engine.NodeID, id engine.NodeID) []engine.NodeID {
 func (g *Group) setVote(id engine.NodeID, votes bool) (chosen bool) {
 	switch isLearner := slices.Contains(g.Learners, id); {
 	case votes && isLearner:
-		chosen = g.Lost == 0
+		if chosen = g.Lost+g.Vacant == 0; g.Lost == 0 {
+			g.Vacant = max(0, g.Vacant-1)
+		}
 		g.Learners, g.Lost = without(g.Learners, id), max(0, g.Lost-1)
 	case !votes && slices.Contains(g.Placed, id):
 		chosen = !isLearner

@@ -96,6 +96,8 @@ type Group struct {
 	// group has lost in recoveries and not got back. See WantedVoters.
 	Learners []engine.NodeID `json:"learners,omitempty"`
 	Lost     int             `json:"lost,omitempty"`
+	// Vacant is how many votes it has given up for lack of nodes, in drains and take-overs. See VotesToGain.
+	Vacant int `json:"vacant,omitempty"`
 	// Tie is what operators have last done or said about the group's voters. See IsTied.
 	Tie Tie `json:"tie,omitempty"`
 	// Survivors are the nodes on which a take-over recovers the group, until that is done. It is never modified.

@@ -36,23 +36,6 @@ func setTie(g *Group, c Command) error {
 	return nil
 }
 
-// SystemVoters is how many voters the system group grows to, and keeps unless the operator agrees to fewer.
-const SystemVoters = 3
-
-// SystemMayGrow reports whether a group is the system group, and is small only because the cluster was
-// founded with few nodes: it has not shrunk, has lost no voter, and no node is configured to keep it small.
-func (s *State) SystemMayGrow(g *Group) bool {
-	return g.System && g.Replicas < SystemVoters && g.Lost == 0 && g.votesOwed() == g.Replicas &&
-		!slices.ContainsFunc(s.Nodes, func(n Node) bool { return n.SmallSystem })
-}
-
-// noteGrowth raises the size of the system group to the voters that it has. So it counts as shrunk when one goes.
-func (s *State) noteGrowth(g *Group) {
-	if g.System && s.FeatureLevel() >= level.Rebalancing {
-		g.Replicas = max(g.Replicas, min(len(g.Placed)-len(g.Learners), SystemVoters))
-	}
-}
-
 // Voters returns the nodes whose replicas are meant to vote.
 func (g *Group) Voters() []engine.NodeID {
 	return slices.DeleteFunc(slices.Clone(g.Placed), func(id engine.NodeID) bool { return slices.Contains(g.Learners, id) })

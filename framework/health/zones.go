@@ -17,6 +17,7 @@ import (
 const (
 	needsZone      = "needs-zone"
 	systemTooSmall = "system-too-small"
+	groupTooSmall  = "group-too-small"
 	zoneUncovered  = "zone-without-catalogue"
 	withoutZone    = "node-without-zone"
 
@@ -24,11 +25,11 @@ const (
 )
 
 // ofPlacement are those problems. Their texts name zones, and no group.
-var ofPlacement = []string{needsZone, systemTooSmall, zoneUncovered}
+var ofPlacement = []string{needsZone, systemTooSmall, groupTooSmall, zoneUncovered}
 
 func (e *examination) checkPlacement() {
-	zoned := HasZones(e.state)
-	if !zoned && !e.System || e.group.Move != nil || !HasLeader(e.GroupStatus) || e.Health.Voters < e.Health.Wanted {
+	zoned, mayGrow := HasZones(e.state), e.System || e.group.Vacant > 0
+	if !zoned && !mayGrow || e.group.Move != nil || !HasLeader(e.GroupStatus) || e.Health.Voters < e.Health.Wanted {
 		return
 	}
 	if len(e.state.StrayVoters(e.group)) > 0 {
@@ -40,7 +41,7 @@ func (e *examination) checkPlacement() {
 			voters = append(voters, m.ID)
 		}
 	}
-	if !e.System && Survives(len(voters), SpreadOf(e.state, voters)).Zones > 0 {
+	if !mayGrow && Survives(len(voters), SpreadOf(e.state, voters)).Zones > 0 {
 		return // the usual case, which need not look at all nodes
 	}
 	for i := range e.state.Nodes {
@@ -50,10 +51,15 @@ func (e *examination) checkPlacement() {
 		}
 	}
 	spare := SpreadOf(e.state, others)
-	if e.state.SystemMayGrow(e.group) && Lacks(len(voters), len(others)) > 0 {
+	votes := e.state.VotesToGain(e.group, len(voters))
+	switch grows := votes > 0 && votes <= len(others); {
+	case grows && e.state.SystemMayGrow(e.group):
 		e.addMovable(systemTooSmall, "the loss of one node can stop the catalogue: it has %d of the 3 voters that the cluster has nodes for",
 			len(voters))
-	} else if zoned {
+	case grows:
+		e.addMovable(groupTooSmall, "the group has %d of its %d voters: it gave up votes for lack of nodes, and the cluster has more nodes now",
+			len(voters), len(voters)+e.group.Vacant)
+	case zoned:
 		e.checkZones(SpreadOf(e.state, voters), spare)
 	}
 	if !e.System {

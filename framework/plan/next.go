@@ -74,6 +74,8 @@ func (g Group) next(m *catalogue.Move, a Attempt) Step {
 		return g.await(fresh)
 	case !g.isMember(m.To):
 		return change(engine.AddLearner, m.To)
+	case m.From == "" && m.Planned && !m.Sites && !g.System && !fresh.Condition.Works(): // a learner that can never vote must not stay
+		return g.await(fresh)
 	case m.From == "", m.InPlace() && g.isVoter(m.To):
 		return Step{Stage: catalogue.Finished}
 	case !fresh.Condition.Works() && !m.Force && !(g.EarlierLeader && fresh.Condition == service.Impaired):

@@ -20,7 +20,7 @@ import (
 //   - A move that spreads goes to a zone with at least two voters fewer, and there are only so many of those.
 //   - A move that evens out goes to a node with at least two replicas fewer. That lowers the sum of the squares
 //     of the nodes' replicas.
-//   - The system group only gains members, up to a limit.
+//   - A group that grows only gains members, up to a limit.
 
 // A Proposal is a move that the cluster should make.
 type Proposal struct {
@@ -59,11 +59,12 @@ func Rebalance(s *catalogue.State, groups []Group, takers Takers) []Proposal {
 func Improvable(s *catalogue.State, takers Takers) (groups []*catalogue.Group) {
 	d, zoned := &draft{state: s, load: map[engine.NodeID]int{}}, health.HasZones(s)
 	for _, g := range s.AllGroups() {
-		if !zoned && !g.System || g.IsTied() || operation.Blocker(operation.Improvement, g, nil) != operation.None {
+		mayGrow := g.System || g.Vacant > 0
+		if !zoned && !mayGrow || g.IsTied() || operation.Blocker(operation.Improvement, g, nil) != operation.None {
 			continue
 		}
 		voters := g.Voters()
-		if now := health.Survives(len(voters), health.SpreadOf(s, voters)); !g.System && now.Zones == now.Nodes {
+		if now := health.Survives(len(voters), health.SpreadOf(s, voters)); !mayGrow && now.Zones == now.Nodes {
 			continue // the usual case, which need not look at all nodes
 		}
 		unseen := Group{State: s, Group: g, Status: new(service.GroupStatus)}
@@ -207,30 +208,32 @@ func trueFirst(a, b bool) int {
 	return 1
 }
 
-// grow takes a small system group to three voters: first the learners, and then one move that promotes them all.
+// grow gives a group the next votes that it lacks: first the learners, and then one move that promotes them all.
 func (d *draft) grow(l *layout) bool {
-	if !d.state.SystemMayGrow(l.Group.Group) {
+	votes := d.state.VotesToGain(l.Group.Group, len(l.voters))
+	if votes == 0 || votes > len(l.spare()) {
 		return false
+	}
+	add, promote := service.RestoreVoters, service.RestoreVoters
+	if d.state.SystemMayGrow(l.Group.Group) {
+		add, promote = service.AddSystemLearner, service.PromoteSystemLearners
 	}
 	spare, voters := l.spare(), health.SpreadOf(d.state, l.voters)
 	var chosen []engine.NodeID
-	for range health.Lacks(len(l.voters), len(spare)) {
+	for range votes {
 		to := d.bestFor(l, voters, spare)
 		if !slices.Contains(l.learners, to) {
-			d.propose(l, catalogue.Move{To: to}, service.AddSystemLearner)
+			d.propose(l, catalogue.Move{To: to}, add)
 		}
 		voters[d.zone(to)]++
 		chosen = append(chosen, to)
 		spare = slices.DeleteFunc(spare, func(id engine.NodeID) bool { return id == to })
 	}
-	if len(chosen) == 0 {
-		return false
-	}
 	m := catalogue.Move{To: chosen[0], Vote: true}
 	if len(chosen) > 1 {
 		m.Second = chosen[1]
 	}
-	d.propose(l, m, service.PromoteSystemLearners)
+	d.propose(l, m, promote)
 	return true
 }
 

@@ -50,6 +50,8 @@ const (
 	// AddSystemLearner and PromoteSystemLearners are the two stages in which the system group grows.
 	AddSystemLearner      Purpose = "add-system-learner"
 	PromoteSystemLearners Purpose = "promote-system-learners"
+	// RestoreVoters: a learner, or its promotion, gives back a vote that the group gave up for lack of nodes.
+	RestoreVoters Purpose = "restore-voters"
 	// CoverZone: the system group gets a learner in a zone in which it has no replica.
 	CoverZone Purpose = "cover-zone"
 	// EvenOut: a replica moves to a node that has fewer.

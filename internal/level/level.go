@@ -123,6 +123,8 @@ const (
 
 	// NodeExpiry: the catalogue drops dead nodes without replicas, and lets them register again.
 	NodeExpiry = 7
+	// VotesReturn: the catalogue counts the votes that a group has given up for lack of nodes, and they return with the nodes.
+	VotesReturn = 7
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -104,7 +104,7 @@ func (o *Operator) changeTie(ctx context.Context, r *rand.Rand) {
 // should mend those: nodes or zones are lacking, or the operator has tied the group.
 func isPlacementNote(s *pb.GroupStatusResponse, text string) bool {
 	return slices.ContainsFunc(s.GetHealth().GetProblems(), func(p *pb.Problem) bool {
-		placement := slices.Contains([]string{"needs-zone", "system-too-small", "zone-without-catalogue"}, p.GetName())
+		placement := slices.Contains([]string{"needs-zone", "system-too-small", "group-too-small", "zone-without-catalogue"}, p.GetName())
 		return placement && p.GetText() == text && p.GetSeverity() == string(service.Note)
 	})
 }
