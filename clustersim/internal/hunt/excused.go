@@ -20,6 +20,8 @@ var excuses = map[string]string{
 	"it comes back":                                                   slow,
 	"the cluster forms":                                               slow,
 	"every operation ends":                                            slow,
+	"a replica finds the node that can run it":                        slow,
+	"a vote returns with its node":                                    slow,
 	"a node that is gone is replaced":                                 slow,
 	"a dead node is forgotten":                                        slow,
 	"a group serves while its snapshots fail":                         slow,

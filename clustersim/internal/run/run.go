@@ -37,7 +37,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
 		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(),
-		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), planted)
+		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), operator.UnfitKinds(o), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -57,6 +57,7 @@ func Counters() []string {
 	names = append(names, operator.Reverted)
 	names = append(names, operator.HalfwayCounters()...)
 	names = append(names, operator.ZoneCounters()...)
+	names = append(names, operator.UnfitCounters()...)
 	names = append(names, operator.SiteCounters()...)
 	names = append(names, clients.Counters()...)
 	return names
@@ -121,6 +122,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Wait,
 		op.TakeOver,
 		op.LoseZones,
+		op.Displace,
 		op.Rehearse,
 		op.ChangeBuilds,
 		users.Stop,

@@ -43,6 +43,7 @@ type Computer struct {
 	// BlindToMemory is a planted fault: the node measures no shortage.
 	BlindToMemory atomic.Bool
 	hogs          atomic.Int32 // how many steps use up its memory
+	lacks         sync.Map     // the groups of LackProgram
 	// FalseZone is a planted fault: the node names this zone. It is set before the first start.
 	FalseZone string
 

@@ -24,7 +24,7 @@ func (w *World) machines(p *Process, group, name string) (fsm.Factory, error) {
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context) (fsm.Machine, error) {
+	return p.Computer.ifInstalled(group, func(ctx context.Context) (fsm.Machine, error) {
 		made, err := factory(ctx)
 		m := made.(*ledger.Machine)
 		m.Past, m.Checks = p.past, w.Checks
@@ -32,7 +32,7 @@ func (w *World) machines(p *Process, group, name string) (fsm.Factory, error) {
 			return m, err
 		}
 		return &plugin{m, p.Computer, w.Plan.Setup.PluginDelay}, err
-	}, nil
+	}), nil
 }
 
 // Apply implements fsm.Machine.
