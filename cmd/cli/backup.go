@@ -464,7 +464,7 @@ func restoreWith(cmd *cobra.Command, args []string, keysOf func() ([]backup.Iden
 		out := []backup.Outcome{}
 		for _, s := range sources {
 			fmt.Fprintln(cmd.ErrOrStderr(), "reading", s.name)
-			more, failure := s.run(ctx, clusterClient{t}, o)
+			more, failure := clusterClient{t}.restoreFrom(ctx, s, o)
 			if out = append(out, more...); failure != nil {
 				err = errors.Join(err, fmt.Errorf("%s: %w", s.name, failure))
 			}

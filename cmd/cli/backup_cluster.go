@@ -1,9 +1,12 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"io"
+	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -22,6 +25,24 @@ var _ backup.PlayingCluster = clusterClient{}
 // short returns a context with the timeout for calls that transfer no backup.
 func (c clusterClient) short(ctx context.Context) (context.Context, context.CancelFunc) {
 	return context.WithTimeout(ctx, c.timeout)
+}
+
+// leaderWaitMin is the time that a group which a restore has just created gets for its first election, whatever the timeout.
+const leaderWaitMin = 15 * time.Second
+
+// restoreFrom heeds a timeout that the user has given: for each group without a leader, and for a cluster without any.
+func (c clusterClient) restoreFrom(ctx context.Context, s restoreSource, o backup.RestoreOptions) (out []backup.Outcome, err error) {
+	if c.given > 0 {
+		o.LeaderWait = min(max(c.given, leaderWaitMin), time.Minute) // never longer than the default
+	}
+	err = c.whileAnyGroupLeads(ctx, func(ctx context.Context) (err error) {
+		out, err = s.run(ctx, c, o)
+		if slices.ContainsFunc(out, func(g backup.Outcome) bool { return g.Result == backup.Failed }) {
+			return cmp.Or(err, ctx.Err())
+		}
+		return err
+	})
+	return out, err
 }
 
 func (c clusterClient) Groups(ctx context.Context) ([]service.GroupInfo, error) {
@@ -101,12 +122,12 @@ func (c clusterClient) Upgrade(ctx context.Context, group, machine string) (serv
 }
 
 func (c clusterClient) PutProgram(ctx context.Context, group, _ string, bundle io.Reader) (service.ProgramReport, error) {
-	rep, err := c.Group(group).PutProgram(ctx, bundle)
+	rep, err := c.putProgram(ctx, group, bundle)
 	return service.ProgramReport(rep), nodeError(err)
 }
 
 func (c clusterClient) GetProgram(ctx context.Context, group, machine string, w io.Writer) error {
-	return nodeError(c.Group(group).GetProgram(ctx, machine, w))
+	return nodeError(c.getProgram(ctx, group, machine, w))
 }
 
 func (c clusterClient) Play(ctx context.Context, group string, export io.Reader, until service.Until, backup io.Writer) error {

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"maps"
 	"slices"
 	"strings"
@@ -191,7 +192,7 @@ func (d *deployment) ship(ctx context.Context, path string) error {
 
 func (d *deployment) send(ctx context.Context, b programs.Bundle) (client.ProgramReport, error) {
 	d.say("sending %s (%s), signed by %s", buildName(b.Machine()), bytesText(b.Bytes()), b.Key())
-	rep, err := d.t.Group(d.group).PutProgram(ctx, b.Reader())
+	rep, err := d.t.putProgram(ctx, d.group, b.Reader())
 	if client.CodeOf(err) == pb.CodeDenied && d.key == "" {
 		err = fmt.Errorf("%w; without --key, the key is that of 'diarchy dev'", err)
 	}
@@ -362,7 +363,7 @@ func (d *deployment) resign(ctx context.Context, build string) error {
 // fetchProgram returns a bundle whose head is that of the machine, whatever the node sends.
 func (t *target) fetchProgram(ctx context.Context, group, machine string) (programs.Bundle, error) {
 	var got boundedBuffer
-	if err := t.Group(group).GetProgram(ctx, machine, &got); err != nil {
+	if err := t.getProgram(ctx, group, machine, &got); err != nil {
 		return programs.Bundle{}, err
 	}
 	return programs.ReadMachine(bytes.NewReader(got), machine)
@@ -397,4 +398,18 @@ func (d *deployment) showHistory(context.Context, string) error {
 		rows = append(rows, []string{buildName(p.Machine), state, sent, orDash(p.By), bytesText(p.Bytes), orDash(p.Key)})
 	}
 	return table(d.cmd, d.have, []string{"BUILD", "STATE", "SENT", "BY", "SIZE", "KEY"}, rows)
+}
+
+func (t *target) putProgram(ctx context.Context, group string, bundle io.Reader) (rep client.ProgramReport, err error) {
+	r := &counted{r: bundle}
+	err = t.whileTransferring(ctx, leaderOfGroup(service.SystemGroup), r, func(ctx context.Context) (err error) {
+		rep, err = t.Group(group).PutProgram(ctx, r)
+		return err
+	})
+	return rep, err
+}
+
+func (t *target) getProgram(ctx context.Context, group, machine string, w io.Writer) error {
+	out := &counted{w: w}
+	return t.whileTransferring(ctx, anyAnswer(group), out, func(ctx context.Context) error { return t.Group(group).GetProgram(ctx, machine, out) })
 }

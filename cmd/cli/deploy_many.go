@@ -260,7 +260,10 @@ func (r *rollout) change(ctx context.Context, one *deployment) (err error) {
 func (r *rollout) supply(ctx context.Context, one *deployment) (err error) {
 	holder := r.lastHolder()
 	if holder != "" {
-		_, err = r.t.Group(one.group).CopyProgram(ctx, holder, r.machine)
+		err = r.t.needing(ctx, leaderOfGroup(service.SystemGroup), wait{patience: r.t.given}, func(ctx context.Context) error {
+			_, err := r.t.Group(one.group).CopyProgram(ctx, holder, r.machine)
+			return err
+		})
 	}
 	switch isOld := client.CodeOf(err) == pb.CodeUnsupported; { // the node runs an earlier release
 	case r.bundle != nil && (holder == "" || isOld):

@@ -20,7 +20,7 @@ func groupAcceptCommand() *cobra.Command {
 		Example: "  diarchy group accept orders", Args: exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				if err := t.Group(args[0]).Accept(ctx); err != nil {
+				if err := t.needing(ctx, leaderOfGroup(args[0]), wait{patience: t.timeout}, t.Group(args[0]).Accept); err != nil {
 					return err
 				}
 				return done(cmd, map[string]string{"group": args[0]}, "group %s goes on from its present state", args[0])

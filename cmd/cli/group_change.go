@@ -254,7 +254,7 @@ func groupRebuildCommand() *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
 				rebuild := func(ctx context.Context) error { return t.Group(args[0]).Rebuild(ctx, args[1]) }
-				if err := t.whileAnswering(ctx, args[0], args[1], cmd.Flags().Changed("timeout"), rebuild); err != nil {
+				if err := t.whileAnswering(ctx, args[0], args[1], rebuild); err != nil {
 					return err
 				}
 				return done(cmd, map[string]string{"group": args[0], "rebuilt": args[1]}, "group %s: rebuilt the replica on %s", args[0], args[1])

@@ -26,7 +26,7 @@ func groupCheckCommand() *cobra.Command {
 		Example: "  diarchy group check orders", Args: exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				found, err := t.checkStates(ctx, args[0], cmd.Flags().Changed("timeout"))
+				found, err := t.checkStates(ctx, args[0])
 				if err != nil {
 					return err
 				}
@@ -36,9 +36,9 @@ func groupCheckCommand() *cobra.Command {
 	}
 }
 
-func (t *target) checkStates(ctx context.Context, group string, hasTimeout bool) (found *pb.CheckStatesResponse, err error) {
-	leader := need{leadersMachineRuns, "the group has had no leader whose machine runs"}
-	err = t.whileMet(ctx, group, leader, hasTimeout, func(ctx context.Context) (err error) {
+func (t *target) checkStates(ctx context.Context, group string) (found *pb.CheckStatesResponse, err error) {
+	leader := need{group, leadersMachineRuns, "the group has had no leader whose machine runs"}
+	err = t.whileMet(ctx, leader, func(ctx context.Context) (err error) {
 		found, err = t.Group(group).CheckStates(ctx)
 		return err
 	})

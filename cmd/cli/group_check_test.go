@@ -37,7 +37,10 @@ func TestCheckWaitsWithoutLimitOnlyForAMachineThatRuns(t *testing.T) {
 			node.SetMachineState(c.machine)
 			time.AfterFunc(time.Minute, func() { node.SetMachineState(c.later) })
 			withServedTarget(t, slowChecker{node}, func(target *target) {
-				if _, err := target.checkStates(t.Context(), servertest.GroupName, c.hasTimeout); (err == nil) != c.waits {
+				if c.hasTimeout {
+					target.given = target.timeout
+				}
+				if _, err := target.checkStates(t.Context(), servertest.GroupName); (err == nil) != c.waits {
 					t.Errorf("%+v: %v", c, err)
 				}
 			})

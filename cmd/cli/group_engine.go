@@ -3,7 +3,6 @@ package cli
 import (
 	"context"
 	"fmt"
-	"io"
 	"strings"
 	"time"
 
@@ -13,7 +12,6 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/config"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
@@ -99,7 +97,7 @@ func (s *switching) run(ctx context.Context) error {
 	if s.o.DryRun {
 		return done(s.cmd, r, "group %s can switch from %s to %s; nothing was changed", r.Group, r.From, r.To)
 	}
-	if !s.o.Wait || s.cmd.Flags().Changed("timeout") {
+	if !s.o.Wait || s.t.given > 0 {
 		ctx = asking
 	}
 	if r, err = s.carryOut(ctx); err != nil {
@@ -132,26 +130,21 @@ func (s *switching) refuse(r switchRow) error {
 }
 
 // carryOut asks for the switch, and shows its progress while it waits.
-func (s *switching) carryOut(ctx context.Context) (switchRow, error) {
-	if s.o.Wait && !jsonOutput(s.cmd) {
-		stop := notify.Go(ctx, func(ctx context.Context) { showProgress(ctx, s.group, s.cmd.ErrOrStderr()) })
-		defer stop()
+func (s *switching) carryOut(ctx context.Context) (r switchRow, err error) {
+	w := wait{every: 20 * time.Millisecond, look: func(ctx context.Context) sight {
+		status, _ := s.group.Status(ctx) // the request itself reports failures
+		return sight{stage: status.GetSwitchProgress()}
+	}}
+	if s.o.Wait {
+		w.out = stagesTo(s.cmd)
 	}
-	r, err := s.request(ctx, s.o)
+	err = w.run(ctx, func(ctx context.Context) (err error) {
+		r, err = s.request(ctx, s.o)
+		return err
+	})
 	if err != nil && client.HappenedOf(err) == client.Maybe {
 		const goesOn = "stopped waiting, and the switch may have happened or be under way: 'diarchy group status %s' shows it, and --cancel calls it off until it is decided"
 		return r, &client.Error{Code: client.CodeOf(err), Happened: client.Maybe, Message: fmt.Sprintf(goesOn, r.Group)}
 	}
 	return r, err
-}
-
-// showProgress prints each step of a switch that it sees, until ctx ends.
-func showProgress(ctx context.Context, g *client.Group, w io.Writer) {
-	began := time.Now()
-	for shown := ""; notify.Sleep(ctx, min(max(time.Since(began)/10, 20*time.Millisecond), time.Second)); {
-		if status, _ := g.Status(ctx); status.GetSwitchProgress() != "" && status.GetSwitchProgress() != shown { // the request itself reports failures
-			shown = status.GetSwitchProgress()
-			fmt.Fprintf(w, "[%4.1fs] %s\n", time.Since(began).Seconds(), shown)
-		}
-	}
 }

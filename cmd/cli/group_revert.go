@@ -70,7 +70,7 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 			group, revertedTo(r), discarded(r), buildName(r.GetFromMachine()))
 	}
 	fmt.Fprintf(cmd.ErrOrStderr(), "returning to %s\n", revertedTo(r))
-	if cmd.Flags().Changed("timeout") { // otherwise it may take as long as the state needs, like a restore
+	if t.given > 0 { // otherwise it may take as long as the state needs, like a restore
 		ctx = limited
 	}
 	if from == "" { // a node's Service may have only Revert

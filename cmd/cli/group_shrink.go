@@ -56,7 +56,7 @@ func (t *target) shrinkGroup(ctx context.Context, cmd *cobra.Command, group stri
 	}
 	for _, node := range nodes {
 		var sizes *pb.ShrinkResponse
-		err := t.whileAnswering(ctx, group, node, cmd.Flags().Changed("timeout"), func(ctx context.Context) (err error) {
+		err := t.whileAnswering(ctx, group, node, func(ctx context.Context) (err error) {
 			sizes, err = g.Shrink(ctx, node)
 			return err
 		})

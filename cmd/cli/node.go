@@ -46,9 +46,11 @@ func drain(ctx context.Context, cmd *cobra.Command, t *target, r *pb.DrainNodeRe
 	}
 	moves := []move{}
 	for {
-		step, cancel := context.WithTimeout(ctx, t.timeout)
-		s, err := t.DrainNode(step, r)
-		cancel()
+		var s *pb.DrainNodeResponse
+		err := t.whileMoving(ctx, cmd, func(ctx context.Context) (err error) {
+			s, err = t.DrainNode(ctx, r)
+			return err
+		})
 		switch {
 		case err != nil:
 			return err

@@ -68,7 +68,9 @@ func (f *pluginFlags) fetch(ctx context.Context, path string) (b programs.Bundle
 		return b, err
 	}
 	if !named {
-		list, err := t.Group(group).Programs(ctx)
+		asking, cancel := context.WithTimeout(ctx, t.timeout)
+		defer cancel()
+		list, err := t.Group(group).Programs(asking)
 		if err != nil {
 			return b, err
 		}

@@ -15,8 +15,8 @@ import (
 
 const rebalanceLong = `Move replicas so that every group survives the loss of as many zones as it can, and then so
 that the nodes have equal numbers of replicas. The group system also grows to three voters,
-and gets a replica in every zone. Groups that are tied to their nodes stay as they are, and so
-do those with a voter that does not work.
+and gets a replica in every zone. Votes that a group gave up for lack of nodes return. Groups
+that are tied to their nodes stay as they are, and so do those with a voter that does not work.
 
 Up to four groups move at a time, and all keep serving. After an interruption or an error, run
 the command again: it continues. --timeout limits the time of each move: set it high enough
@@ -81,6 +81,7 @@ var purposes = map[service.Purpose]string{
 	service.SpreadVoters:          "to survive the loss of more zones",
 	service.AddSystemLearner:      "a learner, to grow to three voters",
 	service.PromoteSystemLearners: "votes, to grow to three voters",
+	service.RestoreVoters:         "to get back the votes that it gave up",
 	service.CoverZone:             "a learner in a zone without the catalogue",
 	service.EvenOut:               "to even out the nodes",
 	service.AddStandbyLearner:     "a learner on the standby",
@@ -94,16 +95,16 @@ func rebalance(ctx context.Context, cmd *cobra.Command, t *target, dryRun bool) 
 	result, w := rebalanceResult{DryRun: dryRun, Moves: []moveRow{}, Skipped: []skippedRow{}}, cmd.OutOrStdout()
 	var last *pb.RebalanceResponse
 	for !last.GetDone() {
-		step, cancel := context.WithTimeout(ctx, t.timeout)
-		answer, err := t.Rebalance(step, dryRun)
-		cancel()
-		if last = answer; err != nil {
+		if err := t.whileMoving(ctx, cmd, func(ctx context.Context) (err error) {
+			last, err = t.Rebalance(ctx, dryRun)
+			return err
+		}); err != nil {
 			return err
 		}
-		for i, m := range answer.GetMoves() {
+		for i, m := range last.GetMoves() {
 			row := moveRow{m.GetGroup(), m.GetFrom(), m.GetTo(), service.Purpose(m.GetPurpose()), m.GetBytes()}
 			result.Moves = append(result.Moves, row)
-			if left := int(answer.GetLeft()) + len(answer.GetMoves()) - i - 1; !dryRun && !jsonOutput(cmd) {
+			if left := int(last.GetLeft()) + len(last.GetMoves()) - i - 1; !dryRun && !jsonOutput(cmd) {
 				way := strings.TrimPrefix(row.From+" to ", " ") + strings.Join(row.To, " and ")
 				fmt.Fprintf(w, "%s: %s (%s); %d left\n", row.Group, way, row.why(), left)
 			}

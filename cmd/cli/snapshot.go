@@ -197,7 +197,7 @@ func snapshotRestoreCommand() *cobra.Command {
 			defer f.Close()
 			return follow(cmd, func(ctx context.Context, t *target) error {
 				warn(ctx, t)
-				r, err := t.Group(args[0]).Restore(ctx, &counted{r: f, report: progress(cmd, "sent")}, o)
+				r, err := t.restore(ctx, args[0], &counted{r: f, report: progress(cmd, "sent")}, o)
 				if err != nil {
 					return err
 				}
@@ -214,6 +214,15 @@ func snapshotRestoreCommand() *cobra.Command {
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the group's name, to confirm")
 	anyVersionFlag(cmd, &o.AnyVersion)
 	return cmd
+}
+
+func (t *target) restore(ctx context.Context, group string, backup io.Reader, o client.RestoreOptions) (rep *pb.SnapshotReport, err error) {
+	r := &counted{r: backup}
+	err = t.whileTransferring(ctx, leaderOfGroup(group), r, func(ctx context.Context) (err error) {
+		rep, err = t.Group(group).Restore(ctx, r, o)
+		return err
+	})
+	return rep, err
 }
 
 // catalogueText says what was restored from a backup of the system group.

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"cmp"
 	"context"
 	"fmt"
 	"io"
@@ -10,7 +11,6 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/spf13/cobra"
 )
 
@@ -65,7 +65,8 @@ func standbyClearCommand() *cobra.Command {
 
 const standbySwitchLong = `Exchange the two sides: the standby gets the votes, and the other zones become the standby.
 Nothing is lost, and all groups keep serving. Groups that are tied to their nodes are named
-first, and nothing changes until you untie them or give --keep-tied.
+first, and nothing changes until you untie them or give --keep-tied. Nor does anything change
+if the standby cannot run a group.
 
 The command waits until all votes have moved. If it is interrupted, the cluster goes on by
 itself, and a repeat before the end only waits. --timeout limits the time without progress,
@@ -119,29 +120,30 @@ func beginSiteSwitch(ctx context.Context, t *target, keepTied bool) (zones []str
 
 func awaitSiteSwitch(ctx context.Context, cmd *cobra.Command, t *target, zones []string) error {
 	const goesOn = "the cluster goes on with the switch by itself: see 'diarchy status'"
+	left := -1
+	var failure error
 	// Each group's votes move one by one, so a move may also be progress that the count does not show.
-	patience := max(t.timeout, time.Minute)
-	for left, since := -1, time.Now(); ; {
-		ask, cancel := context.WithTimeout(ctx, t.timeout)
-		h, err := t.clusterHealth(ask)
-		cancel()
-		switch s := h.Standby; {
-		case err != nil:
-			return fmt.Errorf("%w; %s", err, goesOn)
-		case s == nil || !slices.Equal(s.Zones, zones): // this node has yet to hear of it, or somebody has turned back
-		case s.Moving == 0:
-			return nil
-		case s.Moving != left:
-			if left, since = s.Moving, time.Now(); !jsonOutput(cmd) {
-				fmt.Fprintf(cmd.OutOrStdout(), "%s left\n", countOf(left, "group"))
-			}
+	w := wait{patience: max(t.timeout, time.Minute), out: stagesTo(cmd), look: func(ctx context.Context) sight {
+		ctx, cancel := context.WithTimeout(ctx, t.timeout)
+		defer cancel()
+		var h service.ClusterHealth
+		h, failure = t.clusterHealth(ctx)
+		// With other zones, this node has yet to hear of the switch, or somebody has turned back.
+		if s := h.Standby; s == nil || !slices.Equal(s.Zones, zones) || s.Moving == left {
+			return sight{lacks: "no group has finished its switch", stage: problemsNamed(h, "move-waits")}
 		}
-		if time.Since(since) > patience {
-			return fmt.Errorf("no group has finished its switch for %s; %s", patience, goesOn)
+		if left = h.Standby.Moving; left > 0 && !jsonOutput(cmd) {
+			fmt.Fprintf(cmd.OutOrStdout(), "%s left\n", countOf(left, "group"))
 		}
-		if !notify.Sleep(ctx, time.Second) {
-			return fmt.Errorf("interrupted; %s", goesOn)
-		}
+		return sight{}
+	}}
+	switch err := w.until(ctx, func() bool { return left == 0 || failure != nil }); {
+	case left == 0:
+		return nil
+	case ctx.Err() != nil:
+		return fmt.Errorf("interrupted; %s", goesOn)
+	default:
+		return fmt.Errorf("%w; %s", cmp.Or(failure, err), goesOn)
 	}
 }
 
@@ -174,11 +176,7 @@ func standbyTakeOverCommand() *cobra.Command {
 					cmd.CommandPath())
 			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				limit := takeOverTimeout
-				if cmd.Flags().Changed("timeout") {
-					limit = t.timeout
-				}
-				ctx, cancel := context.WithTimeout(ctx, limit)
+				ctx, cancel := context.WithTimeout(ctx, cmp.Or(t.given, takeOverTimeout))
 				defer cancel()
 				answer, err := t.TakeOver(ctx, !dryRun)
 				if err != nil {

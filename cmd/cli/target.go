@@ -36,7 +36,7 @@ func targetFlags(cmd *cobra.Command) *cobra.Command {
 	f.String("ca-file", "", "certificate authority that signed the node's certificate; turns TLS on (DIARCHY_CA_FILE)")
 	f.String("cert-file", "", "client certificate (DIARCHY_CERT_FILE)")
 	f.String("key-file", "", "private key of the client certificate (DIARCHY_KEY_FILE)")
-	f.Duration("timeout", 30*time.Second, "give up after this long")
+	f.Duration("timeout", defaultTimeout, limitsAll)
 	return cmd
 }
 
@@ -50,6 +50,7 @@ type target struct {
 	tls     *tls.Config // nil without TLS
 	dial    dialFunc    // nil for TCP
 	timeout time.Duration
+	given   time.Duration // the timeout if the user has set it, and otherwise 0
 }
 
 // at returns a target with the same settings and other addresses. It does not connect.
@@ -87,6 +88,9 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 	t.timeout, _ = cmd.Flags().GetDuration("timeout")
 	if t.timeout <= 0 {
 		return nil, usagef("--timeout %s: expected more than 0", t.timeout)
+	}
+	if cmd.Flags().Changed("timeout") {
+		t.given = t.timeout
 	}
 	sources := credentialsOf(cmd)
 	token, err := sources.ReadToken()
@@ -142,9 +146,7 @@ func (t *target) reach(ctx context.Context) error {
 // call connects to the node and runs f. The timeout and Ctrl-C end the context of f.
 func call(cmd *cobra.Command, f func(ctx context.Context, t *target) error) error {
 	return follow(cmd, func(ctx context.Context, t *target) error {
-		ctx, cancel := context.WithTimeout(ctx, t.timeout)
-		defer cancel()
-		return f(ctx, t)
+		return wait{limit: t.timeout}.run(ctx, func(ctx context.Context) error { return f(ctx, t) })
 	})
 }
 

@@ -11,20 +11,13 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
-	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
 // An upgrade takes as long as its state and its migrations need, so no fixed limit suits it. A command waits while a
 // replica says that it works on one. That ends, because a node kills a plugin which misses its load_deadline.
-const (
-	// upgradeWaitMax replaces the limits that nodes set for a request without a deadline.
-	upgradeWaitMax = 24 * time.Hour
-	progressEvery  = time.Second
-	// progressRepeated is how often a stage is shown again.
-	progressRepeated = 10 * time.Second
-)
-
-var errNoProgress = errors.New("no progress")
+//
+// upgradeWaitMax replaces the limits that nodes set for a request without a deadline.
+const upgradeWaitMax = 24 * time.Hour
 
 // upgrading is the function "call" for a command that changes a group's machine.
 func upgrading(cmd *cobra.Command, group string, f func(ctx context.Context, t *target) error) error {
@@ -36,78 +29,40 @@ func upgrading(cmd *cobra.Command, group string, f func(ctx context.Context, t *
 // whileUpgrading runs a function that changes a group's machine, and shows how far the replicas have come. Unless
 // --timeout was given, it ends the function only if they have shown nothing for that flag's default.
 func (t *target) whileUpgrading(ctx context.Context, cmd *cobra.Command, group string, change func(context.Context) error) error {
-	w := &upgradeWatch{t: t, cmd: cmd, group: group, began: time.Now()}
-	limit := t.timeout
-	// Without a leader the limit stays, so that the node can say why nothing has happened.
-	if !cmd.Flags().Changed("timeout") && w.status(ctx).GetLeader() != "" {
-		limit, w.givesUp = upgradeWaitMax, true
-	}
-	deadline := w.began.Add(limit)
-	ctx, cancel := context.WithDeadline(ctx, deadline)
-	defer cancel()
-	ctx, end := context.WithCancelCause(ctx)
-	watched := make(chan struct{})
-	go func() {
-		defer close(watched)
-		end(w.watch(ctx))
-	}()
-	err := change(ctx)
-	end(nil)
-	<-watched
-	switch {
-	case err == nil:
-		return nil
-	case context.Cause(ctx) == errNoProgress:
-		return fmt.Errorf("no replica has shown progress for %s%s; --timeout waits for a fixed time instead: %w", t.timeout, w.problem, err)
-	case w.doing != "" && time.Until(deadline) < time.Second: // a node answers just before the deadline
-		return fmt.Errorf("--timeout %s has ended the wait (%s); without it, the command waits as long as there is progress: %w",
-			limit, w.doing, err)
-	}
-	return err
-}
-
-// An upgradeWatch follows a group's status.
-type upgradeWatch struct {
-	t       *target
-	cmd     *cobra.Command
-	group   string
-	began   time.Time
-	givesUp bool
-
-	doing   string // at the last look that has found anything
-	problem string // the group's first, to append to a message
-}
-
-// status returns nil if there is no answer.
-func (w *upgradeWatch) status(ctx context.Context) *pb.GroupStatusResponse {
-	ctx, cancel := context.WithTimeout(ctx, w.t.timeout/3)
-	defer cancel()
-	s, _ := w.t.Group(w.group).Status(ctx)
-	return s
-}
-
-// watch returns errNoProgress, or nil when ctx has ended.
-func (w *upgradeWatch) watch(ctx context.Context) error {
-	var shown string
-	var shownAt time.Time
-	for active := time.Now(); notify.Sleep(ctx, progressEvery); {
-		s := w.status(ctx)
-		if w.problem = ""; len(s.GetProblems()) > 0 {
-			w.problem = " (" + s.GetProblems()[0] + ")"
+	var doing, problem string // the last that were seen
+	w := wait{limit: t.timeout, out: cmd.ErrOrStderr(), look: func(ctx context.Context) sight {
+		s, _ := t.Group(group).Status(ctx) // no answer is no progress
+		if problem = ""; len(s.GetProblems()) > 0 {
+			problem = " (" + s.GetProblems()[0] + ")"
 		}
 		stages := progressOf(s, false)
 		if stages == "" {
-			if w.givesUp && time.Since(active) >= w.t.timeout {
-				return errNoProgress
-			}
-			continue
+			return sight{lacks: "no replica has shown progress"}
 		}
-		if active, w.doing = time.Now(), progressOf(s, true); stages != shown || time.Since(shownAt) >= progressRepeated {
-			shown, shownAt = stages, active
-			fmt.Fprintf(w.cmd.ErrOrStderr(), "  %s, %s\n", time.Since(w.began).Round(time.Second), display.Cell(w.doing))
-		}
+		doing = progressOf(s, true)
+		return sight{stage: stages, detail: doing}
+	}}
+	// Without a leader the limit stays, so that the node can say why nothing has happened.
+	if t.given == 0 && t.hasLeader(ctx, group) {
+		w.limit, w.patience = upgradeWaitMax, t.timeout
 	}
-	return nil
+	deadline := time.Now().Add(w.limit)
+	switch err := w.run(ctx, change); {
+	case isStalled(err):
+		return fmt.Errorf("%s%s; --timeout waits for a fixed time instead: %w", err, problem, errors.Unwrap(err))
+	case err != nil && doing != "" && time.Until(deadline) < time.Second: // a node answers just before the deadline
+		return fmt.Errorf("--timeout %s has ended the wait (%s); without it, the command waits as long as there is progress: %w",
+			w.limit, doing, err)
+	default:
+		return err
+	}
+}
+
+func (t *target) hasLeader(ctx context.Context, group string) bool {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout/3)
+	defer cancel()
+	s, _ := t.Group(group).Status(ctx)
+	return s.GetLeader() != ""
 }
 
 // progressOf says what the replicas do for an upgrade, or returns "".

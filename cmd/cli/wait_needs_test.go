@@ -53,7 +53,10 @@ func TestCommandWaitsForAReplicaOnlyWhileItAnswers(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			leaves := time.Now().Add(c.leaves)
 			withServedTarget(t, slowRebuilder{servertest.New(1).Node(0), leaves, leaves.Add(c.away)}, func(target *target) {
-				err := target.whileAnswering(t.Context(), servertest.GroupName, "n1", c.hasTimeout, func(ctx context.Context) error {
+				if c.hasTimeout {
+					target.given = target.timeout
+				}
+				err := target.whileAnswering(t.Context(), servertest.GroupName, "n1", func(ctx context.Context) error {
 					return target.Group(servertest.GroupName).Rebuild(ctx, "n1")
 				})
 				if !regexp.MustCompile(c.want).MatchString(fmt.Sprint(err)) {
