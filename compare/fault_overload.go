@@ -134,8 +134,12 @@ func recoveryAfter(timeline []Tick, endS float64, prompt time.Duration) (seconds
 }
 
 func (s Spike) String() string {
-	return fmt.Sprintf("serves %s of %s operations a second, which is %s of its capacity, and recovers in %s",
-		figure.Short(s.Succeeded), figure.Short(s.Sent), figure.Percent(s.Succeeded/s.Capacity), figure.Seconds(s.RecoveredS))
+	text := fmt.Sprintf("serves %s of %s operations a second (%s with %d clients), and recovers in %s",
+		figure.Short(s.Succeeded), figure.Short(s.Sent), figure.Short(s.Capacity), capacityClients, figure.Seconds(s.RecoveredS))
+	if s.Succeeded >= 0.95*s.Sent {
+		text += ", so the spike did not overload it"
+	}
+	return text
 }
 
 // spikes has the typical figures of each engine.
