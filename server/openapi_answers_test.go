@@ -264,6 +264,7 @@ func TestAnswersFitTheOpenAPI_extended(t *testing.T) {
 				}
 				a := newDescribedAPI(t, c.HTTP, addr, "secret")
 				a.call(503, "probeReady")
+				a.call(503, "probeTerminate")
 				c.Form()
 				for _, name := range []string{"kv", "desk", "db"} {
 					_, err := c.Running()[0].Node.Ensure(t.Context(), service.GroupSpec{Name: name, Engine: engines[0], Machine: "builtin:" + name, Replicas: 3})
@@ -274,6 +275,8 @@ func TestAnswersFitTheOpenAPI_extended(t *testing.T) {
 				useGroups(a, engines[1])
 				usePlay(a, c.Running()[0].Node)
 				useCluster(a)
+				time.Sleep(time.Minute) // until the moves and the switch have ended
+				a.call(200, "probeTerminate")
 				c.Stop(c.Running()[2])
 				useStatus(a)
 				c.Stop(c.Running()[1])

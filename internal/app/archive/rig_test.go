@@ -155,6 +155,8 @@ func openRig(t *testing.T, store memstore.Store, pace archive.Pace, dir string, 
 		n := &node{Member: r.cluster.Serve(framework.NodeConfig{
 			Name: fmt.Sprint("n", i+1), DataDir: filepath.Join(dir, fmt.Sprint("n", i+1)),
 			Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
+			// With the default, the logs would keep what the store lacks, and outrunLogs could not cut them.
+			Snapshots: replica.SnapshotPolicy{Entries: 100_000},
 			Machines: func(_, machine string) (fsm.Factory, error) {
 				if removed := r.removed.Load(); removed != nil && *removed == machine {
 					return nil, engine.ErrInvalid.Because("no such plugin")
