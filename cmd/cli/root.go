@@ -139,7 +139,7 @@ func newRoot(io stdio) *cobra.Command {
 	section(root, "Secure a cluster", accessCommand(io), tlsCommand(io), keygenCommand(io), keyringCommand(io))
 	section(root, "Study the engines", compareCommand(io), simCommand(io), journalCommand(io))
 	parent(root, pluginServeCommand(io), lockGuardCommand()) // hidden
-	describeTimeouts(root) // before the commands inherit their flags
+	describeTimeouts(root)                                   // before the commands inherit their flags
 	wrap(root)
 	return root
 }
