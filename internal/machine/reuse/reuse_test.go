@@ -23,7 +23,7 @@ func TestSameStateIsRecognized(t *testing.T) {
 		"a pointer":                  {func() any { return one }, true},
 		"a global variable":          {func() any { return &global }, true},
 		"a map":                      {func() any { return items }, true},
-		"a value with no comparison": {func() any { return wrapper{inner: store{items}} }, true},
+		"a value with no comparison": {func() any { return wrapper{store{items}, nil} }, true},
 		"new pointers":               {func() any { return new(store) }, false},
 		"new maps and a shared part": {func() any { return [2]any{shared, map[int]int{}} }, false},
 		"empty values":               {func() any { return new(struct{}) }, false},
