@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"slices"
+	"strings"
 	"syscall"
 	"testing"
 
@@ -75,7 +76,8 @@ func (p sqlProject) opensReleased(t *testing.T, deployed ...string) {
 // blocksFor builds the recorded machine of a directory, and returns the node's blocks "plugin" and "deploy".
 func (p sqlProject) blocksFor(t *testing.T, dir string) string {
 	project, settings, _ := p.create(t)
-	write(t, filepath.Join(project, p.file), readAll(t, filepath.Join(dir, p.file)))
+	source := readAll(t, filepath.Join(dir, filepath.Base(p.file)))
+	write(t, filepath.Join(project, p.file), strings.Replace(source, "package main\n", "package machine\n", 1)) // Go's was in main up to c2e73090
 	program, err := programAt(t.Context(), project, filepath.Join(dir, "bin"))
 	if err != nil {
 		t.Fatal(err)
