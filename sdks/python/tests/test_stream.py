@@ -244,9 +244,9 @@ class StreamTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_node_is_only_pinged_while_somebody_waits(self):
         stream = await self.open()
-        self.assertFalse(stream._link._is_awaited())
+        self.assertFalse(stream._link.is_awaited())
         held = self.take(stream, b"hold")
-        self.assertTrue(stream._link._is_awaited())
+        self.assertTrue(stream._link.is_awaited())
         held.cancel()
 
     async def test_close_ends_the_calls_and_the_stream(self):
