@@ -245,6 +245,9 @@ func TestCommands(t *testing.T) {
 	addr := cl.Nodes[0].ClientAddr()
 	dir := tempHere(t)
 	run := func(args ...string) (string, int) { return diarchy(t, append(args, "--addr", addr)...) }
+	// A line with this prefix depends on work in the background, such as a follower catching up.
+	// It is repeated until it has the expected result.
+	const soon = "soon: "
 	for _, row := range []struct {
 		line string
 		code int
@@ -255,7 +258,7 @@ func TestCommands(t *testing.T) {
 		{"upgrade status", 0, `(?s)NODE +RELEASE.*n1 +\S+ +up to \d.*feature level \d`},
 		{"upgrade finish", 0, `the cluster is at feature level \d`},
 		{"node drain n9", 1, `no such node: "n9"`},
-		{"node drain n3", 1, `no other node can take the replica of group "orders".*--shrink`},
+		{soon + "node drain n3", 1, `no other node can take the replica of group "orders".*--shrink`}, // it names "system" until "orders" can change its members
 		{"node drain n3 --cancel", 0, `n3 stays`},
 		{"group list", 0, `orders +` + engine + ` +builtin:kv +3 +disk +n\d,n\d,n\d`},
 		{"group status orders", 0, `(?s)orders: builtin:kv, engine ` + engine + `, leader n\d, ` + regexp.QuoteMeta(strings.Fields(termOf(engine, 1))[0]) + ` \d+\n.*leader +voter`},
@@ -263,7 +266,7 @@ func TestCommands(t *testing.T) {
 		{"group peers orders", 0, `(?s)n\d +voter +leader`},
 		{"kv put a 1 --group orders", 0, `^revision \d+\n$`},
 		{"kv get a --group orders", 0, `^1\n$`},
-		{"kv get a --group orders --consistency stale -o json", 0, `"value": "1"`},
+		{soon + "kv get a --group orders --consistency stale -o json", 0, `"value": "1"`},
 		{"kv get a --group orders --zone nowhere", 0, `^1\n$`},
 		{"kv get nothing --group orders", 1, `key "nothing" is not there`},
 		{"kv put empty  --file " + write(t, dir+"/empty", "") + " --group orders", 0, `revision`},
@@ -291,7 +294,7 @@ func TestCommands(t *testing.T) {
 		{"group place-leader orders", 2, `one of --node, --zone and --anywhere`},
 		{"group place-leader orders --zone moon", 2, `no node is in zone "moon"`},
 		{"group place-leader orders --node n1", 0, `its leader should be on n1`},
-		{"group status orders", 0, `leader n\d \(should be n1\)`},
+		{soon + "group status orders", 0, `leader n1 \(should be n1\)`},
 		{"group place-leader orders --anywhere", 0, `may be anywhere`},
 		{"group quota orders 0", 2, `"0" is no quota`},
 		{"group quota system 1GiB", 2, `cannot have a quota`},
@@ -312,7 +315,7 @@ func TestCommands(t *testing.T) {
 		{"group snapshot save extra " + dir + "/backup", 0, `machine kv\) is in`},
 		{"group snapshot save extra " + dir + "/backup", 1, `exists: choose another file`},
 		{"group snapshot save extra -", 0, `(?s)meta\.json.*SHA256SUMS`},
-		{"group snapshot save extra " + dir + "/stale --stale", 0, `group extra up to command \d`},
+		{soon + "group snapshot save extra " + dir + "/stale --stale", 0, `group extra up to command \d`},
 		{"kv put x z --group extra", 0, `revision 2`},
 		{"group snapshot restore extra " + dir + "/backup --confirm extra", 0, `group extra is restored`},
 		{"kv get x --group extra", 0, `^y\n$`},
@@ -327,13 +330,22 @@ func TestCommands(t *testing.T) {
 		{"join " + closedPort(t), 2, `no other node answered`},
 		{"join " + dev.Loopback(cl.Nodes[1].Gossip), 0, `1 of 1 addresses answered`},
 	} {
-		words, err := shellWords("diarchy " + row.line)
+		line, repeated := strings.CutPrefix(row.line, soon)
+		words, err := shellWords("diarchy " + line)
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, code := run(words[1:]...)
-		if code != row.code || !regexp.MustCompile(row.want).MatchString(out) {
-			t.Errorf("%s: exit code %d, expected %d and %s; the output is\n%s", row.line, code, row.code, row.want, out)
+		check := func() error {
+			out, code := run(words[1:]...)
+			if code != row.code || !regexp.MustCompile(row.want).MatchString(out) {
+				return fmt.Errorf("exit code %d, expected %d and %s; the output is\n%s", code, row.code, row.want, out)
+			}
+			return nil
+		}
+		if repeated {
+			eventually.NoError(t, line, check)
+		} else if err := check(); err != nil {
+			t.Errorf("%s: %v", line, err)
 		}
 	}
 	inspected := must(t, "group", "snapshot", "inspect", dir+"/backup", "-o", "json")
