@@ -79,6 +79,7 @@ func TestOnlyListedFailuresAreRetried_extended(t *testing.T) {
 		report        string
 	}{
 		{"", "fail", 1, "FAILED"},
+		{"", "wrong", 1, ": a wrong result\n"},         // the report quotes the test's message
 		{"", "child-panic", 1, "see its output above"}, // a planted panic in a log is not named as the cause
 		{fickleListed + " too late", "fail", 2, "FLAKY"},
 		{fickleListed + " too late", "wrong+fail", 1, "FAILED"},

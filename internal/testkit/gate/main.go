@@ -25,6 +25,9 @@ const (
 	moreTries = 2
 	// failuresMax is how many tests can fail by chance. With more, none is run again.
 	failuresMax = 10
+	// quotedMax is how many of a failed test's first messages the last lines repeat. In the full
+	// output, the logs of the test's nodes can bury them.
+	quotedMax = 5
 )
 
 func main() {
@@ -118,7 +121,11 @@ func (g *gate) judge(first failure) error {
 
 func (g *gate) fail(f failure, why string) {
 	g.failed++
-	g.report += fmt.Sprintf("FAILED %s: %.200s\n    %s\n", f, why, g.command(f))
+	g.report += fmt.Sprintf("FAILED %s: %.200s\n", f, why)
+	for _, message := range messageLine.FindAllString(f.output, quotedMax) {
+		g.report += fmt.Sprintf("    | %.300s\n", strings.TrimSpace(message))
+	}
+	g.report += fmt.Sprintf("    %s\n", g.command(f))
 }
 
 func (g *gate) forgive(f failure) {
