@@ -406,13 +406,14 @@ func TestRecover_extended(t *testing.T) { onEachEngine(t, recoverLoss) }
 func recoverLoss(t *testing.T, engine string) {
 	cl := agents(t, engine)
 	addr := cl.Nodes[0].ClientAddr()
-	must(t, "kv", "put", "a", "1", "--group", "orders", "--addr", addr)
-	eventually.True(t, "the first node, which alone will survive, has the write", func() bool {
-		out, _ := diarchy(t, "kv", "get", "a", "--group", "orders", "--addr", addr, "--consistency", "stale")
-		return out == "1\n"
+	// Without the third node, the write's quorum includes the first, which alone will survive. A stale
+	// read would not prove that: on vsr, a replica can apply a committed write before it has stored it.
+	cl.Nodes[2].Process().Kill()
+	eventually.True(t, "the first two nodes store a write", func() bool {
+		_, code := diarchy(t, "kv", "put", "a", "1", "--group", "orders", "--addr", addr)
+		return code == 0
 	})
-	settled(t, cl)
-	for _, n := range cl.Nodes {
+	for _, n := range cl.Nodes[:2] {
 		n.Process().Kill()
 	}
 	left := cl.Nodes[0]
