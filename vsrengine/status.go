@@ -97,12 +97,17 @@ func (e *replica) refreshStatus() {
 		s.Forgot = errors.As(cause, &forgotError{})
 		s.Warning = ""
 	}
+	if s.Role == engine.RoleLeader {
+		e.setRefusal(nil) // first, because a caller may propose as soon as it sees the role
+	}
 	e.mu.Lock()
 	e.setPositions(&s)
 	e.status = s
 	e.mu.Unlock()
 	e.NotifyChanged(&s)
-	e.updateAdmission(&s)
+	if s.Role != engine.RoleLeader {
+		e.setRefusal(e.notLeader("")) // last, so that a refused caller finds the new status
+	}
 }
 
 func (e *replica) roleOf(st *vsr.Status) engine.Role {
@@ -151,12 +156,8 @@ func (e *replica) silence() time.Duration {
 	return e.now.Sub(e.primaryContact)
 }
 
-// updateAdmission accepts proposals and reads on a leader, and refuses them elsewhere.
-func (e *replica) updateAdmission(s *engine.Status) {
-	var why *engine.Error
-	if s.Role != engine.RoleLeader {
-		why = e.notLeader("")
-	}
+// setRefusal refuses proposals and reads with the given error, or accepts them if it is nil.
+func (e *replica) setRefusal(why *engine.Error) {
 	if why == nil && e.refusal == nil || why != nil && e.refusal != nil && *why == *e.refusal {
 		return
 	}
