@@ -71,12 +71,12 @@ func (o *Operator) ChangeBuilds() {
 		return
 	}
 	s := plan.OneOf(r, all...)
-	c := &buildChange{Operator: o, cl: cl, group: nameOf(s)}
+	c := &buildChange{Operator: o, cl: cl, group: nameOf(s), info: s.GetInfo()}
 	for _, replica := range s.GetReplicas() {
 		c.nodes = append(c.nodes, o.w.Computer(replica.GetName()))
 	}
 	r.Shuffle(len(c.nodes), func(i, k int) { c.nodes[i], c.nodes[k] = c.nodes[k], c.nodes[i] })
-	if !slices.Contains(c.nodes, nil) && c.logTelltale(s.GetInfo()) {
+	if !slices.Contains(c.nodes, nil) && c.logTelltale() {
 		c.run(steps[i].Kind)
 	}
 }
@@ -86,11 +86,12 @@ type buildChange struct {
 	*Operator
 	cl    *client.Client
 	group string
+	info  *pb.GroupInfo
 	nodes []*world.Computer
 }
 
 // logTelltale reports whether the log has the command that tells the builds apart, and each replica's digest of it.
-func (c *buildChange) logTelltale(info *pb.GroupInfo) bool {
+func (c *buildChange) logTelltale() bool {
 	ctx, cancel := context.WithTimeout(context.Background(), commandTime)
 	defer cancel()
 	_, node := c.nodes[0].Running()
@@ -105,7 +106,7 @@ func (c *buildChange) logTelltale(info *pb.GroupInfo) bool {
 		}) {
 			return true
 		}
-		err = write(ctx, c.cl, info, pause) // an idle group may have no point that all its replicas know
+		err = write(ctx, c.cl, c.info, pause) // an idle group may have no point that all its replicas know
 	}
 	return false
 }
@@ -147,6 +148,10 @@ func (c *buildChange) checkOwnState(on *world.Computer) {
 		return // its name says which build it is, and another checksum only means another system
 	}
 	c.retry("group transfer", func(ctx context.Context) error { return c.cl.Group(c.group).Transfer(ctx, on.Name) })
+	// A new leader borrows only from followers that it has seen catch up. Until then, the check below cannot fail.
+	if !c.logTelltale() {
+		return
+	}
 	ctx, cancel := context.WithTimeout(context.Background(), replayedWithin)
 	defer cancel()
 	defer c.w.Ledger.LengthenCaptures(c.group, 2*health.LongCapture)()
