@@ -123,6 +123,7 @@ func TestNoteIsWrittenOnlyWhereItIsNeededAndUnderstood(t *testing.T) {
 	} {
 		set := func(r *rig) { x.set(r); r.cfg.MachineStallAfter = time.Hour }
 		skipping(t, &brittles{commandTakes: x.takes}, set, func(t *testing.T, r *skipRig) {
+			synctest.Wait() // for the new leader's tick, which could need a note if it followed the command
 			answers := r.begin("a")
 			synctest.Wait()
 			r.g.HandOver(t.Context(), "b", "a test")
