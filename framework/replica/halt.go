@@ -264,7 +264,8 @@ func (a *applier) enterHalted() {
 	a.ring.fallBehind()
 	a.retries.plan(&h.HaltedCommand)
 	a.changed()
-	a.pending.failAll(engine.ErrMaybe.Because("the machine is halted at %s: the command may have happened, or may once the halt is resolved", h.What()))
+	halted := engine.ErrMaybe.Because("the machine is halted at %s: the command may have happened, or may once the halt is resolved", h.What())
+	a.pending.failUnless(halted, func(c *call) bool { return c.control == codec.ControlDecision }) // scanForDecisions answers those
 	a.progress.interrupt(engine.ErrHalted)
 }
 

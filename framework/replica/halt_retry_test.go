@@ -137,6 +137,27 @@ func TestDecisionWaitsForARetry(t *testing.T) {
 	}
 }
 
+// A restarted replica reports its halt while its machine still replays the commands before it.
+func TestDecisionDuringAReplayIsAnswered(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newHalted(t, nil)
+		r.close()
+		entered, unblock := r.shared.block("apply", false)
+		r.open()
+		<-entered
+		r.engine.Hold()
+		resolved := make(chan error)
+		go func() { resolved <- r.g.Resolve(t.Context(), service.Resolution{At: 3, Skip: true}) }()
+		synctest.Wait()
+		unblock()
+		synctest.Wait()
+		r.engine.Release()
+		if r.must(<-resolved); r.sum() != 11011 {
+			t.Errorf("the sum is %d", r.sum())
+		}
+	})
+}
+
 func TestNoRetryDisturbsATrial(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		v := newHaltedWithUpgrade(t, lacksDisk)

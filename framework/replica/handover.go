@@ -229,7 +229,7 @@ func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
 		// leader's machine may still execute their commands. A restore waits on: it has no session,
 		// so only this machine can tell its caller what has come of it.
 		moved := engine.ErrMaybe.Because("leadership moved to another replica (%s): the command may have happened, or may yet", why)
-		g.a.pending.failUnless(moved, func(c *call) bool { return c.restores })
+		g.a.pending.failUnless(moved, func(c *call) bool { return c.control.Restores() })
 	}
 }
 

@@ -89,7 +89,10 @@ func (p *proposer) submit(ctx context.Context, kind engine.Kind, cs []service.Co
 
 // submitAfter is submit for commands that have waited for admission. That time counts in their latency.
 func (p *proposer) submitAfter(ctx context.Context, waited time.Duration, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
-	w := &call{done: done, waited: waited, restores: kind == engine.KindControl && codec.Control(cs[0].Data[0]).Restores()}
+	w := &call{done: done, waited: waited}
+	if kind == engine.KindControl {
+		w.control = codec.Control(cs[0].Data[0])
+	}
 	w.open.Store(int64(len(cs)) + 1)
 	defer w.finish() // only after w.stop is set, because the last answer calls w.stop
 	if kind == engine.KindCommand {
@@ -245,8 +248,8 @@ type call struct {
 	stop    func() bool        // unregisters from the context; may be nil
 	single  [1]engine.Proposal // the memory for a batch of one
 
-	waited   time.Duration // for admission
-	restores bool          // its one entry is a restore
+	waited  time.Duration // for admission
+	control codec.Control // the type of its one entry; 0 for commands
 }
 
 // complete answers the i-th command. It does not block.
