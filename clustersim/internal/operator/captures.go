@@ -56,6 +56,10 @@ func (o *Operator) Capture() {
 	o.w.Say("fault", "the captures of %s take %v", nameOf(s), longCapture)
 	end, shorten := o.w.Steps.Begin(), o.w.Ledger.LengthenCaptures(nameOf(s), longCapture)
 	o.writeWhile(cl, s, func(ctx context.Context) error {
+		// A follower may have captured the present state while that was quick. Its leader would rely on that duration.
+		if err := write(ctx, cl, s.GetInfo(), longCapture/2); err != nil {
+			return err
+		}
 		if _, node := o.w.Computer(leaderOf(s).GetName()).Running(); node != nil {
 			if _, err := node.TakeSnapshot(ctx, nameOf(s)); err != nil {
 				return err
