@@ -213,6 +213,9 @@ bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 5
 bench-timers: ## the longest write while 100,000 late timers are due, in each language; TIMERS='-late-timers 5000 -late-nodes 1' is smaller
 	$(BENCH) '^BenchmarkLateTimers' ./sdks/pluginsuite $(TIMERS)
 
+bench-memory: ## how often the kernel kills a greedy plugin before its node does, in each language; as root, with cgroup v1
+	$(BENCH) '^BenchmarkGreedyCommand' -benchtime 40x ./sdks/pluginsuite
+
 bench-size: ## what a large state costs in each language, on Linux: 20 minutes; SIZE='-languages go -items 100000' measures a part, SIZE='-state sql' 2 GB in SQLite
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
 	cd tools/bench-service && $(GO) run ./size -diarchy $(CURDIR)/bin/diarchy $(SIZE)

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/system/memlimit"
+	"github.com/diarchy/diarchy/plugins/internal/oom"
 	"github.com/hashicorp/go-plugin"
 )
 
@@ -32,6 +33,9 @@ const (
 	// limit, it might read for ever: a process that the plugin started in another process
 	// group can keep the pipes open.
 	drainTimeout = time.Second
+
+	// releaseGrace is how long a killed process may take to release its memory, before another can be killed.
+	releaseGrace = 100 * time.Millisecond
 
 	// handshakeBytesMax limits the first line of output, which should be the handshake. The host
 	// cuts a longer line before it passes the line to go-plugin, which cannot read lines of 64
@@ -58,6 +62,7 @@ type child struct {
 	account   *user.User            // nil for the host's own user
 	instead   func(*exec.Cmd) error // Spec.Launch: starts the process instead of (*exec.Cmd).Start; may be nil
 	memory    *memoryGroup          // nil if no control group limits the memory
+	oom       *oom.Killer
 
 	// handshake passes the first line of standard output to go-plugin.
 	handshake     *io.PipeReader
@@ -73,14 +78,16 @@ type child struct {
 	killed bool // the host killed the process before it was reaped
 	// oomKilled: the kernel killed the process because it exceeded its memory limit.
 	oomKilled bool
-	state     *os.ProcessState
-	failed    error // why the process could not be started
+	// outOfMemory is set if the host killed the process before the kernel could.
+	outOfMemory error
+	state       *os.ProcessState
+	failed      error // why the process could not be started
 }
 
-func newChild(s Spec, p staged, socketDir string, out *output) *child {
+func newChild(s Spec, p staged, socketDir string, out *output, killer *oom.Killer) *child {
 	c := &child{
 		staged: p, path: p.path, name: s.Path, args: s.Args, env: append(goMemLimit(s), s.Env...), socketDir: socketDir,
-		output: out, limits: s.Limits, instead: s.Launch, onNode: runsOnNode(s.Path, p.path), done: make(chan struct{}),
+		output: out, oom: killer, limits: s.Limits, instead: s.Launch, onNode: runsOnNode(s.Path, p.path), done: make(chan struct{}),
 	}
 	if len(s.Interpreter) > 0 {
 		c.path, c.name, c.args = s.Interpreter[0], s.Interpreter[0], slices.Concat(s.Interpreter[1:], []string{p.path}, s.Args)
@@ -145,7 +152,9 @@ func (c *child) run(stdin, stdout, stderr *os.File, started chan<- error, reaped
 		return
 	}
 	defer close(reaped)
+	unwatch := c.oom.Watch(cmd.Process.Pid, c.killForMemory)
 	reap := awaitEnd(cmd)
+	unwatch()
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	killGroup(cmd.Process) // also ends the processes that the plugin started
@@ -252,6 +261,24 @@ func (c *child) kill() {
 	}
 }
 
+// killForMemory takes the place of the kernel's OOM killer, so the process counts as having ended by itself.
+func (c *child) killForMemory(reason error) {
+	c.mu.Lock()
+	if !c.reaped {
+		c.outOfMemory = reason
+		killGroup(c.proc)
+	}
+	c.mu.Unlock()
+	c.await(releaseGrace)
+}
+
+// killedForMemory returns the reason that killForMemory was given, or nil.
+func (c *child) killedForMemory() error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.outOfMemory
+}
+
 // quit sends SIGQUIT to a hung process and waits for its end, but no longer than grace. A Go
 // program then prints the stacks of its goroutines.
 func (c *child) quit(grace time.Duration) {
@@ -291,6 +318,8 @@ func (c *child) ending() string {
 		s = "ended: " + c.state.String()
 	}
 	switch {
+	case c.outOfMemory != nil:
+		s = "was killed: " + c.outOfMemory.Error()
 	case c.limits.MemoryBytes == 0:
 	case c.memory == nil:
 		s += fmt.Sprintf("; limits.memory allows it %d MiB of data", c.limits.MemoryBytes>>20)

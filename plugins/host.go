@@ -15,6 +15,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/plugins/internal/oom"
 )
 
 // Options configure a Host.
@@ -46,6 +47,7 @@ type Host struct {
 	log     *slog.Logger
 	dir     *runDir // nil while no plugin is configured
 	linger  time.Duration
+	oom     oom.Killer
 
 	staging sync.Mutex // held while a program is being copied
 

@@ -70,7 +70,7 @@ func newProcess(h *Host, s Spec, group string, program staged, dir string) *proc
 		p.log = p.log.With("group", group)
 	}
 	out := &output{log: p.log}
-	p.child = newChild(s, program, dir, out)
+	p.child = newChild(s, program, dir, out, &h.oom)
 	p.client = plugin.NewClient(&plugin.ClientConfig{
 		HandshakeConfig: plugin.HandshakeConfig{
 			MagicCookieKey:   fsmpb.CookieKey,
@@ -181,6 +181,8 @@ func (p *process) startError(ctx context.Context, err error) error {
 		return fmt.Errorf("the start was cancelled: %w", errors.Join(context.Cause(ctx), failed))
 	case failed != nil:
 		return failed
+	case c.killedForMemory() != nil:
+		return fmt.Errorf("it was killed: %w", c.killedForMemory())
 	case first == "" && c.endedItself():
 		return p.endedEarly()
 	case first == "":
@@ -250,6 +252,9 @@ func (p *process) explain(cause error) error {
 	}
 	if _, threw := errors.AsType[*fsm.Crash](cause); threw { // also if the process has ended itself since
 		return fmt.Errorf("%s has thrown: %w", who, cause)
+	}
+	if reason := p.child.killedForMemory(); reason != nil {
+		return fmt.Errorf("%s was killed: %w", who, reason)
 	}
 	if p.child.endedItself() {
 		return fmt.Errorf("%s %s", who, p.exit())

@@ -120,6 +120,9 @@ func (a *applier) crashCause(failure error) (cause fsm.CrashCause) {
 	if crash, ok := errors.AsType[*fsm.Crash](failure); ok {
 		return crash.Cause
 	}
+	if errors.Is(failure, portion.ErrOutOfMemory) {
+		return fsm.ByMemory
+	}
 	if a.opened.Process == nil { // a plugin's error is only a text, or that of its connection
 		if c := portion.CauseOf(failure); c != fsm.ByException {
 			return c

@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
 var fullDisk = &fsm.Crash{Cause: fsm.ByDisk, Text: "database or disk is full"}
@@ -43,6 +44,7 @@ func TestHaltThatBlamesTheNodeEndsByItself(t *testing.T) {
 	}{
 		"disk":              {lacksDisk, "disk"},
 		"durable":           {func(r *rig) { r.shared.dieWith, r.shared.durable = fullDisk, true }, "disk"},
+		"killed for memory": {func(r *rig) { r.shared.dieWith = portion.ErrOutOfMemory }, "memory"},
 		"memory":            {func(r *rig) { r.shared.dieWith = &fsm.Crash{Cause: fsm.ByMemory} }, "memory"},
 		"import":            {func(r *rig) { r.shared.dieWith = &fsm.Crash{Cause: fsm.ByImport} }, "libraries"},
 		"an error of Apply": {func(r *rig) { r.shared.dieWith = syscall.ENOSPC }, "disk"},

@@ -11,7 +11,7 @@ import (
 )
 
 // fromSource returns the program of a project with the given machine.
-func (l language) fromSource(t *testing.T, source string) string {
+func (l language) fromSource(t testing.TB, source string) string {
 	project := t.TempDir()
 	check(t, os.WriteFile(filepath.Join(project, l.source), []byte(source), 0o600))
 	return l.packed(t, project)

@@ -38,6 +38,9 @@ func crashOf(p any, m fsm.Machine, b fsm.Batch) *fsm.Crash {
 	return c
 }
 
+// ErrOutOfMemory accompanies fsm.ErrLost if the host has killed a plugin to keep the node within its memory limit.
+var ErrOutOfMemory = errors.New("out of memory")
+
 // CauseOf judges the value of a panic, by the rule that all languages share (docs/internals/crash-handling.md). Only
 // fsm.ByException is the command's own.
 func CauseOf(p any) fsm.CrashCause {

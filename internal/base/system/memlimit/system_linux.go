@@ -11,12 +11,29 @@ import (
 
 func ofSystem() []Limit { return read(os.DirFS("/"), usageNow()) }
 
+// kernelFiles are /proc and /sys.
+type kernelFiles struct{ root fs.FS }
+
+// text returns "" for a file that is missing.
+func (k kernelFiles) text(path ...string) string {
+	b, _ := fs.ReadFile(k.root, strings.TrimPrefix(filepath.Join(path...), "/"))
+	return string(b)
+}
+
+func (k kernelFiles) ownGroup() (dir string, v1 bool) {
+	return OwnGroup([]byte(k.text("/proc/self/cgroup")), []byte(k.text("/proc/self/mountinfo")))
+}
+
+// limit reads a limit of a control group. For none, version 2 writes "max", and version 1 a huge number.
+func (k kernelFiles) limit(dir, file string) (bytes int64, ok bool) {
+	bytes, err := strconv.ParseInt(strings.TrimSpace(k.text(dir, file)), 10, 64)
+	return bytes, err == nil && bytes < 1<<62
+}
+
 // read finds the limits in /proc and /sys. A file that is missing gives no limit.
 func read(root fs.FS, u usage) (limits []Limit) {
-	text := func(path ...string) string {
-		b, _ := fs.ReadFile(root, strings.TrimPrefix(filepath.Join(path...), "/"))
-		return string(b)
-	}
+	kernel := kernelFiles{root}
+	text := kernel.text
 	add := func(name string, bytes, others int64) {
 		if bytes > 0 {
 			limits = append(limits, Limit{Name: name, Bytes: bytes, Others: max(0, others)})
@@ -32,7 +49,7 @@ func read(root fs.FS, u usage) (limits []Limit) {
 	add("ulimit -d", number(process, "Max data size")-max(0, number(status, "VmData:")<<10-u.mapped), 0)
 	add("ulimit -v", number(process, "Max address space")-max(0, number(status, "VmSize:")<<10-u.mapped), 0)
 
-	dir, v1 := OwnGroup([]byte(text("/proc/self/cgroup")), []byte(text("/proc/self/mountinfo")))
+	dir, v1 := kernel.ownGroup()
 	// Above memory.high the kernel kills nothing, but slows the process down until it is of no use.
 	files, prefix, anon := []string{"memory.max", "memory.high"}, "", "anon "
 	if v1 {
@@ -41,7 +58,7 @@ func read(root fs.FS, u usage) (limits []Limit) {
 	// The limit of each group above holds too, for all processes below that group.
 	for ; len(dir) > 1; dir = filepath.Dir(dir) {
 		for _, file := range files {
-			if bytes := number(text(dir, file), ""); bytes > 0 && bytes < 1<<62 { // version 1 writes "none" as a huge number
+			if bytes, ok := kernel.limit(dir, file); ok {
 				stat := text(dir, "memory.stat")
 				add("the control group's "+file, bytes, number(stat, prefix+anon)+number(stat, prefix+"shmem ")-own)
 			}
