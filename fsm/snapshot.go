@@ -16,13 +16,40 @@ import (
 
 // SnapshotJSON captures a state as JSON. The state may change as soon as SnapshotJSON returns.
 // Until then this replica executes nothing: some seconds for a gigabyte. Use [SnapshotPairs] for a large state.
-// A value that JSON lacks, such as NaN, gives [ErrUnsavable].
+// A value that JSON lacks, such as NaN, gives [ErrUnsavable]. So does a state that is nested more than 10,000 levels deep.
 func SnapshotJSON(state any) (Snapshot, error) {
 	b, err := json.Marshal(state)
+	if err == nil {
+		err = checkDepth(b)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%w as JSON: %w", ErrUnsavable, err)
 	}
 	return captured{bytes.NewReader(b)}, nil
+}
+
+// depthMax is the deepest nesting that encoding/json reads. It writes any.
+const depthMax = 10_000
+
+// checkDepth takes the output of json.Marshal. It is much faster than json.Valid.
+func checkDepth(text []byte) error {
+	for i, depth := 0, 0; i < len(text); i++ {
+		switch text[i] {
+		case '"':
+			for i++; text[i] != '"'; i++ {
+				if text[i] == '\\' {
+					i++
+				}
+			}
+		case '{', '[':
+			if depth++; depth > depthMax {
+				return fmt.Errorf("it is nested more than %d levels deep, and could not be restored: use a slice in place of a linked list", depthMax)
+			}
+		case '}', ']':
+			depth--
+		}
+	}
+	return nil
 }
 
 // RestoreJSON reads what [SnapshotJSON] wrote.
@@ -82,9 +109,17 @@ type pair[K, V any] struct {
 func (s stream[K, V]) WriteTo(w io.Writer) (int64, error) {
 	out := counter{w: w}
 	lines := bufio.NewWriterSize(&out, 64<<10)
-	enc := json.NewEncoder(lines)
+	var line bytes.Buffer
+	enc := json.NewEncoder(&line)
 	for k, v := range s {
-		if err := enc.Encode(pair[K, V]{k, v}); err != nil {
+		err := enc.Encode(pair[K, V]{k, v})
+		if err == nil {
+			err = checkDepth(line.Bytes())
+		}
+		if err == nil {
+			_, err = line.WriteTo(lines)
+		}
+		if err != nil {
 			return out.n, fmt.Errorf("write %v: %w", k, err)
 		}
 	}

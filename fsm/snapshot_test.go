@@ -103,3 +103,34 @@ func TestSnapshotPairsReturnsWriteErrors(t *testing.T) {
 type failing struct{}
 
 func (failing) Write([]byte) (int, error) { return 0, io.ErrClosedPipe }
+
+func TestStateTooDeepToRestoreIsNotSaved(t *testing.T) {
+	type link struct {
+		Text string
+		Next *link
+	}
+	var list *link
+	for range 10_000 {
+		list = &link{`{"[\`, list}
+	}
+	s, err := fsm.SnapshotJSON(list)
+	if err != nil {
+		t.Fatal(err)
+	}
+	var saved bytes.Buffer
+	if _, err := s.WriteTo(&saved); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := fsm.RestoreJSON[link](&saved); err != nil {
+		t.Errorf("the deepest state: %v", err)
+	}
+	if _, err := fsm.SnapshotJSON(make([]link, 10_001)); err != nil {
+		t.Errorf("a wide state: %v", err)
+	}
+	if _, err := fsm.SnapshotJSON(link{Next: list}); !errors.Is(err, fsm.ErrUnsavable) {
+		t.Errorf("one level more: %v", err)
+	}
+	if _, err := fsm.SnapshotPairs(maps.All(map[int]*link{1: list})).WriteTo(io.Discard); err == nil {
+		t.Error("a pair with one level more was written")
+	}
+}

@@ -5,6 +5,8 @@ import (
 	"encoding"
 	"encoding/json"
 	"fmt"
+	"math/big"
+	"net"
 	"reflect"
 	"slices"
 	"strings"
@@ -51,8 +53,19 @@ func shapeOf(state reflect.Type) (*shape, error) {
 	return s, s.check(state, place{path: cmp.Or(state.Name(), "state")})
 }
 
+// lossy has the types of the standard library that come back from JSON as another value. Their JSON stays the same, so
+// comparing snapshots shows nothing until a command has had another effect.
+var lossy = map[reflect.Type]string{
+	reflect.TypeFor[json.RawMessage](): "a json.RawMessage is reformatted, and nil becomes null; store it as a []byte",
+	reflect.TypeFor[json.Number]():     "an empty json.Number becomes 0; use a string or a number",
+	reflect.TypeFor[net.IP]():          "a net.IP of 4 bytes is restored with 16; use netip.Addr or netip.Prefix",
+	reflect.TypeFor[big.Float]():       "a big.Float is restored with another precision; use big.Rat or big.Int",
+}
+
 func (s *shape) check(t reflect.Type, at place) error {
 	switch {
+	case lossy[t] != "":
+		return at.refuse("%s", lossy[t])
 	case isTimers(t):
 		if at.depth != 1 || s.timers != "" {
 			return fmt.Errorf("the timers in %s would never fire: keep all timers in one field of the state itself", at.path)
@@ -80,6 +93,9 @@ func (s *shape) check(t reflect.Type, at place) error {
 	case reflect.Array:
 		return s.check(t.Elem(), at.inside("[]", at.copied))
 	case reflect.Map:
+		if t.Key() == timeType {
+			return at.refuse("keys of type time.Time differ by their location, which JSON does not keep; use Unix times")
+		}
 		if !isKey(t.Key()) {
 			return at.refuse("JSON has no keys of type %s; use strings, integers, or a type with MarshalText (on a value receiver) and UnmarshalText", t.Key())
 		}
@@ -175,7 +191,7 @@ func hasTime(t reflect.Type, seen map[reflect.Type]bool) bool {
 			}
 		}
 	}
-	return t == reflect.TypeFor[time.Time]()
+	return t == timeType
 }
 
 func implements[I any](t reflect.Type) bool { return t.Implements(reflect.TypeFor[I]()) }
@@ -184,7 +200,10 @@ func hasOption(f reflect.StructField, option string) bool {
 	return slices.Contains(strings.Split(f.Tag.Get("json"), ",")[1:], option)
 }
 
-var callsType = reflect.TypeFor[fsm.Calls]()
+var (
+	callsType = reflect.TypeFor[fsm.Calls]()
+	timeType  = reflect.TypeFor[time.Time]()
+)
 
 func isTimers(t reflect.Type) bool {
 	return t.PkgPath() == callsType.PkgPath() && strings.HasPrefix(t.Name(), "Timers[")

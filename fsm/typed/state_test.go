@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"math"
 	"math/big"
+	"net"
 	"net/netip"
 	"slices"
 	"strings"
@@ -59,6 +60,11 @@ func TestMistakesAreRefusedAtTheStart(t *testing.T) {
 		"JSON has no func":                 machineOf[struct{ A func() }](),
 		"no keys of type typed_test.named": machineOf[struct{ A map[named]int }](),
 		"the methods of *big.Int":          machineOf[struct{ A map[int]big.Int }](),
+		"RawMessage is reformatted":        machineOf[struct{ A map[string]json.RawMessage }](),
+		"an empty json.Number":             machineOf[struct{ A json.Number }](),
+		"state.A.IP would not":             machineOf[struct{ A net.IPNet }](),
+		"another precision":                machineOf[struct{ A *big.Float }](),
+		"keys of type time.Time":           machineOf[struct{ A map[time.Time]int }](),
 		"neither UnmarshalJSON":            machineOf[struct{ A writeOnly }](),
 		"but no MarshalText":               machineOf[struct{ A []readOnly }](),
 		"type typed_test.byPointer;":       machineOf[struct{ A map[byPointer]int }](),
@@ -99,7 +105,7 @@ type varied struct {
 	Chain        *link
 	Times        []time.Time
 	Sum          big.Int
-	Raw          json.RawMessage
+	Raw          []byte
 	Rate         float64
 }
 
@@ -115,11 +121,13 @@ func TestValuesThatWouldNotSurviveAreFound(t *testing.T) {
 		"two values in varied.Sets share":     func(s *varied) { s.Sets[1] = s.Sets[0] },
 		"varied.Chain and link.Next share":    func(s *varied) { s.Chain.Next = s.Chain },
 		"named.Name has a string that is not": func(s *varied) { s.Name = "é"[:1] },
+		"varied.Times has a time in the zone": func(s *varied) { s.Times[0] = s.Times[0].In(time.FixedZone("CET", 3600)) },
 		"varied.Rate is +Inf":                 func(s *varied) { s.Rate = math.Inf(1) },
 	} {
 		handle := func(s *varied, _ *typed.Context, _ int) (int, error) {
 			s.ByAddr[addr], s.Last, s.List, s.Chain = new(Order), new(Order), make([]Order, 2), new(link)
 			s.Sets[0], s.Times = map[int]struct{}{}, []time.Time{time.Unix(0, 0), time.Unix(1, 0)} // these share their zone
+			s.Times = append(s.Times, time.Time{}, time.Unix(0, 0).In(time.FixedZone("", 3600)))
 			edit(s)
 			return 0, nil
 		}
@@ -132,5 +140,18 @@ func TestValuesThatWouldNotSurviveAreFound(t *testing.T) {
 		if !strings.Contains(fmt.Sprint(err), want) {
 			t.Errorf("expected %q, got %v", want, err)
 		}
+	}
+}
+
+func TestZoneInATimerIsFound(t *testing.T) {
+	type alarms struct{ Timers fsm.Timers[time.Time] }
+	m := typed.New(typed.Config[alarms]{Name: "m"}, typed.OnTimer(func(*alarms, *typed.Context, fsm.Timer[time.Time]) {}))
+	opened, err := m.Open(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	m.ViewState(func(s any) { s.(*alarms).Timers.Set("a", 1, time.Unix(0, 0).In(time.FixedZone("CET", 3600))) })
+	if err := opened.Invariant(t.Context(), fsm.Step{}); !strings.Contains(fmt.Sprint(err), "alarms.Timers has a time in the zone CET") {
+		t.Errorf("got %v", err)
 	}
 }

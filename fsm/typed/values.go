@@ -6,6 +6,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"time"
 	"unicode/utf8"
 
 	"github.com/diarchy/diarchy/internal/machine/envelope"
@@ -68,9 +69,12 @@ func (w *walk) visit(v reflect.Value, in field) {
 	if w.isOpaque(t) {
 		if isTimers(t) {
 			for _, timer := range timerQueue(v).Seq2() {
+				timer = reflect.NewAt(timer.Type().Elem(), timer.UnsafePointer()) // or Interface would refuse its fields
 				w.visit(timer.Elem().FieldByName("Key"), in)
 				w.visit(timer.Elem().FieldByName("Value"), in)
 			}
+		} else if t == timeType && v.CanInterface() {
+			w.visitTime(v.Interface().(time.Time), in)
 		}
 		return
 	}
@@ -104,6 +108,13 @@ func (w *walk) visit(v reflect.Value, in field) {
 		if f := v.Float(); math.IsNaN(f) || math.IsInf(f, 0) {
 			w.err = fmt.Errorf("%s is %v, which a snapshot cannot hold", in, f)
 		}
+	}
+}
+
+// visitTime accepts the locations that decoding gives, because clients choose among those.
+func (w *walk) visitTime(t time.Time, in field) {
+	if zone := t.Location(); zone != time.UTC && zone != time.Local && zone.String() != "" {
+		w.err = fmt.Errorf("%s has a time in the zone %s, of which a snapshot keeps only the offset: store it in UTC", in, zone)
 	}
 }
 
