@@ -64,7 +64,7 @@ type caller struct {
 	rules []service.AccessRule
 	owner service.Owner // of its sessions; zero if everybody is an administrator
 	// These are nil without a limit. The last two are for the upkeep of sessions.
-	rate, keepAlives, endings *rateLimit
+	rate, listings, keepAlives, endings *rateLimit
 	// The context "life" ends when the caller is removed or its access rules change. The
 	// context is nil if everybody is an administrator.
 	life context.Context
@@ -77,10 +77,14 @@ func fileCaller(setting string, all permission) *caller {
 	return &caller{name: setting, all: all, owner: service.OwnerOf("file " + setting)}
 }
 
+// listingsMin is the least rate limit for lists of nodes. Even an idle client asks for one every ten seconds.
+const listingsMin = 100
+
 func grantCaller(g *service.Grant) *caller {
 	return &caller{
 		name: g.Name, rules: g.Rules, owner: service.OwnerOf(g.OwnerName()), rate: newRateLimit(g, "requests", 0),
 		keepAlives: newRateLimit(g, "keep-alives", keepAlivesMin), endings: newRateLimit(g, "ends of sessions and calls", 0),
+		listings: newRateLimit(g, "lists of nodes", listingsMin),
 	}
 }
 
@@ -190,6 +194,8 @@ func (s *Server) letIn(r *http.Request, who sender) error {
 	switch r.URL.Path {
 	case directPath, pb.DiarchyStreamProcedure, pb.DiarchyWatchKeysProcedure:
 		return nil
+	case pb.DiarchyListNodesProcedure:
+		return who.listings.take()
 	}
 	switch tabOf(r.Context()).upkeep {
 	case keepsAlive:

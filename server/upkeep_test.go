@@ -66,6 +66,29 @@ func TestUpkeepHasRateLimitsOfItsOwn(t *testing.T) {
 	})
 }
 
+func TestNodeDiscoveryHasARateLimitOfItsOwn(t *testing.T) {
+	whileTalking(t, func(t *testing.T, n *talking) {
+		hash, rules := sha256.Sum256([]byte("ann")), []service.AccessRule{{Right: service.MayWrite, Groups: "desk"}}
+		if err := n.node.SetAccess(t.Context(), service.Grant{Name: "ann", Token: hash[:], Rules: rules, RateLimit: new(uint32(1))}); err != nil {
+			t.Fatal(err)
+		}
+		synctest.Wait()
+		rpc, _ := n.rpc()
+		ctx, call := connect.NewClientContext(t.Context())
+		call.RequestHeader().Set("Authorization", "Bearer ann")
+		allowed := 0
+		for ; allowed < 500; allowed++ {
+			if _, err := rpc.ListNodes(ctx, &pb.ListNodesRequest{}); err != nil {
+				break
+			}
+		}
+		if allowed < 100 || allowed == 500 {
+			t.Errorf("%d lists in a row were allowed", allowed)
+		}
+		n.want(n.begin("ann", "PUT", deskPath+"/sessions/"+deskSession, nil), 204)
+	})
+}
+
 func TestUpkeepPassesAFullBudget(t *testing.T) {
 	whileTalking(t, func(t *testing.T, n *talking) {
 		n.want(n.begin("ann", "PUT", deskPath+"/sessions/"+deskSession+"?ttl=1m", nil), 204)
