@@ -1,6 +1,7 @@
 package certs
 
 import (
+	"bytes"
 	"cmp"
 	"crypto"
 	"crypto/tls"
@@ -18,6 +19,9 @@ const (
 	// the warnings of its expiry begin.
 	issuedValidity = 90 * 24 * time.Hour
 	renewAfter     = 30 * 24 * time.Hour
+	// It is backdated, because the clock of a server that has just booted may be ahead. Apple's systems refuse a
+	// certificate that spans more than 825 days.
+	backdatedBy = 300 * 24 * time.Hour
 	// checkEvery limits how often handshakes make the node list its addresses.
 	checkEvery = 5 * time.Second
 )
@@ -94,7 +98,9 @@ func (is *issuer) issue(m material, hosts []string, now time.Time) (*material, e
 	if err != nil {
 		return nil, err
 	}
-	t.NotBefore = ca.NotBefore // the clock of a server that has just booted may be ahead
+	if t.NotBefore = now.Add(-backdatedBy); t.NotBefore.Before(ca.NotBefore) {
+		t.NotBefore = ca.NotBefore
+	}
 	der, key, err := certify(t, ca, m.issued.key)
 	if err != nil {
 		return nil, err
@@ -108,9 +114,22 @@ func (is *issuer) issue(m material, hosts []string, now time.Time) (*material, e
 		return nil, err
 	}
 	m.validity.set(leaf, chains)
-	m.cert = &tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key, Leaf: leaf}
+	m.cert = &tls.Certificate{Certificate: append([][]byte{der}, intermediates(ca, m.authorities)...), PrivateKey: key, Leaf: leaf}
 	m.issued.hosts, m.issued.renewAt = hosts, now.Add(renewAfter).Round(0) // by the wall clock, like the expiry
 	return &m, nil
+}
+
+// intermediates returns the chain from an authority up to its root, without that. A client may trust only the root.
+func intermediates(ca *x509.Certificate, known []*x509.Certificate) (chain [][]byte) {
+	for len(chain) < len(known) && !bytes.Equal(ca.RawIssuer, ca.RawSubject) {
+		chain = append(chain, ca.Raw)
+		i := slices.IndexFunc(known, func(parent *x509.Certificate) bool { return ca.CheckSignatureFrom(parent) == nil })
+		if i < 0 {
+			break
+		}
+		ca = known[i]
+	}
+	return chain
 }
 
 // renew issues the certificate again if that is due. Every handshake calls it first, so it needs no timer. The caller holds mu.
