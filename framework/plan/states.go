@@ -6,6 +6,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -41,7 +42,9 @@ func (g Group) heldByStates(m *catalogue.Move, c engine.Change) (_ Step, is bool
 			return Step{Stalled: true, Wait: engine.ErrNotCaughtUp.Because("group %q: the state of replica %s differs, so it gets no vote: "+
 				"see 'diarchy group status %[1]s'", g.Name, name)}, true
 		}
-		if fresh := health.Of(g.Status, id); m.Planned && !isRepair && g.awaitsComparison(fresh, &d.States) {
+		fresh := health.Of(g.Status, id)
+		needsCheck := m.Planned || donor.BringsNewBuild(fresh, g.Status.Replicas, &d.States)
+		if needsCheck && !isRepair && g.awaitsComparison(fresh, &d.States) {
 			// A group has one move at a time, so this one makes way for a repair.
 			stalled := d.States.Misses >= missesMax || g.hasVoter(func(id engine.NodeID) bool { return !serves(id) })
 			return Step{Stalled: stalled, Wait: engine.ErrNotCaughtUp.Because("group %q: the state of replica %s is not compared yet; "+

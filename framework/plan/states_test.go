@@ -7,12 +7,17 @@ import (
 )
 
 // checked is draw with a letter for each replica's state: = agrees, ? differs, Q quarantined, - not checked yet, _ has no hash.
+// With another build, n is not checked yet, and N agrees.
 func checked(picture, states string) Group {
 	g, d := draw(picture), new(service.DigestReport)
 	d.States.Last.At = 9
 	for i, c := range states {
 		r := &g.Status.Replicas[i]
 		r.Digests, r.Number, r.States.Checkable = d, 1, c != '_'
+		r.Machine.Build = &service.Build{SHA256: "old"}
+		if like, isNew := map[rune]rune{'n': '-', 'N': '='}[c]; isNew {
+			r.Machine.Build.SHA256, c = "new", like
+		}
 		if c == '-' || c == '_' {
 			continue
 		}
@@ -41,6 +46,12 @@ func TestNoMoveDecidesBetweenStates(t *testing.T) {
 		{"Lxvl", "===-", planned, "stalls"},
 		{"Lvvl", "____", planned, "goes"},
 		{"Lvvl", "===-", drain, "goes"},
+		{"Lvvl", "===n", drain, "waits"},
+		{"Lvvl", "===N", drain, "goes"},
+		{"Lvvl", "=N=n", drain, "goes"},
+		{"Lvvl", "nn=n", drain, "waits"},
+		{"Lvxl", "==-n", drain, "goes"},
+		{"Lvvl", "===n", replace, "goes"},
 		{"Lvvl", "===?", planned, "stalls"},
 		{"Lvvl", "===?", drain, "stalls"},
 		{"Lvvl", "===?", switchover, "stalls"},

@@ -28,6 +28,20 @@ func BuildsDiffer(a, b *service.MachineStatus) bool {
 	return *x != *y
 }
 
+// BringsNewBuild reports whether a member that was never checked runs a build whose state no check has confirmed, as when
+// servers are replaced with another image. It has replayed commands that another build has answered.
+func BringsNewBuild(r *service.ReplicaStatus, members []service.ReplicaStatus, v *service.StateVerdict) (brings bool) {
+	for i := range members {
+		switch m := &members[i]; {
+		case BuildsDiffer(&m.Machine, &r.Machine):
+			brings = true
+		case m.Machine.Build != nil && v.Standing(m.Node).Agrees:
+			return false
+		}
+	}
+	return brings && v.Standing(r.Node).Checked == 0
+}
+
 // buildOf returns a copy of a replica's build, or nil if it is unknown. Earlier releases tell most of it while a plugin serves.
 func buildOf(m *service.MachineStatus) *service.Build {
 	switch {

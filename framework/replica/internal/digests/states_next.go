@@ -24,6 +24,9 @@ const (
 	gapMax = 10 * time.Minute
 )
 
+// newBuildAdvance is how many unpaid checks do not hold up that of a new build. A rollout destroys the other states meanwhile.
+const newBuildAdvance = 4
+
 // startWithin is how long a check is put off for a machine that is starting.
 const startWithin = time.Minute
 
@@ -82,6 +85,8 @@ func (p *Panel) IsCheckDue() bool {
 		return true
 	case since < min(gapMin<<min(v.Misses, 16), gapMax):
 		return false
+	case p.anyMember(p.bringsNewBuild):
+		return owed <= credit+newBuildAdvance*costFactor*v.Cost
 	case p.anyMember(p.isSuspect), p.anyMember(p.mayBeCleared):
 		// Queries fail meanwhile, or an operator waits for a remedy to show. So this check may come before the last is paid for.
 		return owed <= credit+costFactor*v.Cost
@@ -90,6 +95,10 @@ func (p *Panel) IsCheckDue() bool {
 	}
 	return v.Outdated || p.anyMember(p.isUnchecked) || since >= freshFor && p.anyMember(p.awaitsRebuild) ||
 		since >= busyEvery && own.Number != v.Last.Number
+}
+
+func (p *Panel) bringsNewBuild(r *service.ReplicaStatus) bool {
+	return p.takesPart(r) && donor.BringsNewBuild(r, p.Members, &p.Report.States)
 }
 
 // isUnchecked reports whether a member's present machine has missed the last check.

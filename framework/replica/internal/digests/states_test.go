@@ -308,6 +308,30 @@ func TestWhenACheckIsDue(t *testing.T) {
 	}
 }
 
+func TestANewBuildIsComparedBeforeTheLastCheckIsPaidFor(t *testing.T) {
+	for _, c := range []struct {
+		checks         int
+		checked, later string
+		want           bool
+	}{
+		{1, "1 1 1", "1 1 1 1", false},
+		{1, "1 1 1", "1 1 1 1b", true},
+		{1, "1 1 1", "1 1 x 1i", true},
+		{1, "1 1 1b", "1 1 1b 1b", false},
+		{1, "1 1 1 2b", "1 1 1 2b", false},
+		{2, "1 1 1 2b", "1 1 1 2b 2b", true},
+		{newBuildAdvance + 1, "1 1 1", "1 1 1 1b", false},
+	} {
+		var d State
+		for range c.checks {
+			judge(t, &d, c.checked, noon, time.Minute)
+		}
+		if got := panelOf(&d, c.later, noon.Add(gapMin)).IsCheckDue(); got != c.want {
+			t.Errorf("%q after %d checks of %q: due is %v", c.later, c.checks, c.checked, got)
+		}
+	}
+}
+
 func TestCheckWaitsAWhileForAMachineThatStarts(t *testing.T) {
 	p := panelOf(new(State), "1 1 1", noon)
 	if p.PutsOffCheck(0) {
