@@ -17,6 +17,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/spf13/cobra"
+	"golang.org/x/term"
 )
 
 func debugCommand(stdio) *cobra.Command {
@@ -27,12 +28,16 @@ func debugCommand(stdio) *cobra.Command {
 			"settings, newest log lines and profiles of every node that answers. index.txt in it\n" +
 			"describes the files, and names the nodes that did not answer. The bundle has no\n" +
 			"tokens, keys or passwords, and no commands, results or state of state machines.\n\n" +
-			"It needs an administrator's token, and must reach the client ports of the nodes.",
-		Example: "  diarchy debug bundle.tar.gz\n  diarchy debug bundle.tar.gz --seconds 30 --timeout 1m",
+			"It needs an administrator's token, and must reach the client ports of the nodes.\n" +
+			"If FILE is -, the bundle goes to standard output.",
+		Example: "  diarchy debug bundle.tar.gz\n  diarchy debug bundle.tar.gz --seconds 30 --timeout 1m\n  diarchy debug - > bundle.tar.gz",
 		Args:    exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if seconds < 0 || seconds > 60 {
 				return usagef("--seconds %d: expected 0 to 60", seconds)
+			}
+			if f, ok := rawOutput(cmd).(*os.File); ok && args[0] == "-" && term.IsTerminal(int(f.Fd())) {
+				return usagef("standard output is a terminal: redirect it to a file, and run 'kubectl exec' or 'docker exec' without -t")
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {
 				one, err := t.at(t.addr) // so that the node that calls itself "self" is the one at t.addr
@@ -44,29 +49,39 @@ func debugCommand(stdio) *cobra.Command {
 				if err != nil {
 					return err
 				}
-				parts := one.debugParts(ctx, nodes, seconds)
-				if err := writeBundle(args[0], parts); err != nil {
-					return err
-				}
-				missing := []string{}
-				for _, p := range parts {
-					if p.err != nil {
-						missing = append(missing, fmt.Sprintf("%s: %v", p.node, p.err))
-					}
-				}
-				if len(missing) == len(parts) {
-					return errors.Join(fmt.Errorf("no node gave its part: %s", strings.Join(missing, "; ")), os.Remove(args[0]))
-				}
-				text := ""
-				if len(missing) > 0 {
-					text = "; without " + strings.Join(missing, "; ")
-				}
-				return done(cmd, map[string]any{"file": args[0], "missing": missing}, "wrote %s%s", args[0], text)
+				return deliverBundle(cmd, args[0], one.debugParts(ctx, nodes, seconds))
 			})
 		},
 	})
 	cmd.Flags().IntVar(&seconds, "seconds", 5, "how long to profile the nodes' use of the processor; 0 for not at all")
 	return cmd
+}
+
+// deliverBundle writes to a new file, or to standard output if the path is "-". It names the nodes that are missing.
+func deliverBundle(cmd *cobra.Command, path string, parts []debugPart) error {
+	missing := []string{}
+	for _, p := range parts {
+		if p.err != nil {
+			missing = append(missing, fmt.Sprintf("%s: %v", p.node, p.err))
+		}
+	}
+	text := strings.Join(missing, "; ")
+	if len(missing) == len(parts) {
+		return fmt.Errorf("no node gave its part: %s", text)
+	}
+	if path == "-" {
+		if text != "" {
+			fmt.Fprintf(cmd.ErrOrStderr(), "warning: the bundle lacks %s\n", text)
+		}
+		return packBundle(rawOutput(cmd), "bundle", parts)
+	}
+	if err := writeBundle(path, parts); err != nil {
+		return err
+	}
+	if text != "" {
+		text = "; without " + text
+	}
+	return done(cmd, map[string]any{"file": path, "missing": missing}, "wrote %s%s", path, text)
 }
 
 // debugPart is one node's part of the bundle: a tar archive, or the reason why it is
@@ -105,7 +120,11 @@ func (t *target) debugPart(ctx context.Context, cluster, addr string, seconds in
 	if addr == "" {
 		return nil, errors.New("its client address is not known")
 	}
-	return t.getIn(ctx, cluster, addr, fmt.Sprintf("/v1/debug?seconds=%d", seconds))
+	part, err := t.getIn(ctx, cluster, addr, fmt.Sprintf("/v1/debug?seconds=%d", seconds))
+	if err != nil {
+		return nil, err
+	}
+	return part, copyPart(tar.NewWriter(io.Discard), ".", part) // a corrupt part must not spoil the bundle
 }
 
 // debugIndex describes the files of a node, in alphabetical order.
@@ -133,21 +152,24 @@ func writeBundle(path string, parts []debugPart) (err error) {
 			_ = os.Remove(path)
 		}
 	}()
-	zipped := gzip.NewWriter(f)
+	return packBundle(f, strings.TrimSuffix(strings.TrimSuffix(filepath.Base(path), ".gz"), ".tar"), parts)
+}
+
+// packBundle writes a .tar.gz with all files in the directory root.
+func packBundle(w io.Writer, root string, parts []debugPart) error {
+	zipped := gzip.NewWriter(w)
 	out := tar.NewWriter(zipped)
-	root := strings.TrimSuffix(strings.TrimSuffix(filepath.Base(path), ".gz"), ".tar")
 	index := &strings.Builder{}
 	index.WriteString(debugIndex)
-	for i := range parts {
-		p := &parts[i]
-		if p.err == nil {
-			p.err = copyPart(out, root+"/"+filepath.Base(p.node), p.data)
-		}
-		if p.err == nil {
-			fmt.Fprintf(index, "%s: answered\n", p.node)
-		} else {
+	for _, p := range parts {
+		if p.err != nil {
 			fmt.Fprintf(index, "%s: did not answer: %v\n", p.node, p.err)
+			continue
 		}
+		if err := copyPart(out, root+"/"+filepath.Base(p.node), p.data); err != nil {
+			return err
+		}
+		fmt.Fprintf(index, "%s: answered\n", p.node)
 	}
 	header := &tar.Header{Name: root + "/index.txt", Mode: 0o600, Size: int64(index.Len()), ModTime: time.Now().Truncate(time.Second)}
 	if err := out.WriteHeader(header); err != nil {

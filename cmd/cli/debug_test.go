@@ -59,6 +59,10 @@ func TestDebugBundle_extended(t *testing.T) {
 	if out, code := diarchy(t, "debug", filepath.Join(dir, "refused.tar.gz"), "--addr", cl.Nodes[0].ClientAddr()); code == 0 {
 		t.Errorf("a bundle without a token:\n%s", out)
 	}
+	piped := write(t, filepath.Join(dir, "piped.tar.gz"), must(t, append([]string{"debug", "-", "--seconds", "0"}, at...)...))
+	if len(unpack(t, piped)["bundle/n2/status.json"]) == 0 {
+		t.Error("the bundle on standard output lacks the status of n2")
+	}
 	files := unpack(t, bundle)
 	index := string(files["bundle/index.txt"])
 	for _, line := range strings.Split(index, "\n") {

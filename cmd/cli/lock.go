@@ -185,7 +185,7 @@ func (r *lockRun) run(cmd *cobra.Command) error {
 }
 
 func (r *lockRun) acquire(ctx context.Context, cmd *cobra.Command, t *target) (*client.Lock, error) {
-	if err := t.reach(ctx); err != nil {
+	if err := t.connect(ctx, cmd); err != nil {
 		return nil, err
 	}
 	short, cancel := context.WithTimeout(ctx, t.timeout)

@@ -64,7 +64,7 @@ func (f *pluginFlags) fetch(ctx context.Context, path string) (b programs.Bundle
 		return b, err
 	}
 	defer t.Close()
-	if err := t.reach(ctx); err != nil {
+	if err := t.connect(ctx, f.cmd); err != nil {
 		return b, err
 	}
 	if !named {

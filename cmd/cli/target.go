@@ -17,6 +17,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/credentials"
 	"github.com/spf13/cobra"
 )
@@ -143,10 +144,47 @@ func (t *target) reach(ctx context.Context) error {
 	return t.Connect(ctx)
 }
 
-// call connects to the node and runs f. The timeout and Ctrl-C end the context of f.
+// reconnectPause is the time between two attempts to connect.
+const reconnectPause = 200 * time.Millisecond
+
+// connect is reach, but if the user has set a timeout, it waits that long for a node that may be restarting.
+func (t *target) connect(ctx context.Context, cmd *cobra.Command) error {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout)
+	defer cancel()
+	err := t.reach(ctx)
+	if t.given == 0 {
+		return err
+	}
+	for began, told := time.Now(), jsonOutput(cmd); isTransient(err) && notify.Sleep(ctx, reconnectPause); {
+		if !told && time.Since(began) >= progressRepeated {
+			told = true
+			fmt.Fprintf(cmd.ErrOrStderr(), "retrying until --timeout %s has passed: %v\n", t.given, err)
+		}
+		if next := t.reach(ctx); next == nil || ctx.Err() == nil { // the deadline would hide the cause
+			err = next
+		}
+	}
+	return err
+}
+
+// isTransient reports whether a failed connection may succeed later with the same flags.
+func isTransient(err error) bool {
+	for _, s := range connectionFixes {
+		if s.cause != client.ErrNotANode && errors.Is(err, s.cause) { // a stopping node or its proxy looks like no node
+			return false
+		}
+	}
+	code := client.CodeOf(err)
+	return code == pb.CodeUnavailable || code == pb.CodeStopped
+}
+
+// call connects to the node and runs f. The timeout covers both. It and Ctrl-C end the context of f.
 func call(cmd *cobra.Command, f func(ctx context.Context, t *target) error) error {
+	began := time.Now()
 	return follow(cmd, func(ctx context.Context, t *target) error {
-		return wait{limit: t.timeout}.run(ctx, func(ctx context.Context) error { return f(ctx, t) })
+		ctx, cancel := context.WithDeadline(ctx, began.Add(t.timeout))
+		defer cancel()
+		return f(ctx, t)
 	})
 }
 
@@ -160,7 +198,7 @@ func calling(f func(ctx context.Context, cmd *cobra.Command, t *target, args []s
 // follow connects to the node and runs f, like the function "call", but without a timeout.
 func follow(cmd *cobra.Command, f func(ctx context.Context, t *target) error) error {
 	return withTarget(cmd, func(ctx context.Context, t *target) error {
-		if err := t.reach(ctx); err != nil {
+		if err := t.connect(ctx, cmd); err != nil {
 			return err
 		}
 		return f(ctx, t)
