@@ -23,7 +23,7 @@ type nodeMetrics struct {
 	replicas *replicaSet
 	all      []*prometheus.Desc
 
-	info, running, problem, hasLeader, changes                series
+	info, running, problem, hasLeader, changes, elections     series
 	last, commit, first, snapshot                             series
 	memberUp, memberLag, memberContact, memberStuck           series
 	clock, diskFree, diskSize, logBytes, snapshotBytes, level series
@@ -55,6 +55,7 @@ func newNodeMetrics(replicas *replicaSet, sv *survey) *nodeMetrics {
 		problem:   gauge("replica_problem", "1 while this node's replica reports a problem; 'diarchy group status' describes it.", "group"),
 		hasLeader: gauge("group_has_leader", "1 while this node's replica knows a leader.", "group"),
 		changes:   series{gauge("leader_changes_total", "Changes of leader that this node's replica has seen.", "group").desc, prometheus.CounterValue},
+		elections: series{gauge("elections_won_total", "How often this node's replica has become the leader without a handover.", "group").desc, prometheus.CounterValue},
 
 		last:          gauge("log_last_position", "Position of the newest entry stored on this replica.", "group"),
 		commit:        gauge("log_commit_position", "Position of the newest entry known to be committed.", "group"),
@@ -161,6 +162,7 @@ func (m *nodeMetrics) collectReplica(r *hosted, group string, send func(series, 
 	send(m.problem, oneIf(s.Err != "" || s.Warning != ""), group)
 	send(m.hasLeader, oneIf(es.Err == nil && es.Leader != ""), group)
 	send(m.changes, float64(g.LeaderChanges()), group)
+	send(m.elections, float64(g.ElectionsWon()), group)
 	send(m.last, float64(es.Last), group)
 	send(m.commit, float64(es.Commit), group)
 	send(m.first, float64(es.First), group)

@@ -79,6 +79,36 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	f.awaitAlert("GroupWithoutLeader")
 }
 
+func TestElectionAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	t.Parallel()
+	for _, group := range []string{"on-raft", "on-vsr"} {
+		t.Run(group, func(t *testing.T) {
+			cl := start(t, func(int) string { return groups }, group)
+			rules := strings.Replace(soon(t), "won_total[10s])) > 6", "won_total[10s])) > 0", 1)
+			f := &faults{server: prometheus(t, configFor(cl), rules), cl: cl}
+			g, label := f.connect().Group(group), fmt.Sprintf("group=%q", group)
+			stop := f.repeat(func(ctx context.Context) { _ = g.Transfer(ctx, "") })
+			f.await("many handovers without an alert", fmt.Sprintf(
+				`increase(diarchy_leader_changes_total{%s}[5s] offset 3s) > 6 unless on (group) ALERTS{alertname="DiarchyLeaderChangesOften"}`, label))
+			stop()
+			eventually.NoError(t, "the first node leads", func() error { return g.Transfer(t.Context(), cl.Nodes[0].Name) })
+			cl.Nodes[0].Process().Kill()
+			f.awaitAlert("LeaderChangesOften", label)
+		})
+	}
+}
+
+func TestAlertWithoutTargets_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	t.Parallel()
+	prometheus(t, configFor(&dev.Cluster{}), soon(t)).awaitAlert("NotScraped")
+}
+
 func TestTimerAlerts_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")
@@ -216,8 +246,8 @@ func (f *faults) repeat(call func(context.Context)) (stop func()) {
 	return stop
 }
 
-// causeRepeatedFaults kills a machine whenever it has restarted, and changes the leader of another
-// group all the time. Meanwhile one replica of a third group computes a wrong result.
+// causeRepeatedFaults kills a machine whenever it has restarted. Meanwhile one replica of another
+// group computes a wrong result.
 func (f *faults) causeRepeatedFaults(c *client.Client) {
 	defer f.repeat(func(ctx context.Context) {
 		pid, err := f.cl.Nodes[0].PluginPID(ctx, "crashing", "crashing")
@@ -226,11 +256,9 @@ func (f *faults) causeRepeatedFaults(c *client.Client) {
 		}
 		_ = offspring.Signal(pid, os.Kill)
 	})()
-	defer f.repeat(func(ctx context.Context) { _ = c.Group("on-vsr").Transfer(ctx, "") })()
 	_, err := c.Group("differing").Propose(f.t.Context(), []byte("stamp key"))
 	f.do(err)
 	f.awaitAlert("ReplicaQuarantined")
-	f.awaitAlert("LeaderChangesOften")
 	f.awaitAlert("MachineDown", `group="crashing"`) // not "differing": there, the quarantined replica causes the same alert
 }
 

@@ -5,7 +5,7 @@ tests:
   - interval: 1m
     input_series:
       - {series: 'up{job="diarchy",instance="n1"}', values: '0+0x10'}
-      - {series: 'up{job="diarchy",instance="n2"}', values: '1+0x10'}
+      - &scraped {series: 'up{job="diarchy",instance="n2"}', values: '1+0x2000'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
       - expr: ALERTS{alertstate="firing"}
@@ -13,6 +13,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNodeDown", alertstate="firing", instance="n1", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_group_has_leader{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
       - {series: 'diarchy_group_has_leader{job="diarchy",group="orders",instance="n2"}', values: '0+0x10'}
       - {series: 'diarchy_group_has_leader{job="diarchy",group="cut-off",instance="n1"}', values: '0+0x10'}
@@ -24,6 +25,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyGroupWithoutLeader", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_member_up{job="diarchy",group="orders",instance="n1",member="n2"}', values: '0+0x10'}
       - {series: 'diarchy_member_up{job="diarchy",group="orders",instance="n1",member="n3"}', values: '1+0x10'}
     promql_expr_test:
@@ -33,6 +35,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaDown", alertstate="firing", group="orders", job="diarchy", member="n2", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_member_condition{job="diarchy",group="orders",instance="n1",member="n2",condition="behind"}', values: '1+0x7 stale'}
       - {series: 'diarchy_member_condition{job="diarchy",group="orders",instance="n1",member="n2",condition="cut off"}', values: '_x8 1+0x12'} # the time counts on
       - {series: 'diarchy_member_condition{job="diarchy",group="orders",instance="n1",member="n3",condition="fit"}', values: '1+0x20'}
@@ -44,6 +47,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaBehind", alertstate="firing", group="orders", job="diarchy", member="n2", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_member_stuck{job="diarchy",group="orders",instance="n1",member="n2"}', values: '1+0x10'}
       - {series: 'diarchy_member_stuck{job="diarchy",group="orders",instance="n1",member="n3"}', values: '0+0x10'}
     promql_expr_test:
@@ -53,6 +57,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaStuck", alertstate="firing", group="orders", job="diarchy", member="n2", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_replica_problem{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
@@ -61,6 +66,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaProblem", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_leader_changes_total{job="diarchy",group="orders",instance="n1"}', values: '0+1x40'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
@@ -69,6 +75,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyLeaderChangesOften", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_machine_halted{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_machine_running{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
     promql_expr_test:
@@ -78,6 +85,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyMachineHalted", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_machine_halted{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
       - {series: 'diarchy_quarantined{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
       - {series: 'diarchy_machine_running{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
@@ -88,6 +96,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyMachineDown", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_timers_failing{job="diarchy",group="orders",instance="n1"}', values: '50+0x10'}
       - {series: 'diarchy_is_leader{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_timers_failing{job="diarchy",group="other",instance="n1"}', values: '50+0x10'} # a follower may be behind
@@ -100,6 +109,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyTimersFail", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_overloaded{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_overloaded{job="diarchy",group="other",instance="n1"}', values: '0+0x9 1'} # a short spike
     promql_expr_test:
@@ -109,6 +119,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyOverloaded", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_timers_lag_seconds{job="diarchy",group="orders",instance="n1"}', values: '90+0x10'}
       - {series: 'diarchy_is_leader{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_timers_lag_seconds{job="diarchy",group="other",instance="n1"}', values: '90+0x10'} # a follower may be behind
@@ -121,6 +132,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyTimersLag", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_snapshots_failing{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_entries_since_snapshot{job="diarchy",group="orders",instance="n1"}', values: '100+100x10'}
       - {series: 'diarchy_snapshots_failing{job="diarchy",group="orders",instance="n2"}', values: '0+0x10'}
@@ -132,6 +144,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyLogGrows", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="file-damaged",severity="warning"}', values: '1+0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 3m} # another replica may still pass the check
@@ -140,6 +153,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyStateFaulty", alertstate="firing", group="orders", job="diarchy", problem="file-damaged", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_state_mended_timestamp_seconds{job="diarchy",group="orders",instance="n1"}', values: '0+0x4 300+0x70'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 4m} # never rebuilt
@@ -149,6 +163,7 @@ tests:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 70m} # an hour is enough
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_quarantined{job="diarchy",group="orders",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_machine_halted{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'}
       - {series: 'diarchy_machine_running{job="diarchy",group="orders",instance="n1"}', values: '0+0x10'} # a quarantined machine does not count as down
@@ -159,6 +174,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyReplicaQuarantined", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="needs-zone",severity="warning"}', values: '1+0x19 stale'}
       - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n2",problem="needs-zone",severity="warning"}', values: '_x20 1+0x20'} # another leader
       - {series: 'diarchy_group_problem{job="diarchy",group="tied",instance="n1",problem="needs-zone",severity="note"}', values: '1+0x40'}
@@ -169,6 +185,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBadlyPlaced", alertstate="firing", group="orders", job="diarchy", problem="needs-zone", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_standby_lag_seconds{job="diarchy",group="orders",instance="n1"}', values: '0+60x30'}
       - {series: 'diarchy_standby_lag_seconds{job="diarchy",group="stock",instance="n1"}', values: '0.1+0x30'}
       - {series: 'diarchy_group_problem{job="diarchy",group="new",instance="n1",problem="standby-incomplete",severity="warning"}', values: '1+0x30'}
@@ -181,6 +198,7 @@ tests:
           - {labels: 'ALERTS{alertname="DiarchyStandbyBehind", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_group_problem{job="diarchy",group="orders",instance="n1",problem="past-rewritten",severity="critical"}', values: '1+0x10'}
       - {series: 'diarchy_group_problem{job="diarchy",group="stock",instance="n1",problem="build-changed",severity="note"}', values: '1+0x10'}
     promql_expr_test:
@@ -190,6 +208,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyPastRewritten", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_disk_free_bytes{job="diarchy",instance="n1"}', values: '5+0x10'}
       - {series: 'diarchy_disk_size_bytes{job="diarchy",instance="n1"}', values: '100+0x10'}
     promql_expr_test:
@@ -199,6 +218,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyDiskNearlyFull", alertstate="firing", instance="n1", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_log_sync_duration_seconds_bucket{job="diarchy",instance="n1",group="orders",le="0.1024"}', values: '0+0x30'}
       - {series: 'diarchy_log_sync_duration_seconds_bucket{job="diarchy",instance="n1",group="orders",le="0.2048"}', values: '0+60x30'}
       - {series: 'diarchy_log_sync_duration_seconds_bucket{job="diarchy",instance="n1",group="orders",le="+Inf"}', values: '0+60x30'}
@@ -209,6 +229,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyDiskSlow", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_certificate_expiry_timestamp_seconds{job="diarchy",instance="n1"}', values: '864000+0x100'}
       - {series: 'diarchy_certificate_authority_expiry_timestamp_seconds{job="diarchy",instance="n1"}', values: '864000000+0x100'}
     promql_expr_test:
@@ -218,6 +239,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyCertificateExpires", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_copy_conflict{job="diarchy",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_copy_conflict{job="diarchy",instance="n2"}', values: '0+0x10'}
     promql_expr_test:
@@ -227,6 +249,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNodeCopied", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_cluster_split{job="diarchy",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_cluster_split{job="diarchy",instance="n2"}', values: '0+0x10'}
     promql_expr_test:
@@ -236,6 +259,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyClusterSplit", alertstate="firing", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_link_narrow{job="diarchy",instance="n1",node="n2"}', values: '1+0x10'}
       - {series: 'diarchy_link_narrow{job="diarchy",instance="n1",node="n3"}', values: '0+0x10'}
       - {series: 'diarchy_probation_seconds{job="diarchy",instance="n2",node="n1"}', values: '30+0x10'}
@@ -251,6 +275,7 @@ tests:
           - {labels: 'ALERTS{alertname="DiarchyGossipBlocked", alertstate="firing", job="diarchy", node="n3", severity="warning"}', value: 1}
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_clock_ahead_seconds{job="diarchy",instance="n1",node="n2"}', values: '-0.4+0x10'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
@@ -259,6 +284,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyClocksApart", alertstate="firing", job="diarchy", node="n2", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_backup_last_success_timestamp_seconds{job="diarchy",instance="n1"}', values: '0+0x1700'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
@@ -267,6 +293,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupTooOld", alertstate="firing", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_backup_failures_total{job="diarchy",instance="n1"}', values: '0+0x1700'}
       - {series: 'diarchy_backup_failures_total{job="diarchy-saved",instance="n1"}', values: '0+0x1700'}
       - {series: 'diarchy_backup_failures_total{job="diarchy-saved",instance="n2"}', values: '0+0x1700'}
@@ -278,6 +305,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoBackup", alertstate="firing", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_backup_failures_total{job="diarchy",instance="n1"}', values: '0 0 1 2 3 4 4+0x30'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
@@ -286,6 +314,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupFails", alertstate="firing", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_backup_unloadable{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
@@ -293,6 +322,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupUnloadable", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_archive_lag_seconds{job="diarchy",group="orders",instance="n1"}', values: '0+60x20'}
       - {series: 'diarchy_archive_lag_seconds{job="diarchy",group="stock",instance="n1"}', values: '8+0x20'}
     promql_expr_test:
@@ -302,6 +332,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyArchiveLags", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_archive_faulty{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
       - {series: 'diarchy_archive_faulty{job="diarchy",group="stock",instance="n1"}', values: '0+0x20'}
     promql_expr_test:
@@ -311,6 +342,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyArchiveFaulty", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_archive_forked{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
       - {series: 'diarchy_archive_forked{job="diarchy",group="stock",instance="n1"}', values: '0+0x20'}
     promql_expr_test:
@@ -320,6 +352,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyArchiveForked", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_proposals_refused_total{job="diarchy",group="orders",instance="n1"}', values: '0+5x20'}
     promql_expr_test:
       - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
@@ -328,6 +361,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyQueueFull", alertstate="firing", group="orders", instance="n1", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_commit_latency_seconds_bucket{job="diarchy",instance="n1",group="orders",le="1.6384"}', values: '0+0x30'}
       - {series: 'diarchy_commit_latency_seconds_bucket{job="diarchy",instance="n1",group="orders",le="3.2768"}', values: '0+60x30'}
       - {series: 'diarchy_commit_latency_seconds_bucket{job="diarchy",instance="n1",group="orders",le="+Inf"}', values: '0+60x30'}
@@ -338,6 +372,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyCommandsSlow", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_group_survives_losses{job="diarchy",group="orders",instance="n1"}', values: '0+0x20'}
       - {series: 'diarchy_group_voters{job="diarchy",group="orders",instance="n1"}', values: '3+0x20'}
       - {series: 'diarchy_group_survives_losses{job="diarchy",group="well",instance="n1"}', values: '1+0x20'}
@@ -351,6 +386,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyQuorumAtRisk", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_group_voters{job="diarchy",group="orders",instance="n1"}', values: '2+0x20'}
       - {series: 'diarchy_group_voters_wanted{job="diarchy",group="orders",instance="n1"}', values: '3+0x20'}
       - {series: 'diarchy_group_voters{job="diarchy",group="moving",instance="n1"}', values: '4+0x20'}
@@ -362,6 +398,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyTooFewVoters", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_disk_hangs{job="diarchy",instance="n1"}', values: '1+0x20'}
       - {series: 'diarchy_disk_hangs{job="diarchy",instance="n2"}', values: '0+0x20'}
     promql_expr_test:
@@ -371,6 +408,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyDiskHangs", alertstate="firing", instance="n1", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_state_bytes{job="diarchy",group="orders",instance="n1"}', values: '800+0x20'}
       - {series: 'diarchy_quota_bytes{job="diarchy",group="orders",instance="n1"}', values: '1000+0x20'}
       - {series: 'diarchy_state_bytes{job="diarchy",group="roomy",instance="n1"}', values: '799+0x20'}
@@ -384,6 +422,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyQuotaNearlyUsed", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_commands_skipped_total{job="diarchy",group="orders",instance="n1"}', values: '0 0 1+0x20'}
       - {series: 'diarchy_commands_skipped_total{job="diarchy",group="mended",instance="n1"}', values: '70+0x20'}
     promql_expr_test:
@@ -393,6 +432,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyCommandsSkipped", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_quota_refusals_total{job="diarchy",group="orders",instance="n1"}', values: '0+5x20'}
       - {series: 'diarchy_quota_refusals_total{job="diarchy",group="mended",instance="n1"}', values: '70+0x20'}
     promql_expr_test:
@@ -402,6 +442,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyOverQuota", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="memory"}', values: '49+0x20'}
       - {series: 'diarchy_room_reserve_bytes{job="diarchy",instance="n1",resource="memory"}', values: '100+0x20'}
       - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="disk"}', values: '50+0x20'}
@@ -413,6 +454,7 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyRoomLow", alertstate="firing", instance="n1", job="diarchy", resource="memory", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_room_bytes{job="diarchy",instance="n1",resource="memory"}', values: '-1+0x20'} # by itself it stops nothing
       - {series: 'diarchy_group_no_room{job="diarchy",group="well",instance="n2"}', values: '0+0x20'}
       - {series: 'diarchy_group_no_room{job="diarchy",group="orders",instance="n2"}', values: '1+0x20'}
@@ -432,8 +474,29 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyNoRoom", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
       - {series: 'diarchy_backup_prune_failing{job="diarchy",instance="n1"}', values: '1+0x10'}
     promql_expr_test:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupFails", alertstate="firing", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - {series: 'up{job="diarchy",instance="n1"}', values: '1+0x9 stale'}
+      - {series: 'up{job="other",instance="n1"}', values: '1+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 12m} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 20m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyNotScraped", alertstate="firing", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'diarchy_elections_won_total{job="diarchy",group="orders",instance="n1"}', values: '0+0x20 4+0x20'}
+      - {series: 'diarchy_elections_won_total{job="diarchy",group="orders",instance="n2"}', values: '0+0x20 4+0x20'}
+      - {series: 'diarchy_elections_won_total{job="diarchy",group="handed-over",instance="n1"}', values: '1+0x40'}
+      - {series: 'diarchy_leader_changes_total{job="diarchy",group="handed-over",instance="n1"}', values: '1+1x40'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 40m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyLeaderChangesOften", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]

@@ -10,6 +10,14 @@ groups:
           summary: 'Node {{ $labels.instance }} is down'
           description: 'Prometheus cannot read the metrics of {{ $labels.instance }}.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/node-down.md
+      - alert: DiarchyNotScraped
+        expr: 'absent(up{job=~"diarchy.*"})'
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: 'No node is scraped'
+          description: 'Prometheus has no target in a job whose name starts with diarchy. The cluster may be down without another alert.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/node-down.md
       - alert: DiarchyGroupWithoutLeader
         expr: 'max by (job, group) (diarchy_group_has_leader) == 0'
         for: 1m
@@ -83,12 +91,13 @@ groups:
           description: '''diarchy group status {{ $labels.group }}'' describes the problem of the replica on {{ $labels.instance }}.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/replica-behind.md
       - alert: DiarchyLeaderChangesOften
-        expr: 'increase(diarchy_leader_changes_total[30m]) > 6'
+        # The second part is for nodes of earlier releases, which cannot tell elections from handovers.
+        expr: 'sum by (job, group) (increase(diarchy_elections_won_total[30m])) > 6 or (increase(diarchy_leader_changes_total[30m]) unless increase(diarchy_elections_won_total[30m])) > 6'
         for: 5m
         labels: {severity: warning}
         annotations:
           summary: 'Group {{ $labels.group }} changes its leader often'
-          description: '{{ $labels.instance }} has seen {{ $value | humanize }} changes of leader in half an hour.'
+          description: 'It has had {{ $value | humanize }} elections in half an hour.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/no-leader.md
       - alert: DiarchyMachineHalted
         expr: 'diarchy_machine_halted == 1'

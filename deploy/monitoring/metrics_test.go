@@ -172,7 +172,7 @@ func testDashboard(t *testing.T, cl *dev.Cluster) {
 func TestRules_extended(t *testing.T) {
 	t.Parallel()
 	promtool := tool(t, "promtool")
-	for _, args := range [][]string{{"test", "rules", "diarchy.rules.test.yml"}, {"check", "config", "--syntax-only", "prometheus.yml"}} {
+	for _, args := range [][]string{{"test", "rules", "diarchy.rules.test.yml"}, {"check", "config", "--syntax-only", "prometheus.yml", "prometheus-kubernetes.yml"}} {
 		if out, err := exec.CommandContext(t.Context(), promtool, args...).CombinedOutput(); err != nil {
 			t.Errorf("promtool %s: %v\n%s", strings.Join(args, " "), err, out)
 		}

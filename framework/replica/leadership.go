@@ -17,6 +17,7 @@ const leadershipsMax = 8
 type leaderships struct {
 	mu    sync.Mutex
 	count uint64               // all changes since the replica started
+	won   uint64               // those that made this replica the leader without a handover
 	list  []service.Leadership // newest last
 	// leader is the current leader. While the group has no leader, this field has the
 	// previous leader, and lastContact is when that leader was last heard from.
@@ -55,6 +56,9 @@ func (l *leaderships) observe(s *engine.Status, termBase engine.Term, now time.T
 	}
 	if n := len(l.list); n == 0 || s.Leader != l.leader || l.list[n-1].Term >= termBase || s.Term < termBase {
 		l.count++
+		if s.Role == engine.RoleLeader && !e.Handed {
+			l.won++
+		}
 	}
 	l.handOverReason, l.leader, l.lastContact = "", s.Leader, time.Time{}
 	if len(l.list) == leadershipsMax {
@@ -98,4 +102,12 @@ func (g *Group) LeaderChanges() uint64 {
 	g.leaders.mu.Lock()
 	defer g.leaders.mu.Unlock()
 	return g.leaders.count
+}
+
+// ElectionsWon returns how often this replica has become the leader without a handover. Only the
+// winner counts, because a follower cannot tell an election from a handover.
+func (g *Group) ElectionsWon() uint64 {
+	g.leaders.mu.Lock()
+	defer g.leaders.mu.Unlock()
+	return g.leaders.won
 }

@@ -59,3 +59,20 @@ func TestLeaderThatStaysThroughASwitchIsNotCounted(t *testing.T) {
 		}
 	}
 }
+
+func TestOnlyTheWinnerCountsAnElection(t *testing.T) {
+	var l leaderships
+	for _, x := range []struct {
+		status engine.Status
+		won    uint64
+	}{
+		{engine.Status{Term: 1, Leader: "b"}, 0},
+		{engine.Status{Term: 2, Leader: "a", Role: engine.RoleLeader, Handed: true}, 0},
+		{engine.Status{Term: 3, Leader: "a", Role: engine.RoleLeader}, 1},
+		{engine.Status{Term: 3, Leader: "a", Role: engine.RoleLeader}, 1},
+	} {
+		if l.observe(&x.status, 0, time.Time{}); l.won != x.won {
+			t.Errorf("term %d: %d elections won, expected %d", x.status.Term, l.won, x.won)
+		}
+	}
+}
