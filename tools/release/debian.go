@@ -35,6 +35,7 @@ func (t *target) writePackage() error {
 				content(t.program, "/usr/bin/diarchy", files.TypeFile, 0o755),
 				content(at("deploy/debian/node.hcl"), "/etc/diarchy/node.hcl", files.TypeConfig, 0o644),
 				content(at("deploy/systemd/diarchy.service"), "/usr/lib/systemd/system/diarchy.service", files.TypeFile, 0o644),
+				content(at("deploy/systemd/plugin-user.conf"), "/usr/share/diarchy/plugin-user.conf", files.TypeFile, 0o644),
 				content(at("deploy/debian/copyright"), doc+"copyright", files.TypeFile, 0o644),
 				content(at("README.md"), doc+"README.md", files.TypeFile, 0o644),
 				content(at("docs/operating/cluster.md"), doc+"docs/operating/cluster.md", files.TypeFile, 0o644), // node.hcl refers to it, by way of the README
