@@ -156,6 +156,16 @@ procedures: ## those of docs/operating/ at full length, on real processes under 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
 	@$(call marked,monitoring,-long)
 
+BUILD_WITH_PLUGIN = CGO_ENABLED=0 $(GO) build -ldflags='-s -w' -o bin/$@/ ./cmd/diarchy ./internal/testkit/kubernetes/internal/orders
+systemd: ## the unit and its drop-in under a real systemd, as root
+	$(BUILD_WITH_PLUGIN)
+	.ci/systemd bin/systemd/diarchy bin/systemd/orders
+
+kubernetes: ## follow docs/operating/kubernetes.md on a real Kubernetes under load, as root; STEPS='scale|undo' picks steps
+	$(BUILD_WITH_PLUGIN)
+	CGO_ENABLED=0 $(GO) test -vet=off -c -o bin/kubernetes/test ./internal/testkit/kubernetes
+	.ci/with-kubernetes bin/kubernetes/diarchy bin/kubernetes/test -test.v -test.timeout 60m -plugin bin/kubernetes/orders -steps '$(STEPS)'
+
 generated: ## the committed generated code is what the .proto files give
 	@if command -v protoc >/dev/null; then $(MAKE) --no-print-directory proto && git diff --exit-code -- '*.pb.go' '*.connect.go' '*_pb2.py' '*_pb.ts'; \
 	else echo "protoc is not here (Debian: protobuf-compiler): generated code not compared"; fi

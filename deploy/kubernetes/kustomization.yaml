@@ -1,7 +1,7 @@
 # docs/operating/kubernetes.md says how to make the files in secrets/ and apply this directory.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [diarchy.yaml]
+resources: [common]
 images:
   - name: diarchy
     newName: registry.example/diarchy # where your cluster finds the image

@@ -1,4 +1,4 @@
-# The configuration of all nodes. Each is named after its pod. diarchy.yaml sets what differs:
+# The configuration of all nodes. Each is named after its pod. common/diarchy.yaml sets what differs:
 # zone, client.advertise, tls.cert_file and tls.key_file.
 
 # The image names the volume's root in DIARCHY_DATA_DIR. A new node uses this directory instead

@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -18,22 +19,32 @@ import (
 // The objects that 'kubectl apply --kustomize' would send must have only fields that
 // Kubernetes knows, and their references to each other must be valid.
 func TestKubernetes(t *testing.T) {
+	t.Run("per node", func(t *testing.T) { checkManifests(t, ".", false) })
+	t.Run("self-issued", func(t *testing.T) { checkManifests(t, "self-issued", true) })
+}
+
+// withSecrets copies the manifests, and adds the files that a variant's kustomization names.
+func withSecrets(t *testing.T, variant string) string {
 	dir := t.TempDir()
 	if err := os.CopyFS(dir, os.DirFS("../../deploy/kubernetes")); err != nil {
 		t.Fatal(err)
 	}
+	dir = filepath.Join(dir, variant)
 	list, err := os.ReadFile(filepath.Join(dir, "kustomization.yaml"))
 	if err != nil {
 		t.Fatal(err)
 	}
-	_ = os.Mkdir(filepath.Join(dir, "secrets"), 0o700)
-	for _, line := range strings.Split(string(list), "\n") {
-		if name, ok := strings.CutPrefix(strings.TrimSpace(line), "- secrets/"); ok {
-			if err := os.WriteFile(filepath.Join(dir, "secrets", name), []byte(name), 0o600); err != nil {
-				t.Fatal(err)
-			}
+	_ = os.MkdirAll(filepath.Join(dir, "secrets", "node"), 0o700)
+	for _, name := range regexp.MustCompile(`secrets/\w[\w./-]*`).FindAllString(string(list), -1) {
+		if err := os.WriteFile(filepath.Join(dir, name), []byte("dns://diarchy-nodes:7946"), 0o600); err != nil {
+			t.Fatal(err)
 		}
 	}
+	return dir
+}
+
+func checkManifests(t *testing.T, variant string, hasCAKey bool) {
+	dir := withSecrets(t, variant)
 	resources, err := krusty.MakeKustomizer(krusty.MakeDefaultOptions()).Run(filesys.MakeFsOnDisk(), dir)
 	if err != nil {
 		t.Fatal(err)
@@ -71,6 +82,12 @@ func TestKubernetes(t *testing.T) {
 	}
 	if spread := set.Spec.Template.Spec.TopologySpreadConstraints; len(spread) != 1 || spread[0].TopologyKey != corev1.LabelTopologyZone {
 		t.Errorf("the pods are not spread over zones: %+v", spread)
+	}
+	if _, has := secret.Data["ca-key.pem"]; has != hasCAKey {
+		t.Errorf("the Secret has the CA's key: %v", has)
+	}
+	if policy := set.Spec.PersistentVolumeClaimRetentionPolicy; policy != nil {
+		t.Errorf("claims may be deleted automatically: %+v", policy)
 	}
 	if budget.Spec.MaxUnavailable.IntValue() != 1 {
 		t.Errorf("disruption budget: %+v", budget.Spec)

@@ -11,7 +11,7 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: diarchy-nodes # by which the nodes find each other
+  name: diarchy-nodes # by which the nodes find each other, and Prometheus finds them
   labels: {app.kubernetes.io/name: diarchy}
 spec:
   clusterIP: None
@@ -21,6 +21,7 @@ spec:
     - {name: gossip, port: 7946, targetPort: gossip}
     - {name: gossip-udp, port: 7946, targetPort: gossip-udp, protocol: UDP}
     - {name: peer, port: 7950, targetPort: peer}
+    - {name: client, port: 7960, targetPort: client}
 ---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
@@ -38,6 +39,8 @@ metadata:
   labels: {app.kubernetes.io/name: diarchy}
 spec:
   serviceName: diarchy-nodes
+  # Drain nodes before you lower this. Do not let a retention policy delete their claims:
+  # recovering a lost quorum scales to 0.
   replicas: 3
   # All nodes start together, because none is ready without the others. Updates still
   # restart one node at a time, each after the one before is ready.
@@ -48,7 +51,7 @@ spec:
     metadata:
       labels: {app.kubernetes.io/name: diarchy}
     spec:
-      terminationGracePeriodSeconds: 45 # the node hands over its leaderships first
+      terminationGracePeriodSeconds: 50 # for preStop, and for the node to hand over its leaderships
       automountServiceAccountToken: false
       enableServiceLinks: false # their variables would look like settings of Diarchy
       securityContext:
@@ -111,6 +114,9 @@ spec:
             httpGet: {path: /readyz/clients, port: client, scheme: HTTPS}
             periodSeconds: 5
             timeoutSeconds: 5
+          lifecycle:
+            preStop: # keep serving until the Service has stopped sending new connections here
+              sleep: {seconds: 5}
           resources:
             # Keep both amounts of memory equal. The node refuses writes before it reaches its
             # limit, but Kubernetes may evict a pod as soon as it uses more than it has requested.

@@ -1,0 +1,8 @@
+# Settings in addition to secrets/node/node.hcl, which 'diarchy init' writes.
+
+deploy { signers_file = "${config_dir}/signers" } # whoever it names can read the CA's key
+
+group "kv" {
+  engine  = "vsr"
+  machine = "builtin:kv"
+}
