@@ -156,7 +156,7 @@ procedures: ## those of docs/operating/ at full length, on real processes under 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
 	@$(call marked,monitoring,-long)
 
-BUILD_WITH_PLUGIN = CGO_ENABLED=0 $(GO) build -ldflags='-s -w' -o bin/$@/ ./cmd/diarchy ./internal/testkit/kubernetes/internal/orders
+BUILD_WITH_PLUGIN = CGO_ENABLED=0 $(GO) build -ldflags='-s -w' -o bin/$@/ ./cmd/diarchy ./internal/testkit/kubernetes/orders
 systemd: ## the unit and its drop-in under a real systemd, as root
 	$(BUILD_WITH_PLUGIN)
 	.ci/systemd bin/systemd/diarchy bin/systemd/orders

@@ -17,7 +17,7 @@ import (
 )
 
 var (
-	plugin = flag.String("plugin", "", "the binary of internal/orders")
+	plugin = flag.String("plugin", "", "the binary of package orders")
 	chosen = flag.String("steps", "", "run only the steps that match this regular expression")
 )
 
