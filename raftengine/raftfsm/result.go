@@ -48,6 +48,9 @@ func refused(err error) fsm.Result {
 // EncodeResult is the default of Options.EncodeResult. It returns []byte and string unchanged,
 // and anything else as JSON. For a value that JSON cannot express, such as a channel, a
 // function or NaN, it returns an error that names the type.
+//
+// JSON silently drops unexported fields, even one that holds an error. Such a result needs its
+// own Options.EncodeResult.
 func EncodeResult(result any) ([]byte, error) {
 	switch v := result.(type) {
 	case []byte:

@@ -40,6 +40,7 @@ type Config struct {
 	// FSM must be new. It gets the snapshot, and then the commands with their original raft.Log.
 	FSM raft.FSM
 	// Options must have the Name and Version that the group will use. Its Close is not called: FSM is yours to close.
+	// It needs EncodeResult if FSM returns a struct with an error field, or without exported fields.
 	Options raftfsm.Options
 }
 
@@ -103,7 +104,7 @@ func writeBackup(ctx context.Context, w io.Writer, c Config) (none Report, _ err
 	if err != nil {
 		return none, err
 	}
-	report, err := newest.replay(ctx, c.FSM)
+	report, err := newest.replay(ctx, c.FSM, c.Options.EncodeResult == nil)
 	if err != nil {
 		return none, fmt.Errorf("server %s: %w", newest.id, err)
 	}

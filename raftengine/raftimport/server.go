@@ -145,8 +145,8 @@ func (s *server) configuration(ctx context.Context) (raft.Configuration, error) 
 	return newest, err
 }
 
-// replay gives an FSM the snapshot and all later commands.
-func (s *server) replay(ctx context.Context, f raft.FSM) (Report, error) {
+// replay gives an FSM the snapshot and all later commands. With asJSON, it checks that JSON can carry their results.
+func (s *server) replay(ctx context.Context, f raft.FSM, asJSON bool) (Report, error) {
 	report := Report{Server: s.id, Index: s.last.index, Term: s.last.term, Snapshot: s.snapshot.Index}
 	if s.snapshot.dir != "" {
 		if err := s.snapshot.restore(f); err != nil {
@@ -158,10 +158,14 @@ func (s *server) replay(ctx context.Context, f raft.FSM) (Report, error) {
 			return nil
 		}
 		report.Commands++
+		var results []any
 		if batching, ok := f.(raft.BatchingFSM); ok {
-			batching.ApplyBatch([]*raft.Log{entry})
+			results = batching.ApplyBatch([]*raft.Log{entry})
 		} else {
-			f.Apply(entry)
+			results = []any{f.Apply(entry)}
+		}
+		if asJSON && len(results) > 0 {
+			return checkResult(results[0])
 		}
 		return nil
 	})
