@@ -120,6 +120,7 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 	}
 	return none, engine.ErrConflict.Because("group %q has no state to return to, and goes on with %s (%s). "+
 		"A revert goes back one step only, and an upgrade keeps no state of a group without a command or without a disk. "+
+		"The file does not move with a replica. "+
 		"'diarchy deploy --back BUILD' changes the build alone, and 'diarchy group snapshot restore' loads a backup",
 		info.Name, buildName(m.Machine), strings.Join(reasons, "; "))
 }
