@@ -357,7 +357,8 @@ func (l raftLog) GetLog(index uint64, into *raft.Log) error {
 		return nil
 	}
 	err := l.exitBeforePanic(l.get(index, into))
-	if err != nil && !l.scanning.Load() {
+	// raft's Shutdown does not wait for the goroutine that reports the log's age. It must not linger here.
+	if err != nil && !l.scanning.Load() && !errors.Is(l.failure(), logstore.ErrClosed) {
 		time.Sleep(unreadablePause)
 	}
 	return err

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -82,6 +83,15 @@ func (r *storeRig) close() {
 	if err := r.s.back.Close(); err != nil {
 		r.t.Error(err)
 	}
+}
+
+func TestClosedStoreHoldsUpNoReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		closed, began := raftLog{&store{cache: new(cache), failed: logstore.ErrClosed}}, time.Now()
+		if err := closed.GetLog(1, &raft.Log{}); err == nil || !time.Now().Equal(began) {
+			t.Errorf("%v after %s", err, time.Since(began))
+		}
+	})
 }
 
 func logAt(index, term uint64) *raft.Log {
