@@ -116,6 +116,26 @@ func TestSlowCommandsShortenTheReplayButNotTheHistory(t *testing.T) {
 	})
 }
 
+func TestNewReplicaStartsFromASnapshot(t *testing.T) {
+	withWorker(t, nil, func(t *testing.T, r *agingRig) {
+		r.work(175, "200ms", 0)
+		r.executed.Store(0)
+		joined := r.start("n2")
+		r.must(joined.Join(r.ctx(time.Minute), r.node.Cluster()))
+		r.registered(joined)
+		r.eventually("n2 is a learner", func() bool {
+			return r.node.ChangeMembership(r.ctx(time.Minute), "notes", service.ChangeRequest{Op: AddLearner, Node: "n2"}) == nil
+		})
+		r.eventually("n2 has caught up", func() bool {
+			s, _ := joined.LocalStatus("notes")
+			return s.Number == r.status().Number
+		})
+		if n := r.executed.Load(); n > 51 {
+			t.Errorf("it has executed %d commands", n)
+		}
+	})
+}
+
 func TestWhoGetsNoEarlySnapshot(t *testing.T) {
 	for name, prepare := range map[string]func(*agingRig){
 		"durable":        func(r *agingRig) { r.durable = true },

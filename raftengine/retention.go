@@ -31,7 +31,8 @@ func (e *replica) trailingEntries(first, last uint64) uint64 {
 	if !ok || e.retain == nil || e.set.trailingIsSet || e.set.stock {
 		return e.set.trailing
 	}
-	return uint64(sort.Search(int(e.set.trailing), func(n int) bool {
+	// The group's first entry never counts. Without it, a new replica gets a snapshot instead of replaying every command.
+	return uint64(sort.Search(int(min(e.set.trailing, last-1)), func(n int) bool {
 		return l.Span(last-min(uint64(n), last-first), last) > trailingBytesMax
 	}))
 }

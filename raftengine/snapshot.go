@@ -115,12 +115,8 @@ func (e *replica) compactLog(retained []uint64) error {
 		return nil
 	}
 	first, last := e.store.bounds()
-	trailing := e.trailingEntries(first, last)
-	if last <= trailing {
-		return nil
-	}
 	oldest := slices.Min(append([]uint64{all[len(all)-1].Index}, retained...))
-	high := min(oldest, all[0].Index-1, last-trailing)
+	high := min(oldest, all[0].Index-1, last-min(last, e.trailingEntries(first, last)))
 	if from := e.trans.peers.keepFrom(last); from != 0 && !e.set.stock {
 		high = min(high, from-1)
 	}
