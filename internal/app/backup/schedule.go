@@ -47,6 +47,7 @@ type Schedule struct {
 
 	streak   service.BackupStreak
 	recalled time.Time    // when the streak was last asked for
+	unloaded []string     // the groups that the last attempt left out, and that still wait for their restore
 	store    Store        // nil until Open has succeeded
 	running  atomic.Int32 // calls of the function "watched" whose work has not returned
 }
@@ -100,8 +101,12 @@ func (s *Schedule) lead(ctx context.Context) {
 		s.reportStreak(s.streak)
 		if wait := max(time.Until(due), time.Until(retry)); wait > 0 {
 			notify.Sleep(ctx, min(wait, lookEvery))
+			if s.restoreHasEnded(ctx) {
+				retry = time.Time{}
+			}
 			continue
 		}
+		s.unloaded = nil
 		next, err := s.step(ctx, due, inherited)
 		switch {
 		case err == nil:
@@ -122,6 +127,24 @@ func (s *Schedule) lead(ctx context.Context) {
 			s.Logger.Error("the backup failed", "err", err, "next_attempt_in", pause)
 		}
 	}
+}
+
+// restoreHasEnded reports, once, that the last of the unloaded groups has its data, or is gone. A restore can take hours, and
+// the new cluster should not wait out the backoff for its first complete backup.
+func (s *Schedule) restoreHasEnded(ctx context.Context) bool {
+	if len(s.unloaded) == 0 {
+		return false
+	}
+	ctx, cancel := context.WithTimeout(ctx, lookEvery)
+	defer cancel()
+	for ; len(s.unloaded) > 0; s.unloaded = s.unloaded[1:] {
+		status, err := s.Cluster.GroupStatus(ctx, s.unloaded[0])
+		hasData := slices.ContainsFunc(status.Replicas, func(r service.ReplicaStatus) bool { return r.Node == status.Leader && r.Number > 0 })
+		if !hasData && !errors.Is(err, engine.ErrNoSuchGroup) {
+			return false
+		}
+	}
+	return true
 }
 
 // step takes a backup. If the argument "due" is zero, step takes none, and only finds out when the
@@ -258,6 +281,9 @@ func (s *Schedule) noteLoads(f File, sum *Summary) {
 		s.Metrics.notTried()
 	}
 	for _, r := range sum.Saved {
+		if r.Error == errUnloaded.Error() {
+			s.unloaded = append(s.unloaded, r.Name)
+		}
 		if r.Unloadable != "" {
 			s.Logger.Error("the backup cannot be loaded", "file", s.store.Location(f.Name), "group", r.Name, "err", r.Unloadable)
 		} else if r.NotTried != "" {

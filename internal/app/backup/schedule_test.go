@@ -139,6 +139,29 @@ func TestScheduleRetries(t *testing.T) {
 	})
 }
 
+func TestBackupFollowsALongRestoreAtOnce(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c, dir := newCluster("orders"), Dir(t.TempDir())
+		c.add("stock", "").RestoreFirst = true
+		c.add("users", "").RestoreFirst = true
+		var leads atomic.Bool
+		leads.Store(true)
+		defer scheduled(t, c, dir, Keep{}, &leads)()
+		expect := func(change func(), want string) {
+			t.Helper()
+			c.mu.Lock()
+			change()
+			c.mu.Unlock()
+			if time.Sleep(time.Minute); names(t, dir) != want {
+				t.Errorf("got %s, want %s", names(t, dir), want)
+			}
+		}
+		time.Sleep(4*time.Hour + 10*time.Minute + time.Second) // the backoff lasts from 4:03 to 5:03
+		expect(func() { c.groups["stock"].number = 1 }, "20000101T040300Z.incomplete")
+		expect(func() { delete(c.groups, "users") }, "20000101T041105Z.backup")
+	})
+}
+
 func TestScheduleReportsItsFailures(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		times, err := ParseSchedule("0 3 * * *")
