@@ -4,15 +4,10 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
-	"strconv"
-	"strings"
-	"syscall"
 	"testing"
 	"time"
 
@@ -20,6 +15,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/testkit/footprint"
 )
 
 func TestTenantsPage_long_python(t *testing.T) {
@@ -104,59 +100,16 @@ func measureTenants(b *testing.B, language, state string) {
 func idleCost(c *dev.Cluster) map[string]float64 {
 	const settle, idle = 4 * time.Second, 6 * time.Second
 	time.Sleep(settle)
-	var pids []int
+	var processes footprint.Processes
+	var dirs []string
 	for _, n := range c.Nodes {
-		pids = append(pids, withDescendants(n.Process().PID())...)
+		processes, dirs = append(processes, footprint.Family(n.Process().PID())...), append(dirs, n.DataDir)
 	}
-	sum := func(file, pattern string) (total float64) {
-		for _, pid := range pids {
-			for _, text := range readProc(pid, file) {
-				if m := regexp.MustCompile(pattern).FindStringSubmatch(text); m != nil {
-					n, _ := strconv.ParseFloat(m[1], 64)
-					total += n
-				}
-			}
-		}
-		return total
-	}
-	nanos := -sum("task/*/schedstat", `^(\d+)`)
+	nanos := -processes.Sum("task/*/schedstat", `^(\d+)`)
 	time.Sleep(idle)
-	nanos += sum("task/*/schedstat", `^(\d+)`)
-	blocks := map[uint64]int64{} // by inode
-	for _, n := range c.Nodes {
-		_ = filepath.Walk(n.DataDir, func(_ string, info fs.FileInfo, err error) error {
-			if err == nil {
-				s := info.Sys().(*syscall.Stat_t)
-				blocks[s.Ino] = s.Blocks
-			}
-			return nil
-		})
+	nanos += processes.Sum("task/*/schedstat", `^(\d+)`)
+	return map[string]float64{
+		"processes": float64(len(processes)), "%-core": 100 * nanos / float64(idle),
+		"MiB-memory": processes.Sum("smaps_rollup", `(?m)^Pss: +(\d+)`) / 1024, "MiB-disk": footprint.DiskMiB(dirs...),
 	}
-	cost := map[string]float64{
-		"processes": float64(len(pids)), "MiB-memory": sum("smaps_rollup", `(?m)^Pss: +(\d+)`) / 1024, "%-core": 100 * nanos / float64(idle),
-	}
-	for _, n := range blocks {
-		cost["MiB-disk"] += float64(n) / 2048
-	}
-	return cost
-}
-
-// readProc leaves out the files of threads that have ended.
-func readProc(pid int, pattern string) (texts []string) {
-	files, _ := filepath.Glob(fmt.Sprintf("/proc/%d/%s", pid, pattern))
-	for _, file := range files {
-		if text, err := os.ReadFile(file); err == nil {
-			texts = append(texts, string(text))
-		}
-	}
-	return texts
-}
-
-func withDescendants(pid int) []int {
-	all := []int{pid}
-	for field := range strings.FieldsSeq(strings.Join(readProc(pid, "task/*/children"), " ")) {
-		child, _ := strconv.Atoi(field)
-		all = append(all, withDescendants(child)...)
-	}
-	return all
 }

@@ -3,8 +3,6 @@
 package chaos
 
 import (
-	"encoding/json"
-	"os"
 	"os/exec"
 	"path/filepath"
 	"strconv"
@@ -12,6 +10,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/program"
 	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
@@ -60,43 +59,19 @@ var laterChanges = []edit{
 
 func buildLater(t *testing.T, dir string) string {
 	t.Helper()
-	root, changed := promises.Root(t), map[string]string{}
+	var edits []program.Edit
 	for _, e := range laterChanges {
-		path := filepath.Join(root, e.file)
-		text, ok := changed[path]
-		if !ok {
-			b, err := os.ReadFile(path)
-			if err != nil {
-				t.Fatal(err)
-			}
-			text = string(b)
-		}
-		before, after, found := strings.Cut(text, e.after)
-		if !found {
-			t.Fatalf("%s has changed: adapt laterChanges, which look for %q", e.file, e.after)
-		}
-		changed[path] = before + e.after + strings.ReplaceAll(e.text, "LATER", strconv.Itoa(level.Max+1)) + after
+		edits = append(edits, program.Edit{File: e.file, After: e.after, Text: strings.ReplaceAll(e.text, "LATER", strconv.Itoa(level.Max+1))})
 	}
-	overlay := struct{ Replace map[string]string }{map[string]string{}}
-	for path, text := range changed {
-		file := filepath.Join(dir, strings.ReplaceAll(strings.TrimPrefix(path, root+"/"), "/", "_"))
-		if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
-			t.Fatal(err)
-		}
-		overlay.Replace[path] = file
-	}
-	b, err := json.Marshal(overlay)
+	overlay, err := program.Overlay(dir, edits...)
 	if err != nil {
 		t.Fatal(err)
 	}
-	list, program := filepath.Join(dir, "overlay.json"), filepath.Join(dir, "later")
-	if err := os.WriteFile(list, b, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	build := exec.Command("go", "build", "-overlay", list, "-o", program, "./cmd/diarchy")
-	build.Dir = root
+	later := filepath.Join(dir, "later")
+	build := exec.Command("go", "build", overlay, "-o", later, "./cmd/diarchy")
+	build.Dir = promises.Root(t)
 	if out, err := build.CombinedOutput(); err != nil {
 		t.Fatalf("build the later release: %v\n%s", err, out)
 	}
-	return program
+	return later
 }
