@@ -21,7 +21,7 @@ lint: ## format, vet, staticcheck, shellcheck
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
-PYTHON_PROJECTS = examples/python-queue examples/python-reservations plugins/scaffold/python plugins/scaffold/python-sql tools/bench-service/apps/python
+PYTHON_PROJECTS = examples/python-queue examples/python-reservations plugins/scaffold/python plugins/scaffold/python-sql tools/bench-service/apps/python sdks/suite/testdata/ledger
 RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python $(PYTHON_PROJECTS)
 MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --cache-dir bin/mypy
 lint-python: ## ruff on the Python package, its example, template and benchmark, and mypy on all but their tests
@@ -50,7 +50,7 @@ lint-tools: ## the same for the modules under tools/, which need many others
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
 TESTS = test test-extended test-macos stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
-lint lint-tools vuln simulate $(TESTS): export CGO_ENABLED = 0
+lint lint-tools vuln simulate endurance $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
 # the go command are in memory, if programs can run from there and 8 GB are free.
@@ -262,6 +262,9 @@ hunt: ## how long the simulator takes to find each defect that can be put back: 
 
 chaos: ## three agents under kills, stops, cuts and damage, at full length; CHAOS='-run TestFailover' for a part
 	$(GO) test ./internal/testkit/chaos -v -timeout 3h $(CHAOS) -long
+
+endurance: $(NPM_TOOLS) ## one cluster lives through an ordinary year in an hour, on Linux; ENDURANCE='-seed 7 -length 0 -events spike,crash' for a part
+	DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test ./sdks/suite -vet=off -v -timeout 0 -run '^TestEndurance$$' -endurance $(ENDURANCE)
 
 damage: ## every damage to every file of a replica, on every engine: ten minutes; ENGINETEST_SEED=n draws other bytes
 	ENGINETEST_DAMAGE=all $(GO) test -timeout 60m $(call named,Damage(_extended|[A-Za-z]*_long)\b)

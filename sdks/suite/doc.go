@@ -8,4 +8,6 @@
 // godriver_test.go is the model of a driver. A new language adds its driver to main_test.go. To try one:
 //
 //	go test ./sdks/suite -run TestDriver -driver 'node /path/to/driver.js'
+//
+// The drivers also carry the load of the endurance test, which begins in endurance_linux_test.go.
 package suite

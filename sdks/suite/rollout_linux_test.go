@@ -1,8 +1,6 @@
 package suite
 
 import (
-	"crypto/sha256"
-	"encoding/pem"
 	"fmt"
 	"os"
 	"os/exec"
@@ -35,7 +33,7 @@ func TestEveryServerIsReplacedTwice_long_python_typescript(t *testing.T) {
 		for range 3 {
 			f.launchReleased(released)
 		}
-		f.must("ready", "--wait", "--timeout", eventually.Patience.String())
+		f.must("ready", "--wait", "--timeout", patience)
 		var apps []*application
 		for language, command := range languages {
 			apps = append(apps, f.startApplication(language, command))
@@ -62,10 +60,7 @@ func TestEveryServerIsReplacedTwice_long_python_typescript(t *testing.T) {
 
 func (f *fleet) launchReleased(binary string) {
 	s := f.newServer()
-	f.must("tls", "cert", "create", s.name, "--ip", s.ip, "--dir", "node")
-	f.launch(s, binary, "-c", "node/groups.hcl", "--gossip-bootstrap-expect", "3", "--gossip-join", "exec://cat instances",
-		"--gossip-encrypt-file", "node/gossip.key", "--client-token-file", "node/token",
-		"--tls-ca-file", "node/ca.pem", "--tls-cert-file", "node/"+s.name+".pem", "--tls-key-file", "node/"+s.name+"-key.pem")
+	f.launch(s, binary, append(f.ownCertificate(s), "--gossip-bootstrap-expect", "3")...)
 }
 
 // The steps are those of "Replace the CA" in docs/operating/rotate-secrets.md. A server is replaced after each, because only
@@ -77,7 +72,7 @@ func TestCAIsReplacedUnderLoad_long(t *testing.T) {
 		for range 3 {
 			f.launch(f.newServer(), binary, "-c", "node", "--gossip-bootstrap-expect", "3")
 		}
-		f.must("ready", "--wait", "--timeout", eventually.Patience.String())
+		f.must("ready", "--wait", "--timeout", patience)
 		check(f.t, os.Mkdir(f.dir+"/new", 0o700))
 		f.must("tls", "ca", "create", "--dir", "new")
 		fresh := f.read("new/ca.pem")
@@ -93,9 +88,7 @@ func TestCAIsReplacedUnderLoad_long(t *testing.T) {
 		app.goesOn()
 
 		f.write("node/ca-key.pem", f.read("new/ca-key.pem"))
-		ca, _ := pem.Decode([]byte(fresh))
-		signer := fmt.Sprintf(`"authority": "%.4x"`, sha256.Sum256(ca.Bytes))
-		eventually.True(f.t, "all certificates are new", func() bool { return strings.Count(f.must("tls", "status", "-o", "json"), signer) == 3 })
+		f.awaitCertificates(fresh)
 		f.loseDisk(f.servers[0])
 		app.goesOn()
 
@@ -114,7 +107,7 @@ func (f *fleet) loseDisk(s *instance) {
 	if out, err := f.diarchy("node", "can-terminate", f.servers[0].name); err == nil {
 		f.t.Fatalf(mark.Unsafe+"with one voter lost: %s", out)
 	}
-	f.must("node", "refill", s.name, "--timeout", eventually.Patience.String())
+	f.must("node", "refill", s.name, "--timeout", patience)
 }
 
 func onFleets(t *testing.T, cli string, test func(*fleet)) {
