@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/collectors"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -264,8 +265,13 @@ func (m *scopedMetrics) MustRegister(cs ...prometheus.Collector) {
 	}
 }
 
-// Unregister implements prometheus.Registerer.
-func (m *scopedMetrics) Unregister(c prometheus.Collector) bool { return m.under.Unregister(c) }
+// Unregister implements prometheus.Registerer. A collector that stayed in the list would keep its engine in memory after a switch.
+func (m *scopedMetrics) Unregister(c prometheus.Collector) bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.held = collectors.Delete(m.held, c)
+	return m.under.Unregister(c)
+}
 
 func (m *scopedMetrics) unregister() {
 	if m == nil {

@@ -1,9 +1,9 @@
 package eras
 
 import (
-	"slices"
 	"sync"
 
+	"github.com/diarchy/diarchy/framework/internal/collectors"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -50,14 +50,8 @@ func (m *eraMetrics) MustRegister(cs ...prometheus.Collector) {
 func (m *eraMetrics) Unregister(c prometheus.Collector) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	m.held = slices.DeleteFunc(m.held, func(h prometheus.Collector) bool { return sameMetrics(h, c) })
+	m.held = collectors.Delete(m.held, c)
 	return m.shown && m.under.Unregister(c)
-}
-
-// sameMetrics compares collectors as a registry does. Their types need not be comparable.
-func sameMetrics(a, b prometheus.Collector) bool {
-	r := prometheus.NewRegistry()
-	return r.Register(a) == nil && r.Unregister(b)
 }
 
 func (m *eraMetrics) show() {
