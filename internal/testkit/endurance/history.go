@@ -19,9 +19,8 @@ type History struct {
 // A Span is an interval. All times count from the start of the run.
 type Span struct{ Begin, End time.Duration }
 
-func (s Span) length() time.Duration { return s.End - s.Begin }
-func (s Span) overlaps(o Span) bool  { return s.Begin <= o.End && o.Begin <= s.End }
-func (s Span) covers(o Span) bool    { return s.Begin <= o.Begin && o.End <= s.End }
+func (s Span) overlaps(o Span) bool { return s.Begin <= o.End && o.Begin <= s.End }
+func (s Span) covers(o Span) bool   { return s.Begin <= o.Begin && o.End <= s.End }
 
 // has includes End but not Begin, so that adjacent spans share no instant.
 func (s Span) has(t time.Duration) bool { return s.Begin < t && t <= s.End }

@@ -125,3 +125,9 @@ func TestReport(t *testing.T) {
 		}
 	}
 }
+
+func TestReportHasAPauseThatOutlastsItsEpisode(t *testing.T) {
+	if got := story(Planned, []Request{failed(140, 150, "deadline"), served(209, 210)}).Report(); !strings.Contains(got, "| 60.0 s |") {
+		t.Error(got)
+	}
+}

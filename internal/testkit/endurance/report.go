@@ -62,8 +62,8 @@ func (h History) costOf(episodes []Episode, pauses []Span) (c cost) {
 			}
 		}
 		for _, p := range pauses {
-			if e.has(p.End) {
-				c.pause = max(c.pause, p.length())
+			if e.overlaps(p) {
+				c.pause = max(c.pause, min(p.End, e.End)-p.Begin)
 			}
 		}
 		recovery, _ := h.Recovery(e)
