@@ -164,10 +164,29 @@ func TestCompareFindsWrongData(t *testing.T) {
 	}
 }
 
+// A lingeringConn reads to the end before it closes. Unread bytes would cause a reset, after which Linux may keep the
+// connection's NAT entry for five minutes. A connection that reused its port would go to the same pod, even a deleted one.
+type lingeringConn struct{ *net.TCPConn }
+
+func dialLingering(ctx context.Context, network, addr string) (net.Conn, error) {
+	conn, err := dial(ctx, network, addr)
+	if err != nil {
+		return nil, err
+	}
+	return lingeringConn{conn.(*net.TCPConn)}, nil
+}
+
+func (c lingeringConn) Close() error {
+	_ = c.CloseWrite()
+	_ = c.SetReadDeadline(time.Now().Add(5 * time.Second))
+	_, _ = io.Copy(io.Discard, c.TCPConn)
+	return c.TCPConn.Close()
+}
+
 // expectNoFailedRequest writes to both groups through the Service as curl would: on a new connection each time, and without retries.
 func (o *operator) expectNoFailedRequest() (stop func()) {
 	config := o.clientConfig()
-	plain := &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: dial, TLSClientConfig: config.TLS, DisableKeepAlives: true}}
+	plain := &http.Client{Timeout: patience, Transport: &http.Transport{DialContext: dialLingering, TLSClientConfig: config.TLS, DisableKeepAlives: true}}
 	send := func(method, path, body string) {
 		request, _ := http.NewRequest(method, "https://"+service+"/v1/groups/"+path, strings.NewReader(body))
 		request.Header.Set("Authorization", "Bearer "+config.Token)

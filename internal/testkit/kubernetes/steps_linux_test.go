@@ -42,11 +42,13 @@ var installations = []struct {
 		{"undo", undo, false},
 		{"undo-broken", undoBroken, false},
 		{"evict", evict, false},
+		{"lost-volume", loseVolume, false},
 		{"lost-quorum", loseQuorum, true},
 	}},
 	{"Self-issued certificates", []step{
 		{"lost-volume", loseVolume, false},
 		{"scale", scale, false},
+		{"lost-quorum", loseQuorum, true},
 		{"crash-loop-skip", skipGreedyCommand, true},
 		{"crash-loop-grow", growForGreedyCommand, true},
 	}},
@@ -82,7 +84,7 @@ func TestManual(t *testing.T) {
 		}
 	}
 	if !slices.ContainsFunc(names, pattern.MatchString) {
-		t.Errorf("%q matches none of the steps %v", *chosen, names)
+		t.Errorf("%q matches none of the steps %v", *chosen, slices.Compact(slices.Sorted(slices.Values(names))))
 	}
 }
 
@@ -185,13 +187,8 @@ func undo(o *operator) {
 func undoBroken(o *operator) {
 	defer o.expectMajority()()
 	o.run("kubectl set env statefulset diarchy DIARCHY_LOG_LEVEL=wrong")
-	o.awaitRestarts("diarchy-2", 1)
+	o.await("kubectl get pod diarchy-2 | grep CrashLoopBackOff")
 	o.run(strings.Join(o.blocks("Undo an update", 3), ""))
-}
-
-func (o *operator) awaitRestarts(pod string, count int) {
-	o.Helper()
-	o.await(fmt.Sprintf(`[ "$(kubectl get pod %s -o 'jsonpath={.status.containerStatuses[0].restartCount}')" -ge %d ]`, pod, count))
 }
 
 func evict(o *operator) {
@@ -241,6 +238,6 @@ func loseQuorum(o *operator) {
 	}
 	o.run("kubectl uncordon one")
 	for _, block := range blocks[1:] {
-		o.run(block)
+		o.run(strings.Replace(block, "recover.yaml", "~/deploy/kubernetes/recover.yaml", 1))
 	}
 }
