@@ -66,7 +66,7 @@ func accountOf(name string) (*user.User, error) {
 		return nil, nil
 	}
 	if runtime.GOOS == "windows" || os.Geteuid() != 0 {
-		return nil, fmt.Errorf("user %q: only a node that runs as root can run a plugin as another user", name)
+		return nil, fmt.Errorf("user %q: only a node that runs as root can run a plugin as another user; under systemd, install the drop-in plugin-user.conf", name)
 	}
 	u, err := user.Lookup(name)
 	if unknown := user.UnknownUserError(""); errors.As(err, &unknown) {

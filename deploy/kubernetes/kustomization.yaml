@@ -1,7 +1,7 @@
 # docs/operating/kubernetes.md says how to make the files in secrets/ and apply this directory.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
-resources: [common]
+resources: [diarchy.yaml] # a symbolic link; write [common] if your checkout has none, as on Windows
 images:
   - name: diarchy
     newName: registry.example/diarchy # where your cluster finds the image
