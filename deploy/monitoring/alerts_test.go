@@ -87,14 +87,19 @@ func TestElectionAlert_monitoring(t *testing.T) {
 	for _, group := range []string{"on-raft", "on-vsr"} {
 		t.Run(group, func(t *testing.T) {
 			cl := start(t, func(int) string { return groups }, group)
-			rules := strings.Replace(soon(t), "won_total[10s])) > 6", "won_total[10s])) > 0", 1)
+			label, rules := fmt.Sprintf("group=%q", group), strings.ReplaceAll(soon(t), "[10s]", "[30m]")
+			scraped := fmt.Sprintf("count(diarchy_elections_won_total{%s}) == 3", label)
 			f := &faults{server: prometheus(t, configFor(cl), rules), cl: cl}
-			g, label := f.connect().Group(group), fmt.Sprintf("group=%q", group)
-			stop := f.repeat(func(ctx context.Context) { _ = g.Transfer(ctx, "") })
+			f.await("all nodes are scraped", scraped)
+			g := f.connect().Group(group)
+			for i := range 13 { // the first node leads in the end
+				eventually.NoError(t, "a handover", func() error { return g.Transfer(t.Context(), cl.Nodes[i%3].Name) })
+			}
 			f.await("many handovers without an alert", fmt.Sprintf(
-				`increase(diarchy_leader_changes_total{%s}[5s] offset 3s) > 6 unless on (group) ALERTS{alertname="DiarchyLeaderChangesOften"}`, label))
-			stop()
-			eventually.NoError(t, "the first node leads", func() error { return g.Transfer(t.Context(), cl.Nodes[0].Name) })
+				`diarchy_leader_changes_total{%s} offset 3s > 10 unless on (group) ALERTS{alertname="DiarchyLeaderChangesOften"}`, label))
+
+			f.server = prometheus(t, configFor(cl), strings.Replace(rules, "won_total[30m])) > 6", "won_total[30m])) > 0", 1))
+			f.await("all nodes are scraped", scraped)
 			cl.Nodes[0].Process().Kill()
 			f.awaitAlert("LeaderChangesOften", label)
 		})

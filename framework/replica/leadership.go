@@ -56,9 +56,9 @@ func (l *leaderships) observe(s *engine.Status, termBase engine.Term, now time.T
 	}
 	if n := len(l.list); n == 0 || s.Leader != l.leader || l.list[n-1].Term >= termBase || s.Term < termBase {
 		l.count++
-		if s.Role == engine.RoleLeader && !e.Handed {
-			l.won++
-		}
+	}
+	if s.Role == engine.RoleLeader && !s.Handed && s.Leader != l.leader { // on vsr, a change of voters begins a term too
+		l.won++
 	}
 	l.handOverReason, l.leader, l.lastContact = "", s.Leader, time.Time{}
 	if len(l.list) == leadershipsMax {

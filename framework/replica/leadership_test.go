@@ -68,8 +68,10 @@ func TestOnlyTheWinnerCountsAnElection(t *testing.T) {
 	}{
 		{engine.Status{Term: 1, Leader: "b"}, 0},
 		{engine.Status{Term: 2, Leader: "a", Role: engine.RoleLeader, Handed: true}, 0},
-		{engine.Status{Term: 3, Leader: "a", Role: engine.RoleLeader}, 1},
-		{engine.Status{Term: 3, Leader: "a", Role: engine.RoleLeader}, 1},
+		{engine.Status{Term: 3, Leader: "a", Role: engine.RoleLeader}, 0},
+		{engine.Status{Term: 4, Leader: "b"}, 0},
+		{engine.Status{Term: 5, Leader: "a", Role: engine.RoleLeader}, 1},
+		{engine.Status{Term: 5, Leader: "a", Role: engine.RoleLeader}, 1},
 	} {
 		if l.observe(&x.status, 0, time.Time{}); l.won != x.won {
 			t.Errorf("term %d: %d elections won, expected %d", x.status.Term, l.won, x.won)
