@@ -45,6 +45,9 @@ spec:
   # All nodes start together, because none is ready without the others. Updates still
   # restart one node at a time, each after the one before is ready.
   podManagementPolicy: Parallel
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate: {partition: 0} # so that an apply ends a forgotten pause
   selector:
     matchLabels: {app.kubernetes.io/name: diarchy}
   template:

@@ -178,7 +178,7 @@ func undo(o *operator) {
 	defer o.expectMajority()()
 	o.run(`kubectl set env statefulset diarchy UPDATED=yes
 		kubectl wait --for 'jsonpath={.metadata.deletionTimestamp}' pod/diarchy-1 --timeout 3m`)
-	o.run(blocks[0] + blocks[2])
+	o.run(blocks[0] + blocks[0] + blocks[2]) // repeating the first step must not restore the update
 	if strings.Contains(o.run("kubectl set env pods --all --list"), "UPDATED") {
 		o.Error("a pod still has the update")
 	}
