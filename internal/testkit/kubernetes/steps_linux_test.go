@@ -230,7 +230,7 @@ func loseQuorum(o *operator) {
 		safe = append(safe, len(w.history()))
 		o.run(cli + "group check " + w.group) // so the survivor has those writes
 	}
-	o.run("kubectl cordon one; kubectl delete pod diarchy-1 diarchy-2 --now")
+	o.run("kubectl cordon one; kubectl delete pod diarchy-1 diarchy-2 --now --wait=false")
 	o.await("(" + cli + "status -o json || true) | grep quorum-lost")
 	o.run(blocks[0])
 	for i, w := range o.load {
