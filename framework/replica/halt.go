@@ -185,6 +185,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 		a.log.Error("the command that the machine dies on could not be saved", "err", err)
 	}
 	a.recorder.Blame()
+	a.retries.died(cause)
 	a.setHalt(h)
 	a.log.Error("the machine dies on one command repeatedly and is halted before it", "at", h.What(), "bytes", h.Bytes, "saved", h.File,
 		"next", "see 'diarchy group status "+a.cfg.Identity.Name+"'")

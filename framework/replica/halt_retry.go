@@ -25,6 +25,11 @@ import (
 const (
 	retryPauseMin = time.Second
 	retryPauseMax = time.Minute
+
+	// A command that fills the node's memory stalls its other groups at each attempt. A restart of the node, as for a
+	// higher limit, ends the pause.
+	costlyPauseMin = 2 * time.Minute
+	costlyPauseMax = time.Hour
 )
 
 // retries says when a halted machine gets its command again. It is safe for concurrent use.
@@ -35,6 +40,14 @@ type retries struct {
 	due    time.Time // zero unless a retry is planned
 	trying bool      // from the start of a retry until the halt has ended, or the next machine is back at the command
 	holds  int
+	costly bool // the last machine was killed because it filled the node's memory
+}
+
+// died is called with the error that halts a machine, also after a retry.
+func (r *retries) died(cause error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.costly = errors.Is(cause, portion.ErrOutOfMemory)
 }
 
 // plan is called when a machine has come to the command that it is halted at.
@@ -46,7 +59,11 @@ func (r *retries) plan(h *service.HaltedCommand) {
 	}
 	r.trying, r.due = false, time.Time{}
 	if h.NodeFault != "" || h.Restore {
-		r.pause = min(max(2*r.pause, retryPauseMin), retryPauseMax)
+		least, most := retryPauseMin, retryPauseMax
+		if r.costly {
+			least, most = costlyPauseMin, costlyPauseMax
+		}
+		r.pause = min(max(2*r.pause, least), most)
 		r.due = time.Now().Add(r.pause)
 	}
 }

@@ -44,7 +44,6 @@ func TestHaltThatBlamesTheNodeEndsByItself(t *testing.T) {
 	}{
 		"disk":              {lacksDisk, "disk"},
 		"durable":           {func(r *rig) { r.shared.dieWith, r.shared.durable = fullDisk, true }, "disk"},
-		"killed for memory": {func(r *rig) { r.shared.dieWith = portion.ErrOutOfMemory }, "memory"},
 		"memory":            {func(r *rig) { r.shared.dieWith = &fsm.Crash{Cause: fsm.ByMemory} }, "memory"},
 		"import":            {func(r *rig) { r.shared.dieWith = &fsm.Crash{Cause: fsm.ByImport} }, "libraries"},
 		"an error of Apply": {func(r *rig) { r.shared.dieWith = syscall.ENOSPC }, "disk"},
@@ -70,6 +69,29 @@ func TestHaltThatBlamesTheNodeEndsByItself(t *testing.T) {
 				}
 			})
 		})
+	}
+}
+
+func TestCommandThatFillsTheNodeIsRetriedRarely(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, _ := newHalted(t, func(r *rig) { r.shared.dieWith = portion.ErrOutOfMemory })
+		if n := r.machinesIn(time.Hour); n != 4 {
+			t.Errorf("%d attempts in an hour", n)
+		}
+		r.close()
+		r.dieOnThird(0, nil) // the limit is raised
+		r.open()
+		time.Sleep(10 * retryPauseMin)
+		if s := r.g.Status(); s.Machine.Halted != nil || r.sum() != 11111 {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+func TestQueryThatFillsTheNodeIsNotRepeated(t *testing.T) {
+	err := new(readBatch).checkAnswer(nil, errors.Join(fsm.ErrLost, portion.ErrOutOfMemory), 0)
+	if !errors.Is(err, engine.ErrConflict) {
+		t.Error(err)
 	}
 }
 

@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
 // readBatch is a batch of queries with the same consistency. The quorum is asked only once for the
@@ -394,6 +395,8 @@ func (b *readBatch) checkAnswer(value []byte, err error, room int) error {
 		return nil
 	case errors.Is(err, fsm.ErrUnsupported):
 		return engine.ErrUnsupported.Because("this group's machine answers no queries")
+	case errors.Is(err, portion.ErrOutOfMemory): // nodes and clients would retry ErrMachineDown on every replica
+		return engine.ErrConflict.Because("the query is not repeated, because it may need too much memory: %v", err)
 	case errors.Is(err, fsm.ErrLost):
 		return engine.ErrMachineDown.Because("the machine was lost during the query: %v", err)
 	case errors.Is(err, fsm.ErrDamaged):

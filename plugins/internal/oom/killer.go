@@ -40,10 +40,12 @@ func (k *Killer) Watch(pid int, kill func(reason error)) (remove func()) {
 func (k *Killer) run(stop <-chan struct{}) {
 	measure := memlimit.HeadroomGauge()
 	var p policy
+	var checkedAt int64 // the free bytes at the last check, which costs a read for each process
 	for {
 		h := measure()
 		due := time.After(interval(h))
-		if h.Limit != 0 {
+		if h.Limit != 0 && max(h.Free-checkedAt, checkedAt-h.Free) >= noise(h) {
+			checkedAt = h.Free
 			k.check(&p, h)
 		}
 		select {

@@ -11,10 +11,13 @@ import (
 	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 )
 
-// A node's reserve is at least 128 MiB, or a quarter of a smaller limit. By the time that half of it is used, the node has
-// rejected writes and suspended replicas. Growth counts from there, and a plugin is killed at three eighths.
-func countBelow(h memlimit.Headroom) int64 { return min(h.Limit/8, 64<<20) }
-func killBelow(h memlimit.Headroom) int64  { return countBelow(h) / 4 * 3 }
+// Growth counts within the node's least reserve, where the node already rejects writes. By half of that, it has also
+// suspended replicas. Killing comes last.
+func countBelow(h memlimit.Headroom) int64 { return memlimit.LeastReserve(h.Limit) }
+func killBelow(h memlimit.Headroom) int64  { return countBelow(h) / 8 * 3 }
+
+// noise is a change of the headroom that says nothing about any process.
+func noise(h memlimit.Headroom) int64 { return countBelow(h) / 32 }
 
 const (
 	// fastestGrowth is in bytes per nanosecond. A process that fills huge pages comes close to it.
@@ -50,7 +53,7 @@ func (p *policy) victim(now sample) (pid int) {
 		return 0
 	}
 	lost := p.baseline.Free - now.Free
-	if now.Free >= killBelow(now.Headroom) || lost < countBelow(now.Headroom)/8 { // less is noise
+	if now.Free >= killBelow(now.Headroom) || lost < noise(now.Headroom) {
 		return 0
 	}
 	var most, all int64

@@ -10,7 +10,8 @@ func TestVictim(t *testing.T) {
 	// A row has the free MiB of 1,024, the MiB of the processes 1 and 2, and the victim.
 	for name, rows := range map[string][][4]int64{
 		"the growing one, not the largest":      {{200, 700, 20, 0}, {40, 701, 179, 2}},
-		"not one that grew earlier":             {{900, 20, 20, 0}, {70, 850, 20, 0}, {45, 850, 45, 2}},
+		"not one that grew earlier":             {{900, 20, 20, 0}, {130, 790, 20, 0}, {110, 810, 20, 0}, {45, 810, 85, 2}},
+		"not a neighbor's small burst":          {{130, 20, 700, 0}, {70, 20, 760, 0}, {40, 50, 760, 2}},
 		"a new process":                         {{200, 700, 0, 0}, {40, 700, 160, 2}},
 		"a slow leak":                           {{64, 700, 100, 0}, {58, 700, 106, 0}, {52, 700, 112, 0}, {47, 700, 117, 2}},
 		"none within the reserve":               {{900, 20, 20, 0}, {50, 870, 20, 0}, {50, 870, 20, 0}},

@@ -24,13 +24,16 @@ func (r Room) left() int64 { return r.Free - r.Reserve }
 func tightest(limits []Limit, held int64) (least Room) {
 	for i, l := range limits {
 		own := l.Bytes - l.Others
-		r := Room{Limit: l, Free: own - held, Reserve: max(own/4, min(l.Bytes/4, 128<<20))}
+		r := Room{Limit: l, Free: own - held, Reserve: max(own/4, LeastReserve(l.Bytes))}
 		if i == 0 || r.left() < least.left() {
 			least = r
 		}
 	}
 	return least
 }
+
+// LeastReserve is the smallest Room.Reserve under a limit.
+func LeastReserve(limit int64) int64 { return min(limit/4, 128<<20) }
 
 // mustCollect reports whether to collect garbage, because only that tells how much the process holds.
 // What was allocated since the last collection may all be in use, and must not take more than half of
