@@ -99,8 +99,11 @@ func (e *examination) checkHalted() {
 			"The replicas try again by themselves", at.What()),
 			"; '%s' calls the restore off, and the group keeps the state that it had", resolve+" --skip")
 	case len(faults) > 0:
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, and %s", at.What(), blame),
-			". If the machine's own code causes the error, '%s' goes on with a mended version", mend)
+		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, and %s", at.What(), blame)
+		mention(p, ". If the machine's own code causes the error, '%s' goes on with a mended version", mend)
+		if at.NodeFault == "memory" && !at.Tick && risk == "" {
+			mention(p, ". If the command asks for too much memory, '%s' continues without it", resolve+" --skip")
+		}
 	case at.ByNewBuild:
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: a new build of its machine dies on %s, "+
 			"which was in the log before it. Put the former build back and restart the node, which loses nothing. "+

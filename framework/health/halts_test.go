@@ -72,3 +72,17 @@ func TestNoSkipIsAdvisedThatCouldLoseAWrite(t *testing.T) {
 		}
 	}
 }
+
+func TestSkipIsAdvisedForMemoryOnlyIfItIsSafe(t *testing.T) {
+	for member, want := range map[string]bool{"hp": true, "hr": false} {
+		s, rs := state(3), reports("Lff")
+		for id, r := range rs {
+			r.Status.Machine, r.Status.Applied = haltedMember(member).Machine, 8
+			r.Status.Machine.Halted.NodeFault = "memory"
+			rs[id] = r
+		}
+		if text := strings.Join(Group(s, &s.Groups[0], rs).Problems, "\n"); strings.Contains(text, "--skip") != want {
+			t.Errorf("%s: %s", member, text)
+		}
+	}
+}
