@@ -79,11 +79,13 @@ func (r *linkRig) within(d time.Duration, what string, ok func() bool) {
 }
 
 // write sends commands of 4 kB through a node, and gives each up after 250 ms.
-func (r *linkRig) write(node int) (stop func()) {
+func (r *linkRig) write(node int) (stop func()) { return r.writeSized(node, 4000) }
+
+func (r *linkRig) writeSized(node, bytes int) (stop func()) {
 	stop = sync.OnceFunc(notify.Go(context.Background(), func(ctx context.Context) {
 		for notify.Sleep(ctx, 100*time.Millisecond) {
 			one, cancel := context.WithTimeout(ctx, 250*time.Millisecond)
-			_, _ = r.nodes[node].Propose(one, "notes", Command{Data: make([]byte, 4000)})
+			_, _ = r.nodes[node].Propose(one, "notes", Command{Data: make([]byte, bytes)})
 			cancel()
 		}
 	}))
@@ -197,13 +199,13 @@ func TestNodeThatKeepsFailingIsOnProbation_extended(t *testing.T) {
 	})
 }
 
-// Such a node is a fit follower, so it would get the leadership back after each outage.
+// Such a node is a fit follower, so it would get the leadership back after each outage. Its status must fit the MTU for that.
 func TestNodeWhoseLongPacketsVanishIsOnProbation(t *testing.T) {
 	withLinks(t, nil, func(r *linkRig) {
 		r.transfer("system", 2)
 		r.placeOnFirst()
-		defer r.cluster.Inject(memnet.Fault{From: []string{"n1"}, OneWay: true, Quality: memnet.Quality{MTU: 3000}})()
-		r.write(1)
+		defer r.cluster.Inject(memnet.Fault{From: []string{"n1"}, OneWay: true, Quality: memnet.Quality{MTU: 12_000}})()
+		r.writeSized(1, 16_000)
 		r.within(time.Minute, "n1 is on probation", func() bool {
 			return slices.ContainsFunc(append(r.nodes[1].Self().Outages, r.nodes[2].Self().Outages...), func(o service.Outages) bool {
 				return o.Node == r.nodes[0].id && o.Count >= 2
