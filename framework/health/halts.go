@@ -55,10 +55,8 @@ func SkipRisk(at *service.HaltedCommand, members []service.ReplicaStatus) (why s
 	return "", false
 }
 
-// checkHalted says what to do about a command that crashes the machines of a group.
-func (e *examination) checkHalted() {
-	var at *service.HaltedCommand
-	var nodes, faults []string
+// halts returns the command at which replicas are halted, or nil, their nodes, and what the crashes blame on those.
+func (e *examination) halts() (at *service.HaltedCommand, nodes, faults []string) {
 	for i := range e.Replicas {
 		// In any other state, the machine has not reached the command yet, or the group has decided about it.
 		// Damage is not the command's fault, so no skip must be advised for it.
@@ -69,6 +67,12 @@ func (e *examination) checkHalted() {
 			}
 		}
 	}
+	return at, nodes, faults
+}
+
+// checkHalted says what to do about a command that crashes the machines of a group.
+func (e *examination) checkHalted() {
+	at, nodes, faults := e.halts()
 	isSymptom := func(p service.Problem) bool {
 		return p.Name == nameOf(service.MachineDown) && slices.Contains(nodes, p.Node)
 	}
