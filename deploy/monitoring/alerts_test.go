@@ -287,14 +287,14 @@ func (f *faults) exceedQuota(g *client.Group) {
 }
 
 // slowDisks makes the disks of two nodes slow, so that every majority includes a slow disk. Clients
-// then send more commands than the group's queue can hold (16,384).
+// then send more commands than the group's two queues can hold (16,384 each).
 func (f *faults) slowDisks() {
 	for _, n := range f.cl.Nodes[1:] {
 		f.do(f.cl.SlowDisk(n, time.Second))
 	}
 	ctx, stop := context.WithCancel(f.t.Context())
 	defer stop()
-	for range 3 { // a single client has at most 8192 commands in flight
+	for range 6 { // a single client has at most 8192 commands in flight
 		g := f.connect().Group("on-raft")
 		for range 6000 {
 			go func() {

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"errors"
 	"hash/maphash"
 	"slices"
 	"time"
@@ -88,6 +89,9 @@ func (w *waitingCommands) Start(from, to int) {
 }
 
 func (w *waitingCommands) Reject(i int, err error) {
+	if errors.Is(err, engine.ErrBusy) {
+		w.p.metrics.full.Inc()
+	}
 	w.p.metrics.failed(err)
 	w.done(w.index[i], service.Receipt{}, err)
 }

@@ -53,7 +53,7 @@ func newGroupMetrics() *groupMetrics {
 		snapshots: count("snapshots_total", "Snapshots this replica has taken.", nil),
 		hung:      losses("hung"),
 		died:      losses("died"),
-		full:      count("proposals_refused_total", "Commands refused because the queue of commands without a result was full.", nil),
+		full:      count("proposals_refused_total", "Commands refused because a queue was full, or too long for their deadline.", nil),
 		overQuota: count("quota_refusals_total", "Commands proposed here that the machine refused because of the group's quota.", nil),
 		skipped:   count("commands_skipped_total", "Commands proposed here that threw, and that the group has skipped by itself.", nil),
 		syncs: prometheus.NewHistogram(prometheus.HistogramOpts{
