@@ -290,7 +290,7 @@ func (f *faults) exceedQuota(g *client.Group) {
 // then send more commands than the group's two queues can hold (16,384 each).
 func (f *faults) slowDisks() {
 	for _, n := range f.cl.Nodes[1:] {
-		f.do(f.cl.SlowDisk(n, time.Second))
+		f.do(f.cl.SlowDisk(n, 600*time.Millisecond)) // a new file takes two syncs, which must not count as a hang
 	}
 	ctx, stop := context.WithCancel(f.t.Context())
 	defer stop()
@@ -313,6 +313,8 @@ func (f *faults) slowDisks() {
 }
 
 func (f *faults) fillDisk(n *dev.Node) {
+	// A replica that catches up needs a new file, and would wait for room instead of failing.
+	f.await("its replicas have caught up", `absent(ALERTS{alertname=~"DiarchyReplica(Behind|Stuck)",group=~"on-.*"})`)
 	f.do(f.cl.FullDisk(n))
 	f.await("the disk has no free space", "diarchy_disk_free_bytes == 0")
 	f.awaitAlert("DiskNearlyFull")
