@@ -118,8 +118,8 @@ func (e *replica) step(a *arrival) {
 	if a.message.From == e.where.Primary && onlyFromPrimary(a.message.Kind) {
 		e.primaryContact = e.now
 	}
-	if a.message.Kind == vsr.HandOver && a.message.From == e.where.Primary {
-		e.handedOver = a.message.Target
+	if a.message.Kind == vsr.HandOver { // another message may have begun that view change here already
+		e.handedOver = max(e.handedOver, a.message.Target)
 	}
 	e.keepIfEarly(a)
 	e.core.Step(a.message)
