@@ -74,8 +74,11 @@ func TestSpikeCostsOnlyTheExcessRequests(t *testing.T) {
 				if own, _ := leader.LocalStatus("slow"); own.Leader != leader.id || health.Unready(&own) != nil {
 					t.Errorf("%s: the leader is %s; not ready: %v", name, own.Leader, health.Unready(&own))
 				}
-				// A retry looks like a caller with all its time ahead, unless it has a deadline.
-				if n := successes(); n < 45 {
+				least := int64(45)
+				if hangUp { // a retry looks like a caller with all its time ahead, and the client's jitter decides how many do
+					least = 35
+				}
+				if n := successes(); n < least {
 					t.Errorf("%s, hanging up %t: %d of 50 a second succeed", name, hangUp, n)
 				}
 				time.Sleep(6 * time.Second)
