@@ -87,6 +87,51 @@ func TestSpikeCostsOnlyTheExcessRequests(t *testing.T) {
 	})
 }
 
+func TestReplicaCatchesUpAtFullCapacity_extended(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+		r := newRig(t, driver)
+		r.tune = func(c *NodeConfig) {
+			c.Machines = func(_, _ string) (fsm.Factory, error) {
+				return func(context.Context) (fsm.Machine, error) { return planted.New(planted.Slow), nil }, nil
+			}
+		}
+		nodes := r.form(3)
+		r.create(nodes[0], "slow", 3)
+		r.propose(nodes[0], "slow", "0s")
+		time.Sleep(5 * time.Second)
+		leader, followers, _ := hosts(t, r, nodes, "slow")
+		var callers sync.WaitGroup
+		var served atomic.Int64
+		ctx, stop := context.WithCancel(t.Context())
+		defer callers.Wait()
+		defer stop()
+		for range 16 {
+			callers.Go(func() {
+				for ctx.Err() == nil {
+					if _, err := leader.Propose(ctx, "slow", Command{Data: []byte("50ms")}); err != nil && ctx.Err() == nil {
+						t.Error(err)
+						return
+					}
+					served.Add(1)
+				}
+			})
+		}
+		r.stop(followers[0].name)
+		time.Sleep(5 * time.Second)
+		r.start(followers[0].name)
+		time.Sleep(40 * time.Second)
+		for _, s := range r.status(leader, "slow").Replicas {
+			if s.Condition != service.Fit {
+				t.Errorf("%s is %s, by %v", s.Name, s.Condition, s.CatchUp)
+			}
+		}
+		served.Store(0)
+		if time.Sleep(5 * time.Second); served.Load() < 90 {
+			t.Errorf("afterwards %d of 100 commands are served", served.Load())
+		}
+	})
+}
+
 // offer sends requests for three seconds, and gives each up after one. The result waits for the successes per second.
 func offer(send func(context.Context) (any, error), perSecond int, hangUp bool) func() int64 {
 	const seconds = 3

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/admission"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -34,6 +35,23 @@ func (v valves) overload() service.Overload {
 func (v valves) wake() {
 	v.commands.Wake()
 	v.queries.Wake()
+}
+
+// throttleMax is for how long after its start a replica can slow the group down. One that needs longer is probably too slow.
+const throttleMax = 10 * time.Minute
+
+// throttle leaves new and restarted replicas the time to catch up. At full capacity they would stay behind, and with them
+// rolling restarts, drains and repairs.
+func (l *leader) throttle(s *engine.Status) {
+	l.valves.commands.Throttle(slices.ContainsFunc(s.Peers, func(p engine.PeerProgress) bool {
+		r, _ := l.cfg.peer(p.Node)
+		return isLive(p) && isCatchingUp(&r.Machine, time.Now())
+	}))
+}
+
+// isCatchingUp reports whether a machine has started recently, and is working off a backlog.
+func isCatchingUp(m *service.MachineStatus, now time.Time) bool {
+	return makesProgress(m) && m.CatchUp > health.CatchUpMax && now.Sub(m.Since) < throttleMax
 }
 
 // admit submits clients' commands when the machine has time for them. The map "refused" is as for submit.

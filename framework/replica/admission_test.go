@@ -147,3 +147,22 @@ func TestLeaderWithALongBacklogHandsOverToAReplicaWithout(t *testing.T) {
 		})
 	}
 }
+
+func TestOnlyAReplicaThatCatchesUpThrottlesItsGroup(t *testing.T) {
+	now := time.Now()
+	for _, c := range []struct {
+		state       string
+		age, behind time.Duration
+		want        bool
+	}{
+		{"running", time.Minute, 5 * time.Second, true},
+		{"replaying", time.Second, 5 * time.Second, true},
+		{"running", time.Minute, 200 * time.Millisecond, false},
+		{"running", time.Hour, 5 * time.Second, false},
+		{"halted", time.Minute, time.Minute, false},
+	} {
+		if m := (service.MachineStatus{State: c.state, Since: now.Add(-c.age), CatchUp: c.behind}); isCatchingUp(&m, now) != c.want {
+			t.Errorf("expected %+v", c)
+		}
+	}
+}

@@ -60,6 +60,7 @@ type timers struct {
 func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.followers.observe(s)
 	aside := l.notePeersAside(s) // before the duties that may wait, because commands are refused by it
+	l.throttle(s)
 	l.renumber(ctx)
 	upgrading := l.timers.upgrade.decide(ctx, l, s)
 	l.closeNote(ctx)

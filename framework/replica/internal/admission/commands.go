@@ -21,6 +21,7 @@ const (
 type commandBacklog struct {
 	meter       meter
 	replication replication
+	throttle    throttle
 
 	commits   []commit // above appliedTo, oldest first
 	committed int      // the commands in commits
@@ -54,6 +55,7 @@ func (b *commandBacklog) beginBatch(now instant, commands int) { b.running, b.be
 func (b *commandBacklog) endBatch(now instant, through engine.Position, ok bool) {
 	if ok {
 		b.meter.observe(b.running, now-b.began)
+		b.throttle.observe(b.began, now)
 		if through > b.appliedTo { // otherwise it is a replay
 			b.executed = min(b.executed+b.running, b.committed)
 		}
@@ -85,13 +87,13 @@ func (b *commandBacklog) forecast(now instant) forecast {
 	// What is proposed now reaches the machine a round trip later, and the machine works meanwhile.
 	trip := b.replication.roundTrip()
 	work := time.Duration(count)*cost - min(spent, time.Duration(b.running)*cost)
-	return forecast{
+	return b.throttle.limit(now, forecast{
 		room:    max(commandsMin, fitting(b.meter.budget()+trip+spent, atWorst)) - count,
 		idle:    count == 0,
 		latency: trip + withReserve(max(0, work-trip)+cost),
 		each:    b.meter.leastCost(),
 		overrun: b.meter.overrun,
-	}
+	})
 }
 
 // excess is the committed work beyond what this replica would have admitted itself.
@@ -142,6 +144,13 @@ func (c *Commands) Excess() time.Duration {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.backlog.excess()
+}
+
+// Throttle sets whether the machine gets only three quarters of the commands that it could execute.
+func (c *Commands) Throttle(on bool) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.backlog.throttle.on = on
 }
 
 // Proposed reports n entries on their way to the engine.

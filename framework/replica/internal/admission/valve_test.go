@@ -61,7 +61,10 @@ func worker(t *testing.T, work func([]*job)) chan<- *job {
 }
 
 func commandModel(t *testing.T, roundTrip, perBatch time.Duration) *model {
-	v := NewCommands(testConfig)
+	return modelBehind(t, NewCommands(testConfig), roundTrip, perBatch)
+}
+
+func modelBehind(t *testing.T, v *Commands, roundTrip, perBatch time.Duration) *model {
 	var mu sync.Mutex
 	var committed, applied engine.Position
 	log := worker(t, func(batch []*job) {
@@ -247,6 +250,24 @@ func TestBurstThatCanFinishSucceeds(t *testing.T) {
 					t.Errorf("%+v", o)
 				}
 			})
+		})
+	}
+}
+
+func TestThrottleTakesAQuarterOfTheCapacity_extended(t *testing.T) {
+	for _, cost := range []time.Duration{5 * ms, 20 * ms, 400 * ms} {
+		synctest.Test(t, func(t *testing.T) {
+			const capacity = 1000
+			v := NewCommands(testConfig)
+			v.Throttle(true)
+			m, l := modelBehind(t, v, 2*ms, 0), load{cost: cost, timeout: time.Second + 10*cost}
+			if o := m.offer(l, capacity*7/10, capacity*cost)(); o.ok != capacity*7/10 || o.slowest > cost+10*ms {
+				t.Errorf("%v, below the limit: %+v", cost, o)
+			}
+			m.offer(l, 3*capacity, capacity*cost)
+			if o := m.offer(l, 3*capacity, capacity*cost)(); o.ok < capacity*65/100 || o.ok > capacity*85/100 || o.unknown > 0 {
+				t.Errorf("%v, in a spike: %+v", cost, o)
+			}
 		})
 	}
 }
