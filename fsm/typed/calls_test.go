@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"math"
+	"math/big"
 	"testing"
 
 	"github.com/diarchy/diarchy/client"
@@ -56,6 +57,15 @@ func TestWireFormat(t *testing.T) {
 	}
 	if _, ok := typed.Command[*Order, int]("buy").Decode([]byte(`{"buy":null}`)); ok {
 		t.Error("a handler would get a nil pointer")
+	}
+}
+
+func TestMarshalersWithPointerReceiversAreUsed(t *testing.T) {
+	type money struct{ Cents big.Int }
+	const echo = typed.Command[money, money]("echo")
+	r := fsmtest.Start(t, machineOf(typed.OnCommand(echo, func(_ *money, _ *typed.Context, m money) (money, error) { return m, nil })))
+	if got, err := r.Propose(string(echo.MustEncode(money{*big.NewInt(12)}))); got != `{"Cents":12}` {
+		t.Errorf("got %s, %v", got, err)
 	}
 }
 

@@ -97,13 +97,13 @@ func (c *Context) seed() fsm.Entry { return fsm.Entry{Index: cmp.Or(c.timer, c.I
 
 // Emit sends an event to the subscribers of a topic. It panics in a query, or if v cannot be written as JSON.
 func (c *Context) Emit(topic string, v any) {
-	c.outputs().Send(fsm.Event(topic, must(envelope.EncodeValue(v))))
+	c.outputs().Send(fsm.Event(topic, must(envelope.EncodeValue(envelope.Addressable(v)))))
 }
 
 // Answer completes the waiting command with the given Index. The result should have that command's result type.
 // Answer panics when Emit would.
 func (c *Context) Answer(index uint64, result any) {
-	c.outputs().Answer(index, must(envelope.EncodeValue(result)))
+	c.outputs().Answer(index, must(envelope.EncodeValue(envelope.Addressable(result))))
 }
 
 // Refuse is like Answer, but rejects the waiting command.

@@ -20,7 +20,7 @@ import (
 
 // Encode returns a request. Its error is for the caller, and never a result.
 func Encode(name string, args any) ([]byte, error) {
-	request, err := json.Marshal(map[string]any{name: args})
+	request, err := json.Marshal(map[string]any{name: Addressable(args)})
 	if err != nil {
 		return nil, fmt.Errorf("%s was not sent, because its arguments cannot be written as JSON: %w", name, err)
 	}
@@ -107,6 +107,20 @@ func decodeStrictly(data []byte, into any) bool {
 		decoders.Put(d)
 	}
 	return true
+}
+
+// Addressable returns a pointer to a copy of v, unless that makes no difference to JSON. Without one, encoding/json
+// ignores marshalers with a pointer receiver, and writes a big.Int as {}.
+func Addressable(v any) any {
+	switch value := reflect.ValueOf(v); {
+	case !value.IsValid():
+		return v
+	case value.Kind() == reflect.Struct, value.Kind() == reflect.Array, Marshals(reflect.PointerTo(value.Type())):
+		p := reflect.New(value.Type())
+		p.Elem().Set(value)
+		return p.Interface()
+	}
+	return v
 }
 
 // EncodeValue encodes a result or an event. A []byte is copied, and anything else becomes JSON.

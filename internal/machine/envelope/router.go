@@ -52,7 +52,7 @@ func Add[X, A, R any](r *Router[X], kind Kind, name string, handle func(X, A) (R
 		if err != nil {
 			return nil, RefusalFirst(err)
 		}
-		return EncodeValue(result)
+		return EncodeValue(Addressable(result))
 	}
 	return nil
 }
