@@ -3,10 +3,16 @@ package framework
 import (
 	"context"
 	"slices"
+	"sync"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -17,6 +23,9 @@ func (n *Node) AccessRules() ([]service.Grant, <-chan struct{}) {
 	changed := n.views.Changed()
 	return n.views.Get().State.Access, changed
 }
+
+// KnowsAccessRules reports whether AccessRules returns those of the cluster. It is false until the node has the catalogue.
+func (n *Node) KnowsAccessRules() bool { return n.views.Get().Formed() }
 
 // SetAccess implements service.Access.
 func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
@@ -62,7 +71,7 @@ func (n *Node) RemoveAccess(ctx context.Context, name string) error {
 }
 
 // changeAccess executes a command of the catalogue and waits until this node knows the
-// result. If check is not nil and returns an error for the current state, changeAccess returns this
+// result, and briefly for the others. If check is not nil and returns an error for the current state, changeAccess returns this
 // error and does not execute the command.
 func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func(*catalogue.State) error) error {
 	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
@@ -86,5 +95,37 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 	} else if !known {
 		return engine.ErrMaybe.Because("the change is stored, but this node does not know it yet")
 	}
+	n.awaitCatalogueElsewhere(ctx)
 	return nil
+}
+
+// spreadWait is how long a change of the access rules waits for a node that is behind.
+const spreadWait = time.Second
+
+// awaitCatalogueElsewhere waits until the other live nodes have this node's catalogue. Otherwise they could reject a token
+// that its holder has just received, and clients do not retry that.
+func (n *Node) awaitCatalogueElsewhere(ctx context.Context) {
+	wait := spreadWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	v := n.views.Get()
+	request := &peerpb.CatalogueRequest{Incarnation: v.Incarnation, Number: v.State.Number - 1, WaitNs: int64(wait)}
+	var asking sync.WaitGroup
+	for _, node := range v.State.Nodes {
+		if node.ID == n.cfg.ID || n.gossip.Gone(node.ID) {
+			continue
+		}
+		asking.Go(func() {
+			for { // a node without a replica of the system group does not wait, but fails
+				_, err := others.Call(ctx, n.others, node.ID, (*peer.Peer).Catalogue, request)
+				if err == nil || !notify.Sleep(ctx, spreadWait/50) {
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
 }

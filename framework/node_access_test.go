@@ -52,3 +52,29 @@ func TestAccessRulesReachEveryNode(t *testing.T) {
 		}
 	})
 }
+
+func TestChangedAccessAppliesOnEveryNodeAtOnce(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+		r := newRig(t, driver)
+		r.tune = func(c *NodeConfig) { c.SystemReplicas = 3 }
+		nodes := r.form(5)
+		r.atLevel(level.Max, nodes...)
+		expect := func(grants int) {
+			t.Helper()
+			for _, n := range nodes {
+				if list, _ := n.AccessRules(); len(list) != grants || !n.KnowsAccessRules() {
+					t.Errorf("%s has %v, expected %d", n.name, list, grants)
+				}
+			}
+		}
+		ann := service.Grant{Name: "ann", Certificate: "client/ann", Rules: []service.AccessRule{{Right: service.MayRead, Groups: "notes"}}}
+		for _, n := range nodes {
+			r.must(n.SetAccess(r.ctx(15*time.Second), ann))
+			expect(1)
+			r.must(n.RemoveAccess(r.ctx(15*time.Second), "ann"))
+			expect(0)
+		}
+		r.stop("n5")
+		r.must(nodes[0].SetAccess(r.ctx(15*time.Second), ann))
+	})
+}

@@ -101,6 +101,8 @@ type sender struct {
 	// most is the highest permission that this request can have, even if the caller has a
 	// higher one: see tokenOf.
 	most permission
+	// early is set if the request came with a credential before the node knew the access rules.
+	early bool
 }
 
 // who returns the sender's name, or "" if it has no valid token or certificate.
@@ -128,6 +130,8 @@ func (s sender) known(n need) error {
 		return engine.ErrDenied.Because("this is not allowed to anybody")
 	case n.permission == anyone:
 		return nil
+	case s.caller == nil && s.early:
+		return errRulesUnknown
 	case s.caller == nil:
 		return errUnauthenticated
 	case n.permission > s.most:

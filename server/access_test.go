@@ -21,7 +21,7 @@ import (
 )
 
 func withRule(right service.Right, groups, keys string) sender {
-	return sender{&caller{name: "ann", rules: []service.AccessRule{{Right: right, Groups: groups, Keys: keys}}}, admin}
+	return sender{caller: &caller{name: "ann", rules: []service.AccessRule{{Right: right, Groups: groups, Keys: keys}}}, most: admin}
 }
 
 // TestPermissionTable compares the permission check of every route and gRPC method with a
@@ -33,8 +33,8 @@ func TestPermissionTable(t *testing.T) {
 		sender
 	}{
 		{"nobody", sender{}},
-		{"readonly", sender{&caller{all: reader}, admin}},
-		{"browser", sender{&caller{all: admin}, reader}},
+		{"readonly", sender{caller: &caller{all: reader}, most: admin}},
+		{"browser", sender{caller: &caller{all: admin}, most: reader}},
 		{"read:*", withRule(service.MayRead, "*", "")},
 		{"admin:*", withRule(service.MayAdmin, "*", "")},
 		{"read:orders", withRule(service.MayRead, "orders", "")},

@@ -49,6 +49,7 @@ type adapters struct {
 	reader        service.AsyncReader
 	restorer      service.Restorer
 	resultLimits  resultLimits
+	rulesSource   rulesSource
 	sessions      service.OwnedSessions
 	upgrader      service.Upgrader
 }
@@ -86,6 +87,7 @@ func adapt(s service.Service) adapters {
 		reader:        orElse[service.AsyncReader](s, singleReads{s}),
 		restorer:      oldestRestore{s},
 		resultLimits:  orElse[resultLimits](s, unknownLimits{}),
+		rulesSource:   orElse[rulesSource](s, knownRules{}),
 		sessions:      orElse[service.OwnedSessions](s, unownedSessions{s}),
 		upgrader:      orElse[service.Upgrader](s, plainUpgrades{s}),
 	}
@@ -130,6 +132,13 @@ type incarnations interface{ Incarnation() uint32 }
 type firstIncarnation struct{}
 
 func (firstIncarnation) Incarnation() uint32 { return 0 }
+
+// rulesSource has framework.Node's method of that name.
+type rulesSource interface{ KnowsAccessRules() bool }
+
+type knownRules struct{}
+
+func (knownRules) KnowsAccessRules() bool { return true }
 
 // byNumbers follows a group by the numbers of its commands. It does not notice a new history.
 type byNumbers struct{ s service.Service }

@@ -36,6 +36,10 @@ func tokenOf(h http.Header) (token string, fromBrowser, ok bool) {
 var errUnauthenticated = &engine.Error{Code: pb.CodeUnauthenticated,
 	Message: "a valid token is needed: send 'Authorization: Bearer TOKEN'"}
 
+// errRulesUnknown has a code with which the clients of every release go to another node.
+var errRulesUnknown = engine.ErrStopped.Because("this node has not received the cluster's access rules yet, " +
+	"and accepts only the tokens in its own files: retry, or use another node")
+
 // guard refuses requests that a browser may have sent for a page of another site.
 type guard struct {
 	origin *http.CrossOriginProtection

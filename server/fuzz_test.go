@@ -126,7 +126,7 @@ func FuzzBatch(f *testing.F) {
 			}
 		}
 		p := &memoryPipe{in: m}
-		if err := s.serveBatches(s.newTab(nil, "").in(context.Background()), sender{everybody, admin}, p); err != nil {
+		if err := s.serveBatches(s.newTab(nil, "").in(context.Background()), sender{caller: everybody, most: admin}, p); err != nil {
 			t.Fatal(err)
 		}
 		for _, out := range p.out {

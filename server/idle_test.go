@@ -40,7 +40,7 @@ func TestIdleStreamsKeepLittleMemory_extended(t *testing.T) {
 	open := func() (*frames.Pipe, net.Conn) {
 		here, there := net.Pipe()
 		go func() {
-			ended <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{everybody, admin}, newFramesPipe(s, here))
+			ended <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{caller: everybody, most: admin}, newFramesPipe(s, here))
 		}()
 		return frames.New(there, 1<<30), there
 	}

@@ -93,7 +93,7 @@ func (s *Server) getActivity(w http.ResponseWriter, r *request) error {
 // pageShowsOutput lets an administrator's browser see the output. A browser's rights are capped so that other
 // sites cannot make it change something, and they cannot read the page.
 func (s *Server) pageShowsOutput(r *http.Request, group string) bool {
-	_, err := sender{s.callers.sender(r).caller, admin}.check(outputNeeds, group)
+	_, err := sender{caller: s.callers.sender(r).caller, most: admin}.check(outputNeeds, group)
 	return err == nil
 }
 

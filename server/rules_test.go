@@ -216,3 +216,32 @@ func TestRulesOnAStream(t *testing.T) {
 		t.Errorf("the stream ended with %v", err)
 	}
 }
+
+// joiningNode knows the rules as soon as it has one.
+type joiningNode struct{ *fakeRules }
+
+func (n joiningNode) KnowsAccessRules() bool {
+	list, _ := n.AccessRules()
+	return len(list) > 0
+}
+
+// Clients give up at 401, and try another node at 503.
+func TestJoiningNodeCallsNoTokenInvalid(t *testing.T) {
+	node := joiningNode{&fakeRules{Node: servertest.New(1).Node(0)}}
+	node.set()
+	s := newServer(t, Config{Service: node, AdminToken: "admin"})
+	statuses := func() (all []int) {
+		for _, token := range []string{"admin", "ann", "wrong", ""} {
+			w, r := httptest.NewRecorder(), httptest.NewRequest(http.MethodGet, "/v1/groups", nil)
+			r.Header.Set("Authorization", "Bearer "+token)
+			s.ServeHTTP(w, r)
+			all = append(all, w.Code)
+		}
+		return all
+	}
+	if got := statuses(); !slices.Equal(got, []int{200, 503, 503, 401}) {
+		t.Errorf("without the rules: %v", got)
+	}
+	node.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayRead, Groups: "*"}}})
+	eventually.True(t, "the rules apply", func() bool { return slices.Equal(statuses(), []int{200, 200, 401, 401}) })
+}

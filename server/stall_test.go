@@ -140,7 +140,7 @@ func TestLongAnswerOverASlowNetwork(t *testing.T) {
 		here, there := net.Pipe()
 		served := make(chan error, 1)
 		go func() {
-			served <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{everybody, admin}, newFramesPipe(s, here))
+			served <- s.serveBatches(s.newTab(nil, "").in(t.Context()), sender{caller: everybody, most: admin}, newFramesPipe(s, here))
 		}()
 		client := frames.New(slowly{there, 50 * time.Millisecond}, 1<<30)
 		for _, r := range []*pb.Run{

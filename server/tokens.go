@@ -29,7 +29,8 @@ type credentialOf struct {
 // callers knows the holders of all tokens and certificates. The holders can change while the
 // server runs.
 type callers struct {
-	open bool // there is no administrator token: everybody may do everything
+	open  bool        // there is no administrator token: everybody may do everything
+	early atomic.Bool // the cluster's rules have not arrived yet
 
 	mu sync.Mutex // held while the fields below change
 	// "files" lists the tokens from the two token files. "rules" lists the tokens and certificates
@@ -45,10 +46,11 @@ var everybody = &caller{name: "everybody", all: admin}
 // ignored.
 func (c *callers) sender(r *http.Request) sender {
 	if c.open {
-		return sender{everybody, admin}
+		return sender{caller: everybody, most: admin}
 	}
+	early := c.early.Load() // before the lookup, because the rules may arrive at any time
 	if token, fromBrowser, ok := tokenOf(r.Header); ok {
-		who := sender{c.withToken(sha256.Sum256([]byte(token))), admin}
+		who := sender{caller: c.withToken(sha256.Sum256([]byte(token))), most: admin, early: early}
 		if fromBrowser {
 			who.most = reader
 		}
@@ -63,7 +65,7 @@ func (c *callers) sender(r *http.Request) sender {
 	if err != nil {
 		return sender{}
 	}
-	who := sender{c.withCertificate(string(id.Role) + "/" + id.Name), admin}
+	who := sender{caller: c.withCertificate(string(id.Role) + "/" + id.Name), most: admin, early: early}
 	if r.Header.Get("Sec-Fetch-Site") != "" { // a browser, which adds the certificate even to requests from other sites' pages
 		who.most = reader
 	}
@@ -153,8 +155,7 @@ func (s *Server) SetTokens(adminToken, readToken string) error {
 
 // followRules applies the access rules of the cluster until the server closes.
 func (s *Server) followRules(rules service.Access) {
-	list, changed := rules.AccessRules()
-	s.callers.setRules(list)
+	changed := s.loadRules(rules)
 	s.loops.Go(func() {
 		for {
 			select {
@@ -162,10 +163,19 @@ func (s *Server) followRules(rules service.Access) {
 			case <-s.ctx.Done():
 				return
 			}
-			list, changed = rules.AccessRules()
-			s.callers.setRules(list)
+			changed = s.loadRules(rules)
 		}
 	})
+}
+
+// loadRules returns a channel that is closed when it must be called again.
+func (s *Server) loadRules(rules service.Access) <-chan struct{} {
+	_, changed := rules.AccessRules()
+	known := s.opt.rulesSource.KnowsAccessRules()
+	list, _ := rules.AccessRules() // at least as new as "known"
+	s.callers.setRules(list)
+	s.callers.early.Store(!known)
+	return changed
 }
 
 // CheckTokens returns an error if the two settings cannot be used together, for example

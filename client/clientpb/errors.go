@@ -152,7 +152,7 @@ var Table = []Row{
 	{CodeMachineHalted, no, connect.CodeFailedPrecondition, http.StatusServiceUnavailable, 1, Return,
 		"The group is halted: one command crashes its state machine on every replica. The message names the command; `group resolve` unblocks the group."},
 	{CodeStopped, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
-		"The replica or node has stopped or is stopping."},
+		"The replica or node has stopped, is stopping, or is still starting."},
 	{CodeGroupDown, no, connect.CodeFailedPrecondition, http.StatusServiceUnavailable, 1, Return,
 		"None of the group's replicas can start, and retrying does not help. The message says why and what to do."},
 	{CodeMembershipChanged, no, connect.CodeAborted, http.StatusConflict, 1, Return,
