@@ -81,12 +81,16 @@ func (j *Journal) fillRun(es []vsr.Entry) (n int, err error) {
 	if err != nil {
 		return 0, j.noteDamage(&run[0], err)
 	}
+	// Callers that keep bodies count only their lengths. Under light load, most of buf is padding.
+	isSparse := len(buf) > 2*recordBytes(run)
 	for i := range run {
 		p := &run[i]
 		e, ok := j.verifyRecord(p, buf[p.pos-run[0].pos:])
 		switch {
 		case ok:
-			es[i] = e
+			if es[i] = e; isSparse {
+				es[i].Body = append([]byte{}, e.Body...)
+			}
 		case i > 0:
 			return i, nil // the next call starts at this entry and handles the damage
 		default:
@@ -94,6 +98,13 @@ func (j *Journal) fillRun(es []vsr.Entry) (n int, err error) {
 		}
 	}
 	return len(run), nil
+}
+
+func recordBytes(run []place) (n int) {
+	for i := range run {
+		n += frameHead + int(run[i].size)
+	}
+	return n
 }
 
 // readRun reads a run of records with one disk read. If that fails, it reads only the
