@@ -63,6 +63,8 @@ type ReadOptions struct {
 	// After makes the read wait until the replica has reached this state. With the Token of
 	// its last write, a client can read its own writes at any consistency level.
 	After Token
+	// AtFirstAddress sends a stale read to Config.Addresses[0], and to another node only if that fails. Config.Zone outranks it.
+	AtFirstAddress bool
 
 	follows bool // see try.follows
 }
@@ -192,6 +194,9 @@ func (g *Group) Query(ctx context.Context, query []byte, o ReadOptions) (Answer,
 	}
 	t := g.c.newTry(g, o.Consistency != Stale, true)
 	t.readOnly, t.follows = true, o.follows
+	if o.AtFirstAddress && o.Consistency == Stale {
+		t.prefer = g.c.cfg.Addresses[0]
+	}
 	ans, e := g.read(ctx, t, request{read: true, data: query, level: o.Consistency, after: o.After})
 	if e != nil {
 		return Answer{}, e

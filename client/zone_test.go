@@ -186,3 +186,23 @@ func TestReadsWithShortDeadlinesLeaveAZoneThatHoldsThem(t *testing.T) {
 		z.expect(g, client.Stale, "n3", roundTrip/10)
 	})
 }
+
+func TestStaleReadAtTheFirstAddress(t *testing.T) {
+	inZones(t, "n1", func(t *testing.T, z *zones) {
+		for i := range 12 { // each client begins at a random node
+			node := z.Running()[i%3].Info
+			c, err := client.New(client.Config{Addresses: []string{node.ClientAddr}, Dial: z.Dial})
+			if err != nil {
+				t.Fatal(err)
+			}
+			for range 2 {
+				a, err := c.Group("kv").Query(t.Context(), []byte("who"), client.ReadOptions{Consistency: client.Stale, AtFirstAddress: true})
+				if string(a.Value) != node.Name {
+					t.Errorf("%q answered for %s: %v", a.Value, node.Name, err)
+				}
+				time.Sleep(time.Second) // the client learns of the other nodes
+			}
+			c.Close()
+		}
+	})
+}

@@ -76,7 +76,7 @@ func queryCommand(io stdio) *cobra.Command {
 						return usageOf(err)
 					}
 				}
-				a, err := t.Group(args[0]).Query(ctx, data, client.ReadOptions{Consistency: consistency})
+				a, err := t.Group(args[0]).Query(ctx, data, readOptions(consistency))
 				if err != nil {
 					return err
 				}
@@ -94,6 +94,11 @@ func readFlags(cmd *cobra.Command, consistency *string) {
 	cmd.Flags().String("zone", "", "read from a replica in this zone, if the group has one there that answers")
 	cmd.Flags().StringVar(consistency, "consistency", "linearizable", "consistency of the read: linearizable, leader or stale")
 	complete(cmd, "consistency", "linearizable", "leader", "stale")
+}
+
+// readOptions sends a stale read to the node of --addr, so that an operator can look at one replica.
+func readOptions(c client.Consistency) client.ReadOptions {
+	return client.ReadOptions{Consistency: c, AtFirstAddress: true}
 }
 
 func parseConsistency(s string) (client.Consistency, error) {

@@ -153,7 +153,7 @@ func kvGetCommand() *cobra.Command {
 				return watchKey(cmd, args[0])
 			}
 			return call(cmd, onGroup(cmd, (*target).kvGroup, func(ctx context.Context, g *client.Group) error {
-				item, found, _, err := g.KV().Get(ctx, args[0], client.ReadOptions{Consistency: consistency})
+				item, found, _, err := g.KV().Get(ctx, args[0], readOptions(consistency))
 				if err != nil {
 					return err
 				}
@@ -250,7 +250,7 @@ func kvListCommand() *cobra.Command {
 				return &usageError{err.Error()}
 			}
 			return call(cmd, onGroup(cmd, (*target).kvGroup, func(ctx context.Context, g *client.Group) error {
-				items, more, err := g.KV().List(ctx, q, client.ReadOptions{Consistency: consistency})
+				items, more, err := g.KV().List(ctx, q, readOptions(consistency))
 				if err != nil {
 					return err
 				}
