@@ -340,6 +340,8 @@ func DescribeMove(s *catalogue.State, m *catalogue.Move, gs *service.GroupStatus
 		text += "; that was given up, and is being undone"
 	case m.To != "" && !fresh.Condition.Works():
 		text += "; the new one " + describe(fresh)
+	case m.Planned && fresh.Suffrage == engine.Learner.String() && donor.AwaitsComparison(fresh, Of(gs, gs.Leader)):
+		text += "; the new one waits for the next consistency check, which 'diarchy group check " + gs.Name + "' starts now"
 	}
 	return text
 }

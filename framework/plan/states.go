@@ -7,7 +7,6 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/donor"
-	"github.com/diarchy/diarchy/framework/service"
 )
 
 // missesMax is after how many failed checks in a row a move stops waiting for one.
@@ -16,7 +15,8 @@ const missesMax = 3
 // heldByStates returns the step that takes the place of a change which could give another state the majority. Which of two
 // states is the true one is for a check or an operator to decide, never for a move.
 func (g Group) heldByStates(m *catalogue.Move, c engine.Change) (_ Step, is bool) {
-	d := health.Of(g.Status, g.Status.Leader).Digests
+	leader := health.Of(g.Status, g.Status.Leader)
+	d := leader.Digests
 	// Only an operator ties a group, replaces a replica in place, or gives a lost node's name to a new one.
 	isOperators := m.Force || m.Ties || m.InPlace() || g.State.Successor(m.From) != ""
 	if c.Op == 0 || d == nil || m.Back || isOperators {
@@ -44,7 +44,7 @@ func (g Group) heldByStates(m *catalogue.Move, c engine.Change) (_ Step, is bool
 		}
 		fresh := health.Of(g.Status, id)
 		needsCheck := m.Planned || donor.BringsNewBuild(fresh, g.Status.Replicas, &d.States)
-		if needsCheck && !isRepair && g.awaitsComparison(fresh, &d.States) {
+		if needsCheck && !isRepair && donor.AwaitsComparison(fresh, leader) {
 			// A group has one move at a time, so this one makes way for a repair.
 			stalled := d.States.Misses >= missesMax || g.hasVoter(func(id engine.NodeID) bool { return !serves(id) })
 			return Step{Stalled: stalled, Wait: engine.ErrNotCaughtUp.Because("group %q: the state of replica %s is not compared yet; "+
@@ -56,12 +56,4 @@ func (g Group) heldByStates(m *catalogue.Move, c engine.Change) (_ Step, is bool
 
 func (g Group) hasVoter(matches func(engine.NodeID) bool) bool {
 	return slices.ContainsFunc(g.Status.Membership.Members, func(m engine.Member) bool { return g.isVoter(m.ID) && matches(m.ID) })
-}
-
-// awaitsComparison reports whether the leader has yet to compare a replica's present state, and will do so.
-func (g Group) awaitsComparison(r *service.ReplicaStatus, v *service.StateVerdict) bool {
-	isHashed := func(r *service.ReplicaStatus) bool { return r.States.Checkable && r.States.NotCompared == "" }
-	leader := health.Of(g.Status, g.Status.Leader)
-	isChecked := r.States.Result.At != 0 && v.Last.At != 0 && v.Standing(r.Node).Checked == v.Last.At
-	return leader.Number > 0 && isHashed(leader) && isHashed(r) && !isChecked
 }

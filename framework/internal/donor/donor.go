@@ -42,6 +42,17 @@ func BringsNewBuild(r *service.ReplicaStatus, members []service.ReplicaStatus, v
 	return brings && v.Standing(r.Node).Checked == 0
 }
 
+// AwaitsComparison reports whether the leader has yet to compare a replica's present state, and will do so.
+func AwaitsComparison(r, leader *service.ReplicaStatus) bool {
+	if leader.Digests == nil {
+		return false
+	}
+	v := &leader.Digests.States
+	isHashed := func(r *service.ReplicaStatus) bool { return r.States.Checkable && r.States.NotCompared == "" }
+	isChecked := r.States.Result.At != 0 && v.Last.At != 0 && v.Standing(r.Node).Checked == v.Last.At
+	return leader.Number > 0 && isHashed(leader) && isHashed(r) && !isChecked
+}
+
 // buildOf returns a copy of a replica's build, or nil if it is unknown. Earlier releases tell most of it while a plugin serves.
 func buildOf(m *service.MachineStatus) *service.Build {
 	switch {
