@@ -10,6 +10,7 @@ import (
 	"testing"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/clustertest"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
@@ -68,6 +69,9 @@ func TestOnTheTestCluster_long(t *testing.T) {
 		var seat atomic.Int64
 		c.Chaos(16*time.Second, func(ctx context.Context, _ *rand.Rand) error {
 			_, err := HoldSeats.Call(ctx, c.Group(), Hold{Seats: []int{int(seat.Add(1))}}) // ErrTaken if it is executed twice
+			if errors.Is(err, client.ErrResultGone) {                                      // its reply was lost, and then every node restarted
+				return nil
+			}
 			return err
 		})
 	})
