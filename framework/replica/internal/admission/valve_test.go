@@ -47,7 +47,7 @@ func (j *job) Reject(_ int, err error) { j.rejected <- err }
 func worker(t *testing.T, work func([]*job)) chan<- *job {
 	jobs := make(chan *job, 1<<16)
 	go func() {
-		for j := range jobs {
+		for j := <-jobs; j != nil; j = <-jobs {
 			time.Sleep(time.Microsecond) // for the others of this instant
 			batch := []*job{j}
 			for len(jobs) > 0 {
@@ -56,7 +56,7 @@ func worker(t *testing.T, work func([]*job)) chan<- *job {
 			work(batch)
 		}
 	}()
-	t.Cleanup(func() { time.Sleep(time.Hour); close(jobs) })
+	t.Cleanup(func() { time.Sleep(time.Hour); jobs <- nil })
 	return jobs
 }
 
