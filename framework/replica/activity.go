@@ -27,6 +27,7 @@ const (
 	rosterPatience    = 200 * time.Millisecond
 	examplesMade      = 64
 	examplesWithin    = 30 * time.Second
+	examplesRetry     = time.Minute
 	exampleBytesMax   = 4 << 10
 	exampleKindsShown = 8
 )
@@ -184,6 +185,7 @@ type examples struct {
 	mu                sync.Mutex
 	of                *service.Build // nil before the first call
 	making            bool
+	ended             time.Time // when the last attempt ended
 	commands, queries [][]byte
 }
 
@@ -194,13 +196,14 @@ func (e *examples) get(s *shared) (commands, queries [][]byte) {
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if build := buildOf(&opened); (e.of == nil || *e.of != build) && !e.making && s.life().Phase() == life.Running {
+	retry := len(e.commands)+len(e.queries) == 0 && time.Since(e.ended) >= examplesRetry // the node may have been too busy
+	if build := buildOf(&opened); (e.of == nil || *e.of != build || retry) && !e.making && s.life().Phase() == life.Running {
 		e.of, e.making = &build, true
 		go func() {
 			commands, queries := s.makeExamples(name)
 			e.mu.Lock()
 			defer e.mu.Unlock()
-			e.commands, e.queries, e.making = commands, queries, false
+			e.commands, e.queries, e.making, e.ended = commands, queries, false, time.Now()
 		}()
 	}
 	return e.commands, e.queries

@@ -56,6 +56,7 @@ type sumShared struct {
 	restored    fsm.SnapshotInfo // of the latest Restore
 	violations  []string         // calls that the host must not make
 	lost        chan struct{}
+	examples    fsm.Examples
 	noSnapshots bool // Snapshot is not supported
 	// The number that the function "wrong" returns is added to the result of a command. The
 	// number "wrongState" is added to the digest of the state.
@@ -143,7 +144,7 @@ func (m *sumMachine) Open(ctx context.Context) (fsm.Opened, error) {
 	}
 	m.shared.mu.Lock()
 	defer m.shared.mu.Unlock()
-	return fsm.Opened{Name: "sum", Version: cmp.Or(m.shared.version, "1"), Host: m.shared.host, Lost: m.shared.lost,
+	return fsm.Opened{Name: "sum", Version: cmp.Or(m.shared.version, "1"), Host: m.shared.host, Lost: m.shared.lost, Commands: m.shared.examples,
 		Capabilities: fsm.Capabilities{Ticks: m.shared.ticks, QueriesIgnoreTime: m.shared.ignoresTime, Durable: m.shared.durable, Digest: m.shared.digest}}, nil
 }
 
