@@ -9,6 +9,10 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
+// firstReportWithin is how long a new leader waits for a voter whose status it lacks. That voter's digest may decide between
+// two others, and a dispute lasts until the next command. It is less than quietAfter, so a round follows soon.
+const firstReportWithin = 2 * time.Second
+
 // compareReplicas proposes a comparison if one is due.
 func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
 	every := l.limits.CompareEvery()
@@ -70,6 +74,8 @@ func (l *leader) collectDigests(ms engine.Membership, own *service.DigestReport)
 			} else {
 				h.NoMachine = true
 			}
+		} else {
+			h.Expected = h.Voter && time.Since(l.began) < firstReportWithin
 		}
 		members = append(members, h)
 	}

@@ -311,3 +311,37 @@ func (all trio) restore(t *testing.T) {
 		t.Fatal(err)
 	}
 }
+
+// The diverged replica becomes the leader before its results are compared, and hears of one voter before the other.
+func TestNewLeaderWaitsForTheDecidingDigest(t *testing.T) {
+	for name, x := range map[string]struct {
+		unheardFor  time.Duration
+		quarantined []engine.NodeID
+		disputed    int
+	}{
+		"it is late":       {firstReportWithin * 3 / 4, []engine.NodeID{"b"}, 0},
+		"its node is down": {time.Hour, nil, 2},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				heardAt := time.Now().Add(10*time.Second + x.unheardFor)
+				all := newTrio(t, func(r *rig) {
+					peers := r.cfg.PeerState
+					r.cfg.PeerState = func(id engine.NodeID) (service.ReplicaStatus, bool) {
+						if r.cfg.Self == "a" || id == "c" && time.Now().Before(heardAt) {
+							return service.ReplicaStatus{}, false
+						}
+						return peers(id)
+					}
+				})
+				all[1].wrongBy(1)
+				all.execute(t, 1)
+				all.setLeader(1)
+				all.execute(t, 0)
+				if d := all[1].g.Status().Digests; !slices.Equal(all.quarantined(t), x.quarantined) || d.Disputed() != x.disputed {
+					t.Errorf("%+v", d)
+				}
+			})
+		})
+	}
+}

@@ -33,6 +33,7 @@ type leader struct {
 	group  *Group
 	timers *timers
 	term   engine.Term
+	began  time.Time
 
 	followers    followerRounds
 	peersAside   atomic.Pointer[[]service.Shortage] // the other members that stand aside, or nil
@@ -118,7 +119,7 @@ func (o *office) look() (engine.Status, *leader) {
 		if s.Role != engine.RoleLeader {
 			l = nil
 		} else if l == nil || l.term != s.Term {
-			l = &leader{member: o.member, group: o.group, timers: &o.timers, term: s.Term, busyAt: time.Now()}
+			l = &leader{member: o.member, group: o.group, timers: &o.timers, term: s.Term, began: time.Now(), busyAt: time.Now()}
 		}
 		if l == held || o.holder.CompareAndSwap(held, l) {
 			return s, l

@@ -20,7 +20,7 @@ type Member struct {
 	Voter  bool
 	Report *service.DigestReport // nil: no digests to compare
 	// Expected is true if the member's machine runs, so that a digest will follow, and NoMachine if it does not.
-	// Neither is true if that is not known.
+	// Neither is true if that is not known, except that a new leader expects every voter at first.
 	Expected, NoMachine bool
 }
 
