@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"os"
+	"runtime"
 	"strconv"
 )
 
@@ -45,7 +46,7 @@ func Signal(pid int, s os.Signal) error {
 
 func descends(pid int) bool {
 	self := os.Getpid()
-	if _, known := parentOf(self); !known {
+	if _, known := parentOf(self); !known || runtime.GOOS != "linux" { // Wine shows its host's /proc, which has other ids
 		return true
 	}
 	for pid > 1 && pid != self {
