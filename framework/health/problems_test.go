@@ -326,3 +326,15 @@ func TestKeysAreToBeDeletedOnlyOnANodeThatHasSome(t *testing.T) {
 		}
 	}
 }
+
+// During a handover, a follower can still name the former leader.
+func TestFormerLeaderIsNotCalledFit(t *testing.T) {
+	s, rs := state(3), reports("fff")
+	for id, r := range rs {
+		r.Status.Leader = "a"
+		rs[id] = r
+	}
+	if found := Group(s, &s.Groups[0], rs).Health.Problems; len(found) != 1 || !strings.Contains(found[0].Text, "n1 has stepped down") {
+		t.Errorf("%+v", found)
+	}
+}

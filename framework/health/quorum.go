@@ -146,6 +146,8 @@ func (e *examination) addLeaderDown() {
 	if p := e.causeOf(leader); p != nil {
 		p.Covers = append(p.Covers, symptomOf(p))
 		p.Name, p.Severity, p.Text = name, service.Critical, text+p.Text
+	} else if leader.Condition.Works() {
+		e.add(service.Critical, name, leader.Name, text+"replica %s has stepped down, and its successor is not known yet", leader.Name)
 	} else {
 		e.add(service.Critical, name, leader.Name, text+"%s", Describe(leader))
 	}

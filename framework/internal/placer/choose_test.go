@@ -248,3 +248,13 @@ func TestANodeRemembersTheFailuresOfOthers(t *testing.T) {
 		t.Error("a move that was made has not ended the backoff")
 	}
 }
+
+func TestNoteOfADrainMentionsShrinkOnlyIfThatWorks(t *testing.T) {
+	for voters, shrinks := range map[string]bool{"abc": true, "a": false} {
+		s := newScene(strings.Repeat("1", len(voters)), voters)
+		s.state.Node("a").Draining = true
+		if notes := explain(s.facts(), goals{}); len(notes) != 1 || strings.Contains(notes[0].Text, "--shrink") != shrinks {
+			t.Errorf("%s: %+v", voters, notes)
+		}
+	}
+}

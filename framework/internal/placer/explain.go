@@ -46,9 +46,7 @@ func explain(f *facts, want goals) (notes []service.Problem) {
 	for _, g := range f.groups {
 		why := cmp.Or(d.waits[g.ID], d.refused[g.ID])
 		if from := drainedOf(f.state, g.Group); why == "" && from != "" && g.Move == nil && health.HasLeader(g.Status) {
-			if _, err := f.repair(g, []engine.NodeID{from}); err != nil {
-				why = err.Error()
-			}
+			why = f.whyDrainWaits(g, from)
 		}
 		if why == "" {
 			continue
@@ -62,6 +60,18 @@ func explain(f *facts, want goals) (notes []service.Problem) {
 		notes[index[why]].Groups = append(notes[index[why]].Groups, g.Name)
 	}
 	return notes
+}
+
+// whyDrainWaits returns "" if the replica can move. The catalogue does not say whether a drain may shrink groups.
+func (f *facts) whyDrainWaits(g plan.Group, from engine.NodeID) string {
+	_, err := f.repair(g, []engine.NodeID{from})
+	if err == nil {
+		return ""
+	}
+	if shrink, _ := f.evacuate(g, from, true); shrink != nil {
+		return err.Error() + ". A drain with --shrink does not wait, but drops the replica"
+	}
+	return err.Error()
 }
 
 // CheckStandby returns ErrConflict if some zones cannot become the standby, because the other nodes cannot run a group whose
