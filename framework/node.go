@@ -179,7 +179,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.depot.keepFiles, n.depot.discardOld,
 		n.placer.Run, (&leaderBalancer{n.nodeEnv, n.replicas}).run,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
-		n.probation.Run, n.links.Run,
+		n.probation.Run, n.links.Run, n.catalogue.confirmStored,
 	} {
 		loops.Go(func() { loop(running) })
 	}

@@ -24,8 +24,9 @@ func (n *Node) AccessRules() ([]service.Grant, <-chan struct{}) {
 	return n.views.Get().State.Access, changed
 }
 
-// KnowsAccessRules reports whether AccessRules returns those of the cluster. It is false until the node has the catalogue.
-func (n *Node) KnowsAccessRules() bool { return n.views.Get().Formed() }
+// KnowsAccessRules reports whether AccessRules returns those of the cluster. It is false until the node has the catalogue,
+// and after a restart until it has the changes that it missed.
+func (n *Node) KnowsAccessRules() bool { return !n.views.InDoubt() && n.views.Get().Formed() }
 
 // SetAccess implements service.Access.
 func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {

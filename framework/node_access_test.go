@@ -78,3 +78,31 @@ func TestChangedAccessAppliesOnEveryNodeAtOnce(t *testing.T) {
 		r.must(nodes[0].SetAccess(r.ctx(15*time.Second), ann))
 	})
 }
+
+func TestRestartedNodeKnowsThatItsAccessRulesMayBeOld(t *testing.T) {
+	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
+		r := newRig(t, driver)
+		nodes := r.form(3)
+		r.atLevel(level.Max, nodes...)
+		grant := func(name string) {
+			rules := []service.AccessRule{{Right: service.MayRead, Groups: "notes"}}
+			r.must(nodes[0].SetAccess(r.ctx(15*time.Second), service.Grant{Name: name, Certificate: "client/" + name, Rules: rules}))
+		}
+		grant("ann")
+		time.Sleep(10 * time.Second) // in the bubble: the nodes store the catalogue
+		r.stop("n3")
+		grant("bob")
+		r.stop("n1")
+		r.stop("n2")
+		back := r.start("n3")
+		time.Sleep(10 * time.Second)
+		if list, _ := back.AccessRules(); len(list) != 1 || back.KnowsAccessRules() {
+			t.Errorf("without a quorum, n3 has %v, and takes that for current: %v", list, back.KnowsAccessRules())
+		}
+		r.start("n1")
+		r.eventually("n3 knows the rules", back.KnowsAccessRules)
+		if list, _ := back.AccessRules(); len(list) != 2 {
+			t.Errorf("n3 has %v", list)
+		}
+	})
+}

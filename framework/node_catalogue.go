@@ -238,8 +238,16 @@ func (cc *catalogueClient) renew(ctx context.Context) bool {
 	s, err := catalogue.Decode(a.Value)
 	if err == nil {
 		cc.views.Offer(cc.replicas.systemIncarnation(), s)
+		cc.views.Confirm()
 	}
 	return err == nil
+}
+
+// confirmStored renews the catalogue after a restart. The method follow does not learn when it has the newest.
+func (cc *catalogueClient) confirmStored(ctx context.Context) {
+	for ctx.Err() == nil && cc.views.InDoubt() && !cc.renew(ctx) {
+		notify.Sleep(ctx, cc.cfg.Tick)
+	}
 }
 
 func (cc *catalogueClient) read(ctx context.Context) (service.Answer, error) {

@@ -37,8 +37,8 @@ var errUnauthenticated = &engine.Error{Code: pb.CodeUnauthenticated,
 	Message: "a valid token is needed: send 'Authorization: Bearer TOKEN'"}
 
 // errRulesUnknown has a code with which the clients of every release go to another node.
-var errRulesUnknown = engine.ErrStopped.Because("this node has not received the cluster's access rules yet, " +
-	"and accepts only the tokens in its own files: retry, or use another node")
+var errRulesUnknown = engine.ErrStopped.Because("this node has not received the cluster's current access rules yet, " +
+	"and does not know this token or certificate: retry, or use another node")
 
 // guard refuses requests that a browser may have sent for a page of another site.
 type guard struct {

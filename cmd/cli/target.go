@@ -228,7 +228,7 @@ var connectionFixes = []struct {
 	{client.ErrUntrusted, "make a new one with 'diarchy tls cert create'; --dns and --ip set the addresses that it is valid for"},
 	{client.ErrRejected, "use a certificate of this cluster with --cert-file and --key-file, or none"},
 	{client.ErrNotANode, "set --addr or DIARCHY_ADDR to the node's client port, which the agent prints as 'client' (default 7960)"},
-	{&client.Error{Code: pb.CodeUnauthenticated}, "name the file that holds the token with --token-file or DIARCHY_TOKEN_FILE"},
+	{&client.Error{Code: pb.CodeUnauthenticated}, "name the file that holds the token with --token-file or DIARCHY_TOKEN_FILE; if you did, the token is wrong or revoked"},
 }
 
 // A repeatable error has interrupted work that a second run finishes, whatever the first has done.

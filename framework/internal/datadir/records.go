@@ -192,6 +192,7 @@ func (d *Dir) LoadView(cluster engine.UUID, to *view.Latest) (hosted bool) {
 		d.log.Warn("the stored catalogue cannot be used", "err", err)
 		return false
 	}
+	to.Doubt()
 	to.Offer(r.Incarnation, s)
 	return r.Hosted
 }

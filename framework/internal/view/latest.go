@@ -14,6 +14,8 @@ type Latest struct {
 	mu      sync.Mutex
 	early   *View // the newest that OfferApplied has held back
 	changed *notify.Signal
+
+	unconfirmed atomic.Bool
 }
 
 // NewLatest begins with an empty view.
@@ -26,8 +28,21 @@ func NewLatest() *Latest {
 // Get never returns nil.
 func (l *Latest) Get() *View { return l.now.Load() }
 
-// Changed returns a channel that is closed when a newer view is stored.
+// Changed returns a channel that is closed when a newer view is stored, or the view is confirmed.
 func (l *Latest) Changed() <-chan struct{} { return l.changed.Wait() }
+
+// Doubt notes that the view is from before the node's restart, so it may lack any number of changes.
+func (l *Latest) Doubt() { l.unconfirmed.Store(true) }
+
+// Confirm notes that the catalogue of the system group's leader has been offered.
+func (l *Latest) Confirm() {
+	if l.unconfirmed.Swap(false) {
+		l.changed.Raise()
+	}
+}
+
+// InDoubt is true between Doubt and Confirm.
+func (l *Latest) InDoubt() bool { return l.unconfirmed.Load() }
 
 // Offer stores a view if it is newer than the present one.
 func (l *Latest) Offer(incarnation uint32, s *catalogue.State) {
