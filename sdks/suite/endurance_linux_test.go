@@ -33,8 +33,15 @@ func TestEndurance(t *testing.T) {
 	if !*endure {
 		t.Skip("'make endurance' runs it")
 	}
+	if flag.NArg() > 0 {
+		t.Fatalf("%q is not a flag: separate events with commas", flag.Arg(0))
+	}
+	if *rate < 1 {
+		t.Fatal("-rate must be at least 1")
+	}
 	order := rand.New(rand.NewPCG(*seed, 0))
 	round := drawRound(t, order)
+	t.Log("building this release and the previous one")
 	built := buildPrograms(t)
 	t.Run("year", func(t *testing.T) {
 		y := newYear(t, built)

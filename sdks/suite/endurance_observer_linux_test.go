@@ -119,10 +119,12 @@ func (y *year) followAdvice() {
 	}
 }
 
-// measure returns the usage of each client, of the backups, and of the server that takes the most.
+// measure returns the usage of each client, of the backups, and of the node that takes the most. Plugins are added up
+// over the cluster, because their number on a node depends on how many groups it leads.
 func (y *year) measure() map[endurance.Gauge]float64 {
 	const (
 		groupMiB       = 100e6 / (1 << 20) // docs/operating/sizing.md
+		cachesMiB      = 170               // the same page, for one replica; an hour does not fill them
 		fewMiB, fewFDs = 32, 32            // below these, one garbage collection or connection is more than the permitted growth
 	)
 	usage := map[endurance.Gauge]float64{}
@@ -130,21 +132,23 @@ func (y *year) measure() map[endurance.Gauge]float64 {
 		g := endurance.Gauge{Name: name, Allowance: allowance}
 		usage[g] = max(usage[g], value)
 	}
-	noteProcesses := func(name string, p footprint.Processes) {
-		note(name+", MiB of memory", fewMiB, p.MemoryMiB())
+	noteProcesses := func(name string, allowedMiB float64, p footprint.Processes) {
+		note(name+", MiB of memory", allowedMiB, p.MemoryMiB())
 		note(name+", descriptors", fewFDs, p.Descriptors())
 	}
+	var allPlugins footprint.Processes
 	for _, s := range y.servers {
 		family := footprint.Family(s.PID())
 		node, plugins, disk := family[:1], family[1:], footprint.DiskMiB(filepath.Join(y.dir, s.name))
-		noteProcesses("node", node)
-		noteProcesses("plugins of a node", plugins)
+		noteProcesses("node", cachesMiB, node)
+		allPlugins = append(allPlugins, plugins...)
 		note("node, MiB of disk", groupMiB*float64(len(loaded)), disk)
-		y.log.Printf("%s has %.0f MiB of memory, %.0f MiB of disk, %.0f descriptors and %d child processes",
-			s.name, node.MemoryMiB(), disk, node.Descriptors(), len(plugins))
+		y.log.Printf("%s has %.0f MiB of memory, %.0f MiB of disk, %.0f descriptors and %d child processes with %.0f MiB",
+			s.name, node.MemoryMiB(), disk, node.Descriptors(), len(plugins), plugins.MemoryMiB())
 	}
+	noteProcesses("all plugins", fewMiB, allPlugins)
 	for _, u := range y.traffic.users() {
-		noteProcesses(u.name, footprint.Family(u.cmd.Process.Pid))
+		noteProcesses(u.name, fewMiB, footprint.Family(u.cmd.Process.Pid))
 	}
 	note("backups, MiB of disk", fewMiB, footprint.DiskMiB(y.dir+"/backups"))
 	return usage

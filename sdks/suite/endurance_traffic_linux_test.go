@@ -64,7 +64,7 @@ func (tr *traffic) users() []user { return slices.Concat(tr.services, tr.jobs) }
 // resume starts the steady load. It is an open loop: no write waits for another.
 func (tr *traffic) resume() {
 	var requests sync.WaitGroup
-	stop := every(time.Second/time.Duration(max(*rate, 1)), func(i int) {
+	stop := every(time.Second/time.Duration(*rate), func(i int) {
 		u, group := tr.services[i/len(loaded)%len(tr.services)], loaded[i%len(loaded)]
 		if i%readEvery == 0 {
 			requests.Go(func() { tr.writeAndRead(u, group) })
