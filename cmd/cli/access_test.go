@@ -104,7 +104,14 @@ func TestAccess_extended(t *testing.T) {
 			_, code := on(n, "stock", "kv", "get", "invoices/1", "--group", "orders")
 			return code == 0
 		})
-		want(n, "billing", "kv get invoices/1 --group orders", 1, "token is needed")
+		eventually.True(t, n.Name+" calls the removed token invalid", func() bool {
+			out, code := on(n, "billing", "kv", "get", "invoices/1", "--group", "orders")
+			isFinal := strings.Contains(out, "token is needed")
+			if code != 1 || !isFinal && !strings.Contains(out, "current access rules yet") {
+				t.Fatalf("the removed token on %s: exit code %d:\n%s", n.Name, code, out)
+			}
+			return isFinal
+		})
 	}
 	if log := readAll(t, first.DataDir+"/audit.log"); !strings.Contains(log, `"what":"RemoveAccess","request":{"name":"billing"},"result":"done"`) {
 		t.Errorf("the audit log of %s:\n%s", first.Name, log)
