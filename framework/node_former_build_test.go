@@ -104,6 +104,10 @@ func TestARecoveryGetsTheFormerBuildsState(t *testing.T) {
 		}))
 		r.nodes[1] = r.start("n2")
 		r.awaitState(1, "a b")
+		r.eventually("the catalogue has the recovery, which calls off any move", func() bool {
+			s, err := r.nodes[0].GroupStatus(r.ctx(time.Minute), "notes")
+			return err == nil && s.Incarnation > 0
+		})
 		r.must(r.nodes[0].ChangeMembership(r.ctx(time.Minute), "notes", ChangeRequest{Op: AddLearner, Node: "n4"}))
 		r.awaitState(3, "a b")
 	})
