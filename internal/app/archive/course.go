@@ -17,10 +17,11 @@ import (
 //
 //   - when it begins to lead, after any failure, and each hour, by reading the line's tip;
 //   - before it appends, by listing what follows its own last piece. That also shows the signpost of a copy that has forked;
+//   - a minute after it has last read the tip or appended, by listing the pieces and the states;
 //   - while its group is idle, by the overview that its node reads each minute.
 //
-// Two copies of a group may still append at the same moment. The one whose piece ends first then sees the other's, and
-// forks. A restore refuses to join the two pieces (replica.ErrOtherPast).
+// Two copies of a group may still append at the same moment. Each must find the other's objects by itself, because the
+// other may be unable to fork. A restore refuses to join two pasts (replica.ErrOtherPast).
 type course struct {
 	Line
 	*tip
@@ -31,6 +32,8 @@ type course struct {
 	// A listing is owed from when there was something to append. It is not made before listAfter.
 	owesListing bool
 	listAfter   time.Time
+	// recheckAt is when to look for uploads that were in flight at the last listing. It is zero after that.
+	recheckAt time.Time
 }
 
 // listingShare limits the time for the listings before pieces to a twentieth. They are slow in a long folder of a
@@ -50,6 +53,14 @@ func (c *course) holds(ctx context.Context, o *overview, appends bool, pace Pace
 		}
 	}
 	began := time.Now()
+	if appends {
+		c.recheckAt = began.Add(pace.minute())
+	} else if !c.recheckAt.IsZero() && !began.Before(c.recheckAt) {
+		if same, err := c.hasNewestState(ctx, c.Line); !same {
+			return false, err
+		}
+		c.recheckAt, c.owesListing = time.Time{}, true
+	}
 	if c.owesListing = c.owesListing || appends; !c.owesListing || began.Before(c.listAfter) {
 		return true, nil
 	}
@@ -92,7 +103,7 @@ var (
 
 // findCourse reads the lines of the replica's incarnation, and returns the one to write.
 func (s *shipper) findCourse(ctx context.Context, a *admission, leads bool) (*course, error) {
-	c := &course{readAt: time.Now(), overview: a.overview}
+	c := &course{readAt: time.Now(), overview: a.overview, recheckAt: time.Now().Add(s.Pace.minute())}
 	var candidates []candidate
 	err := inTurn(ctx, s.pieceTurns, func() (err error) {
 		c.company, candidates, err = s.readCandidates(ctx, a)
@@ -192,10 +203,16 @@ func (s *shipper) compare(ctx context.Context, candidates []candidate, marks pro
 	return pick(candidates), nil
 }
 
-// recalls compares the end of a line with the replica's past. Anything else near the end can only speak against it.
+// recalls compares the end of a line with the replica's past. Any other point of the line can only speak against it.
 func (s *shipper) recalls(ctx context.Context, t *tip, m mark) (replica.Recall, error) {
 	if m.End > s.feed.Applied().Position && !t.isEmpty() {
 		return replica.PastForeign, nil
+	}
+	for _, p := range t.joints() {
+		// These may lie far back. A log that is unreadable there must not stop the backup.
+		if recall, err := s.feed.Recalls(ctx, p, t.recentAfter); err == nil && recall == replica.PastForeign {
+			return recall, nil
+		}
 	}
 	others := []service.LogPoint{t.last()}
 	for _, p := range t.recent {

@@ -18,6 +18,8 @@ type tip struct {
 	// These count the pieces after that state, and setBack says that the group's time goes back in them.
 	count, bytes int64
 	setBack      bool
+	// overlap has the ends of the last two of these pieces that overlap. They had different writers.
+	overlap []service.LogPoint
 	// notes are the last (see lastNotes).
 	notes []note
 	// recent has all pieces that end after the position recentAfter. These are at least the last, and those that it overlaps.
@@ -56,6 +58,9 @@ func (t *tip) add(p piece) {
 	if t.newest != nil && p.Position > t.newest.Position {
 		t.count, t.bytes = t.count+1, t.bytes+p.size
 		t.setBack = t.setBack || p.Time < t.end.Time && p.after >= t.newest.Position
+		if t.count > 1 && p.after < t.end.Position {
+			t.overlap = []service.LogPoint{t.end, p.LogPoint}
+		}
 	}
 	t.end, t.recent = p.LogPoint, append(t.recent, p)
 }
@@ -79,6 +84,26 @@ func (t *tip) isCurrent(ctx context.Context, l Line) (bool, error) {
 		seen++
 	}
 	return seen == len(t.recent) && slices.Equal(signposts, t.signposts), nil
+}
+
+// hasNewestState reports whether the field "newest" still matches the store.
+func (t *tip) hasNewestState(ctx context.Context, l Line) (bool, error) {
+	states, err := l.states(ctx)
+	if err != nil {
+		return false, err
+	}
+	if len(states) == 0 {
+		return t.newest == nil, nil
+	}
+	return t.newest != nil && t.newest.name() == states[len(states)-1].name(), nil
+}
+
+// joints returns points at which a restore of the end may pass from one writer's objects to another's.
+func (t *tip) joints() []service.LogPoint {
+	if t.newest == nil {
+		return nil
+	}
+	return append([]service.LogPoint{t.newest.LogPoint}, t.overlap...)
 }
 
 // last returns the furthest point that the line has: its end, or a state that has overtaken that.
