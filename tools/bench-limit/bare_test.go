@@ -82,10 +82,9 @@ func startBare(b *testing.B) bench.Target {
 	return g
 }
 
-// bareConn is a connection of package streamnet. It has the short paths to the socket that vsrengine uses.
+// bareConn is a connection of package streamnet. It has the short path to the socket that vsrengine uses.
 type bareConn interface {
 	net.Conn
-	wire.EachReader
 	TryWriteBuffers(*net.Buffers) (bool, error)
 }
 
@@ -171,11 +170,15 @@ func (g *bareGroup) Rest() (err error) {
 // read passes messages to the core until the connection is closed.
 func (r *bareReplica) read(c bareConn) {
 	frames := wire.NewReader(c, wire.Limits{Control: 1 << 20, Bodies: 1 << 20})
-	_ = frames.Each(c, func([16]byte) (uint64, bool) { return 0, true }, func(items []wire.Item) {
+	for {
+		items, err := frames.Next(func([16]byte) (uint64, bool) { return 0, true })
+		if err != nil {
+			return
+		}
 		if err := r.step(items); err != nil {
 			_ = c.Close()
 		}
-	})
+	}
 }
 
 // step passes messages to the core. If they commit a batch, the primary proposes the next one.
