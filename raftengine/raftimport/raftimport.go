@@ -1,5 +1,6 @@
 // Package raftimport turns the data of a stopped hashicorp/raft cluster into a backup of a group, and a backup into a
-// snapshot for the way back. It reads raft-boltdb and raft's file snapshots, and opens them read-only.
+// snapshot for the way back. It reads raft-boltdb and raft's file snapshots, and opens them read-only. The caller
+// opens any other log store.
 //
 // It does not join a running cluster. Read this file first; server.go reads one server's files.
 // docs/developing/from-hashicorp-raft.md has the procedure.
@@ -27,15 +28,19 @@ type Server struct {
 	ID raft.ServerID
 	// Dir is the directory that was passed to raft.NewFileSnapshotStore.
 	Dir string
-	// LogFile is the path of its log store. The default is raft.db in Dir.
+	// LogFile is the path of its raft-boltdb log store. The default is raft.db in Dir.
 	LogFile string
+	// Log is its open log store, if that is not raft-boltdb, for example raft-wal. LogFile is then ignored. The import only
+	// reads the store, and does not close it.
+	Log raft.LogStore
 }
 
 // Config configures [WriteBackup].
 type Config struct {
 	// Servers must include a majority of the voters. Stop all servers of the cluster before you copy any.
 	Servers []Server
-	// AcceptLoss allows fewer. The writes that only the missing servers have are then lost.
+	// AcceptLoss allows fewer. The writes that only the missing servers have are then lost. It also allows servers
+	// whose logs all end before their snapshots.
 	AcceptLoss bool
 	// FSM must be new. It gets the snapshot, and then the commands with their original raft.Log.
 	FSM raft.FSM
@@ -77,7 +82,7 @@ func writeBackup(ctx context.Context, w io.Writer, c Config) (none Report, _ err
 		if err != nil {
 			return none, fmt.Errorf("server %s: %w", given.ID, err)
 		}
-		defer s.log.Close() // until then, its lock keeps the server from starting
+		defer s.close() // until then, its lock keeps the server from starting
 		if slices.ContainsFunc(servers, s.isSame) {
 			return none, fmt.Errorf("server %s, or its log, is given twice", s.id)
 		}
@@ -88,7 +93,7 @@ func writeBackup(ctx context.Context, w io.Writer, c Config) (none Report, _ err
 	if err != nil {
 		return none, fmt.Errorf("server %s: %w", newest.id, err)
 	}
-	if err := checkMajority(configuration, c.Servers); err != nil && !c.AcceptLoss {
+	if err := cmp.Or(checkMajority(configuration, c.Servers), checkLogsInUse(servers)); err != nil && !c.AcceptLoss {
 		return none, err
 	}
 	c.Options.Close = nil // it may close the FSM of the running group

@@ -11,6 +11,7 @@ import (
 
 	"github.com/hashicorp/raft"
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
+	wal "github.com/hashicorp/raft-wal"
 
 	"github.com/diarchy/diarchy/raftengine/raftfsm"
 	"github.com/diarchy/diarchy/raftengine/raftimport"
@@ -98,20 +99,23 @@ func imported(t *testing.T, c raftimport.Config) string {
 
 func TestWhichLogIsImported(t *testing.T) {
 	for name, c := range map[string]struct{ servers, want string }{
-		"the longer log":             {"a 1.1:abc 1.2, b 1.1:abc 1.2 1.3", "[1.2 1.3]"},
-		"the later term":             {"a 1.1:abc 1.2 1.3 1.4, b 1.1:abc 1.2 2.3", "[1.2 2.3]"},
-		"the newest snapshot":        {"a s1.2:a s1.10:a 1.9 1.10 1.11", "[s1.10 1.11]"},
-		"a snapshot beyond the log":  {"a 1.1:abc 1.2 1.3, b 1.1:abc s1.9:abc", "[s1.9]"},
-		"a snapshot over a lost end": {"a 1.1:a 1.2 1.3 1.4 s2.3:a", "[s2.3]"},
-		"a cluster that has shrunk":  {"a s1.1:ab 1.2:a 1.3", "[s1.1 1.3]"},
-		"a cluster that has grown":   {"a 1.1:abc, b 1.1:abc 1.2:abcd", "no majority"},
-		"a nonvoter":                 {"a 1.1:abcD, d 1.1:abcD", "no majority"},
-		"a minority":                 {"a 1.1:abc 1.2", `add some of ["b" "c"]`},
-		"accepted loss":              {"a 1.1:abc 1.2", "[1.2]"},
-		"accepted loss and a gap":    {"a s1.2:a 1.4", "gap at entry 3"},
-		"a missing snapshot":         {"a 1.4", "gap at entry 1"},
-		"a wiped server":             {"a 1.1:abc, b", "no data"},
-		"one server twice":           {"a 1.1:abc, a 1.1:abc", "twice"},
+		"the longer log":               {"a 1.1:abc 1.2, b 1.1:abc 1.2 1.3", "[1.2 1.3]"},
+		"the later term":               {"a 1.1:abc 1.2 1.3 1.4, b 1.1:abc 1.2 2.3", "[1.2 2.3]"},
+		"the newest snapshot":          {"a s1.2:a s1.10:a 1.9 1.10 1.11", "[s1.10 1.11]"},
+		"a snapshot beyond the log":    {"a 1.1:abc 1.2 1.3, b 1.1:abc s1.9:abc", "[s1.9]"},
+		"a snapshot over a lost end":   {"a 1.1:a 1.2 1.3 1.4 s2.3:a", "[s2.3]"},
+		"a cluster that has shrunk":    {"a s1.1:ab 1.2:a 1.3", "[s1.1 1.3]"},
+		"a cluster that has grown":     {"a 1.1:abc, b 1.1:abc 1.2:abcd", "no majority"},
+		"a nonvoter":                   {"a 1.1:abcD, d 1.1:abcD", "no majority"},
+		"a minority":                   {"a 1.1:abc 1.2", `add some of ["b" "c"]`},
+		"accepted loss":                {"a 1.1:abc 1.2", "[1.2]"},
+		"accepted loss and a gap":      {"a s1.2:a 1.4", "gap at entry 3"},
+		"a missing snapshot":           {"a 1.4", "gap at entry 1"},
+		"only stable stores":           {"a s1.2:abc, b s1.3:abc", "another store"},
+		"logs from before a migration": {"a 1.1:abc s2.5:abc, b 1.1:abc s2.5:abc", "another store"},
+		"accepted snapshots alone":     {"a s1.2:abc, b s1.3:abc", "[s1.3]"},
+		"a wiped server":               {"a 1.1:abc, b", "no data"},
+		"one server twice":             {"a 1.1:abc, a 1.1:abc", "twice"},
 	} {
 		config := raftimport.Config{AcceptLoss: strings.HasPrefix(name, "accepted")}
 		for line := range strings.SplitSeq(c.servers, ",") {
@@ -145,6 +149,28 @@ func TestUnusableFilesAreRefused(t *testing.T) {
 		spoil(s.Dir)
 		if got := imported(t, raftimport.Config{Servers: []raftimport.Server{s}}); !strings.Contains(got, want) {
 			t.Errorf("got %s, want %s", got, want)
+		}
+	}
+}
+
+// The server has moved to raft-wal after its last snapshot, so its raft.db looks complete.
+func TestLogInRaftWAL(t *testing.T) {
+	for _, subdirectory := range []string{".", "wal"} {
+		s := store(t, "a s1.2:a 1.3")
+		dir := filepath.Join(s.Dir, subdirectory)
+		check(t, os.MkdirAll(dir, 0o700))
+		log, err := wal.Open(dir, wal.WithSegmentSize(4096))
+		check(t, err)
+		t.Cleanup(func() { log.Close() })
+		check(t, log.StoreLogs([]*raft.Log{{Term: 1, Index: 3}, {Term: 2, Index: 4}}))
+		for want, servers := range map[string][]raftimport.Server{
+			"the files of raft-wal": {s},
+			"[s1.2 1.3 2.4]":        {{ID: "a", Dir: s.Dir, Log: log}},
+			"twice":                 {{ID: "a", Dir: s.Dir, Log: log}, {ID: "b", Dir: s.Dir, Log: log}},
+		} {
+			if got := imported(t, raftimport.Config{Servers: servers, AcceptLoss: true}); !strings.Contains(got, want) {
+				t.Errorf("in %s: got %s, want %s", subdirectory, got, want)
+			}
 		}
 	}
 }

@@ -13,6 +13,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"reflect"
 	"runtime/debug"
 	"strings"
 	"time"
@@ -26,8 +27,10 @@ import (
 // A server is the open files of a Server.
 type server struct {
 	id       raft.ServerID
-	log      *raftboltdb.BoltStore
-	logFile  fs.FileInfo
+	log      raft.LogStore
+	bolt     *raftboltdb.BoltStore // nil if the caller has opened the log
+	logFile  fs.FileInfo           // of bolt
+	logEnd   uint64
 	snapshot snapshot // the newest; zero if there is none
 	last     position // of the log or the snapshot
 }
@@ -41,25 +44,45 @@ type snapshot struct {
 
 func (s *snapshot) position() position { return position{s.Term, s.Index} }
 
-func openServer(given Server) (_ *server, err error) {
-	s, path := &server{id: given.ID}, cmp.Or(given.LogFile, filepath.Join(given.Dir, "raft.db"))
-	if s.logFile, err = os.Stat(path); err != nil {
-		return nil, err
-	}
-	err = unlessDamaged(func() (err error) {
-		s.log, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: 100 * time.Millisecond}})
-		return err
-	})
-	if errors.Is(err, bolterrors.ErrTimeout) {
-		return nil, fmt.Errorf("%s is in use: stop all servers first", path)
-	} else if err != nil {
-		return nil, fmt.Errorf("open %s: %w", path, err)
+func openServer(given Server) (*server, error) {
+	s := &server{id: given.ID, log: given.Log}
+	if s.log == nil {
+		path := cmp.Or(given.LogFile, filepath.Join(given.Dir, "raft.db"))
+		if err := cmp.Or(checkNoWAL(given.Dir), checkNoWAL(filepath.Dir(path))); err != nil {
+			return nil, err
+		}
+		if err := s.openBolt(path); err != nil {
+			return nil, err
+		}
 	}
 	if err := errors.Join(s.findSnapshot(filepath.Join(given.Dir, "snapshots")), unlessDamaged(s.findLast)); err != nil {
-		_ = s.log.Close()
+		s.close()
 		return nil, err
 	}
 	return s, nil
+}
+
+func (s *server) openBolt(path string) (err error) {
+	if s.logFile, err = os.Stat(path); err != nil {
+		return err
+	}
+	err = unlessDamaged(func() (err error) {
+		s.bolt, err = raftboltdb.New(raftboltdb.Options{Path: path, BoltOptions: &bbolt.Options{ReadOnly: true, Timeout: 100 * time.Millisecond}})
+		return err
+	})
+	if errors.Is(err, bolterrors.ErrTimeout) {
+		return fmt.Errorf("%s is in use: stop all servers first", path)
+	} else if err != nil {
+		return fmt.Errorf("open %s: %w", path, err)
+	}
+	s.log = s.bolt
+	return nil
+}
+
+func (s *server) close() {
+	if s.bolt != nil {
+		_ = s.bolt.Close() // it was only read
+	}
 }
 
 // unlessDamaged is for bbolt and raft.DecodeConfiguration, which panic on damaged data.
@@ -74,7 +97,7 @@ func unlessDamaged(read func() error) (err error) {
 }
 
 func (s *server) isSame(other *server) bool {
-	return s.id == other.id || os.SameFile(s.logFile, other.logFile)
+	return s.id == other.id || os.SameFile(s.logFile, other.logFile) || reflect.ValueOf(s.log).Comparable() && s.log == other.log
 }
 
 func (s *server) findSnapshot(dir string) error {
@@ -107,11 +130,12 @@ func (s *server) findLast() error {
 	if err == nil && index > 0 {
 		err = s.log.GetLog(index, &last)
 	}
+	s.logEnd = index
 	if s.last = (position{last.Term, last.Index}); s.last.compare(s.snapshot.position()) < 0 {
 		s.last = s.snapshot.position()
 	}
 	if err == nil && s.last.index == 0 {
-		return errors.New("it has no data: leave it out")
+		return errors.New("it has no data: leave it out, or set Server.Log if its log is in another store")
 	}
 	return err
 }
