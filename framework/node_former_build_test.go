@@ -132,3 +132,42 @@ func TestReplaysDoNotOutvoteTheFormerBuildsState(t *testing.T) {
 		}
 	})
 }
+
+// loseServer replaces n3 by an empty server with a build, and returns when its replica votes.
+func (r *buildsRig) loseServer(newName string, build notesBuild) {
+	r.t.Helper()
+	r.stop("n3")
+	r.must(os.RemoveAll(r.nodes[2].dir))
+	r.build = build
+	r.nodes[2] = r.start(newName)
+	r.must(r.nodes[2].Join(r.ctx(time.Minute), r.nodes[0].Cluster()))
+	r.registered(r.nodes[2])
+	r.must(r.nodes[0].Replace(r.ctx(5*time.Minute), "notes", "n3", newName, false))
+}
+
+func TestARepairReplaysNothingWithAnotherBuild_extended(t *testing.T) {
+	for _, name := range []string{"n4", "n3"} {
+		t.Run(name, func(t *testing.T) {
+			withBuilds(t, 3, firstBuild, func(t *testing.T, r *buildsRig) {
+				if name == "n3" { // an older snapshot must not be used either
+					for _, n := range r.nodes {
+						_, err := n.TakeSnapshot(r.ctx(time.Minute), "notes")
+						r.must(err)
+					}
+				}
+				r.write("c")
+				r.loseServer(name, notesBuild{sha256: "ffff", shouts: true, quietly: true})
+				r.expectState("a b c")
+			})
+		})
+	}
+}
+
+func TestARepairWithTheSameBuildKeepsTheLog_extended(t *testing.T) {
+	withBuilds(t, 3, firstBuild, func(t *testing.T, r *buildsRig) {
+		r.loseServer("n4", firstBuild)
+		if s, err := r.nodes[2].LocalStatus("notes"); err != nil || s.Snapshot != 0 {
+			t.Errorf("the new replica has a snapshot at %d: %v", s.Snapshot, err)
+		}
+	})
+}

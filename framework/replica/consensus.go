@@ -50,6 +50,8 @@ func (c *consensus) era(e EraConfig) eras.Era {
 	if e.Durability == "memory" {
 		snapshotFits = nil
 	}
+	lacksMemory := cfg.shortOf(service.Memory)
+	shortOfMemory := func() bool { return lacksMemory() || s.former.isCutting.Load() } // the log may be in memory
 	return eras.Era{Era: e.Era, InMemory: e.Durability == "memory", Start: func(ctx context.Context, h engine.Host, metrics prometheus.Registerer) (engine.Engine, error) {
 		if err := storage.MkdirAll(s.home.fs, EraDir(s.home.dir, e.ID), 0o700); err != nil {
 			return nil, err
@@ -58,7 +60,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 			Cluster: cfg.Cluster, Group: EraIdentity(cfg.Identity, e.ID), Self: cfg.Self, Dir: EraDir(cfg.Dir, e.ID), FS: cfg.FS, Bootstrap: e.Bootstrap, Streams: cfg.Streams, Host: h,
 			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.isDistrusted, Retain: s.retention.forEngine(),
 			Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), Options: e.Options,
-			ShortOfMemory: cfg.shortOf(service.Memory), ShortOfDisk: s.keepsLogShort, MayGrow: cfg.MayGrow, SnapshotFits: snapshotFits,
+			ShortOfMemory: shortOfMemory, ShortOfDisk: s.keepsLogShort, MayGrow: cfg.MayGrow, SnapshotFits: snapshotFits,
 			Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults, ClusterLevel: cfg.ClusterLevel,
 			EntryBytesMax: cfg.Limits.EntryBytesMax(), QueueBytesMax: cfg.Queues.ProposalBytes, QueueMax: cfg.Queues.Proposals,
 			Logger: cfg.Logger, Metrics: metrics, LogSynced: func(took time.Duration) { s.metrics.syncs.Observe(took.Seconds()) },

@@ -15,7 +15,7 @@ import (
 //   - A promotion waits until the replica has kept up for 2 s. If ctx ends first, the
 //     error is ErrNotCaughtUp.
 //   - A step that would leave no live quorum is refused.
-//   - A new learner waits until it cannot replay the commands of a former build.
+//   - A new learner waits until it cannot replay commands that another build has answered.
 //   - If force is true, none of these three rules applies.
 //   - If the leader itself is to be removed or demoted, Change transfers leadership and
 //     returns ErrNotLeader: the caller then asks the new leader.
@@ -44,7 +44,7 @@ func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, for
 	}
 	switch {
 	case c.Op == engine.AddLearner && !force:
-		if err := g.a.former.awaitCut(ctx, g); err != nil {
+		if err := g.a.former.awaitCut(ctx, l, c.Node); err != nil {
 			return err
 		}
 	case c.Op == engine.Promote && !force:

@@ -28,8 +28,21 @@ func BuildsDiffer(a, b *service.MachineStatus) bool {
 	return *x != *y
 }
 
+// ReplaysAlike reports whether a new member is known to have the leader's build. Until it gets the log, it runs the group's
+// first state machine. That says nothing about its builds of later ones, unless they are deployed.
+func ReplaysAlike(leader, fresh *service.MachineStatus) bool {
+	x, y := buildOf(leader), buildOf(fresh)
+	switch {
+	case x == nil || y == nil:
+		return false
+	case leader.Machine == fresh.Machine:
+		return !BuildsDiffer(leader, fresh)
+	}
+	return service.IsDeployed(leader.Machine) && service.IsDeployed(fresh.Machine) && x.Interpreter == y.Interpreter
+}
+
 // BringsNewBuild reports whether a member that was never checked runs a build whose state no check has confirmed, as when
-// servers are replaced with another image. It has replayed commands that another build has answered.
+// servers are replaced with another image. It may have executed commands that another build has answered.
 func BringsNewBuild(r *service.ReplicaStatus, members []service.ReplicaStatus, v *service.StateVerdict) (brings bool) {
 	for i := range members {
 		switch m := &members[i]; {
