@@ -133,6 +133,7 @@ func (h *memberTable) NotifyMerge(peers []*memberlist.Node) error {
 			continue // NotifyAlive counts it as refused
 		}
 		if h.isOtherCluster(r.meta.Cluster) {
+			h.second.note(r.addr, h.now())
 			foreign = &refusal{refusedCluster, fmt.Sprintf("%s belongs to cluster %s, this node to cluster %s", &r, r.meta.Cluster, h.self.meta.Cluster)}
 			continue
 		}

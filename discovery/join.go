@@ -197,11 +197,16 @@ func (p *Pool) targets(ctx context.Context, contactMembers bool) (targets []targ
 			c.seen[r.addr] = true // already a member
 		}
 	}
+	c.listed = map[netip.AddrPort]bool{}
 	for _, s := range p.sources {
 		addrs, err := s.Addrs(ctx)
 		c.failed(s.String(), "", err)
 		c.names(s.String(), addrs)
 	}
+	p.members.mu.Lock()
+	p.members.second.encrypted = p.transport.ring.Load().plain() == nil
+	p.members.second.listed, c.listed = c.listed, nil
+	p.members.mu.Unlock()
 	addrs, err := p.rejoin.load()
 	c.failed(sourceRejoin, "", err)
 	c.names(sourceRejoin, addrs)
@@ -213,6 +218,7 @@ type collector struct {
 	p       *Pool
 	ctx     context.Context
 	seen    map[netip.AddrPort]bool
+	listed  map[netip.AddrPort]bool // unless nil, it also gets the addresses that were seen before
 	targets []target
 	tries   []JoinTry
 }
@@ -248,6 +254,9 @@ func (c *collector) names(source string, addrs []string) {
 }
 
 func (c *collector) add(source string, addr netip.AddrPort) {
+	if c.listed != nil && len(c.listed) < roundAddrsMax {
+		c.listed[addr] = true
+	}
 	if c.seen[addr] || len(c.targets) >= roundAddrsMax {
 		return
 	}

@@ -72,6 +72,7 @@ type memberTable struct {
 	departures departures
 	conflicts  conflicts
 	strangers  map[engine.UUID]record
+	second     secondCluster
 	changed    chan struct{}
 
 	dirty   chan struct{} // capacity 1: wakes maintainLoop
@@ -89,6 +90,7 @@ func newMemberTable(self record, t Timing, met *metrics) (*memberTable, error) {
 		self: self, byName: map[string]*record{}, strangers: map[engine.UUID]record{},
 		departures: departures{byRun: map[runKey]departure{}, kept: t.FailedKept},
 		conflicts:  conflicts{kept: max(time.Minute, 3*t.PushPullInterval)},
+		second:     secondCluster{seen: map[netip.AddrPort]time.Time{}},
 		changed:    make(chan struct{}), dirty: make(chan struct{}, 1), publish: make(chan struct{}, 1),
 		metrics: met, now: time.Now,
 	}
@@ -146,6 +148,7 @@ func (h *memberTable) put(n *memberlist.Node, came bool) {
 	h.byName[n.Name] = &r
 	h.conflicts.remove(&r)
 	delete(h.strangers, r.meta.ID)
+	delete(h.second.seen, r.addr)
 	h.membersChanged()
 }
 

@@ -55,6 +55,8 @@ type NodeConfig struct {
 	// Streams must reach them, and MembersChanged must tell of new ones. The node asks them whether its
 	// groups were recovered without it. Strangers may be nil.
 	Strangers func() []engine.NodeID
+	// SecondCluster returns the value for that field of service.NodeInfo. It may be nil.
+	SecondCluster func() []string
 	// Secrets describes this node's keys and certificates; may be nil.
 	Secrets func() *service.NodeSecrets
 	// OpenFiles returns how many file descriptors the process has open, and its limit (0 if

@@ -202,3 +202,21 @@ func TestTwoStoppedNodesAreOneProblem_extended(t *testing.T) {
 		})
 	}
 }
+
+func TestSecondClusterIsAProblemThatClosesNoGate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, raftengine.Driver())
+		r.tune = func(c *NodeConfig) {
+			if c.Name == "n2" {
+				c.SecondCluster = func() []string { return []string{"other:7946"} }
+			}
+		}
+		first := r.form(3)[0]
+		r.eventually("a server may be terminated", func() bool { return len(first.Unready(r.ctx(time.Minute), service.ForTermination)) == 0 })
+		h, err := first.ClusterHealth(r.ctx(time.Minute))
+		r.must(err)
+		if h.Well || h.Problems[0].Name != "second-cluster" || !strings.Contains(h.Problems[0].Text, "other:7946") {
+			t.Errorf("well: %t, problems: %+v", h.Well, h.Problems)
+		}
+	})
+}

@@ -87,7 +87,7 @@ func newNodeMetrics(replicas *replicaSet, sv *survey) *nodeMetrics {
 		left:     gauge("room_bytes", "How much more memory or disk the node's groups may use; below 0 the node is short of it.", "resource"),
 		reserve:  gauge("room_reserve_bytes", "How much memory or disk the node keeps in reserve.", "resource"),
 		copied:   gauge("copy_conflict", "1 while the node counts as an old copy of itself, has lately met one, or cannot store the marks that tell them apart."),
-		split:    gauge("cluster_split", "1 while a former node, or a silent standby, runs with a later recovery of the catalogue."),
+		split:    gauge("cluster_split", "1 while former nodes, a silent standby, or nodes with the same gossip settings run a second cluster."),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
 
 		narrowLink:    gauge("link_narrow", "1 while this node finds that its link to another is narrow.", "node"),
@@ -123,7 +123,7 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	send(m.diskSync, disk.Sync.Seconds())
 	send(m.diskHangs, oneIf(disk.Hangs > 0))
 	send(m.copied, oneIf(m.lineage.Status() != nil))
-	send(m.split, oneIf(len(m.rollCall.Rivals()) > 0 || m.survey.takenOver.Load()))
+	send(m.split, oneIf(len(m.rollCall.Rivals()) > 0 || m.survey.takenOver.Load() || len(m.survey.secondCluster()) > 0))
 	send(m.level, float64(v.State.FeatureLevel()))
 	for id, ahead := range m.others.Heard.Clocks() {
 		send(m.clock, ahead.Seconds(), v.NodeName(id))

@@ -54,6 +54,7 @@ func (sv *survey) self() service.NodeInfo {
 	if groups := sv.unloadable.Load(); groups != nil {
 		info.Unloadable = *groups
 	}
+	info.SecondCluster = sv.secondCluster()
 	replicas := sv.replicas.all()
 	info.Files = sv.files.get(sv.cfg.OpenFiles, replicas)
 	for name := range replicas.byName {
@@ -64,6 +65,13 @@ func (sv *survey) self() service.NodeInfo {
 		info.Secrets = sv.cfg.Secrets()
 	}
 	return info
+}
+
+func (sv *survey) secondCluster() []string {
+	if sv.cfg.SecondCluster == nil {
+		return nil
+	}
+	return sv.cfg.SecondCluster()
 }
 
 // statusOf judges a group, also one that the catalogue lacks.

@@ -35,6 +35,28 @@ func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []
 	return found
 }
 
+// secondClusterProblems returns a warning at most. A critical problem would stop rollouts and rebalancing, although this
+// cluster's replicas are safe, and the other one may just have got a former member's address.
+func secondClusterProblems(sv Survey) []service.Problem {
+	const shownMax = 5
+	var addrs []string
+	for _, a := range sv {
+		if a.Reached {
+			addrs = append(addrs, a.Info.SecondCluster...)
+		}
+	}
+	if len(addrs) == 0 {
+		return nil
+	}
+	slices.Sort(addrs)
+	addrs = slices.Compact(addrs)
+	return []service.Problem{{
+		Name: "second-cluster", Severity: service.Warning, Command: "diarchy members",
+		Text: "a second cluster with this one's gossip key or join addresses runs at " + series(addrs[:min(len(addrs), shownMax)], "and") +
+			": clients may write to either, so stop one, or separate them (see docs/runbooks/split-brain.md)",
+	}}
+}
+
 // namesOfMembers returns the sorted names of those nodes that belong to the cluster.
 func namesOfMembers(s *catalogue.State, nodes []engine.NodeID) (names []string) {
 	for _, n := range s.Nodes {

@@ -330,6 +330,9 @@ type NodeInfo struct {
 	BackupStreak BackupStreak `json:"backup_streak,omitzero"`
 	// TakenOver is true if the continuous backup shows a take-over by the standby, which does not answer.
 	TakenOver bool `json:"taken_over,omitempty"`
+	// SecondCluster has the gossip addresses of some nodes that belong to another cluster, although they have this node's
+	// gossip key or are among its join addresses.
+	SecondCluster []string `json:"second_cluster,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

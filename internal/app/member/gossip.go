@@ -59,6 +59,14 @@ func (g *gossip) strangers() (ids []engine.NodeID) {
 	return ids
 }
 
+// secondCluster is the function for framework.NodeConfig.SecondCluster.
+func (g *gossip) secondCluster() []string {
+	if p := g.get(); p != nil {
+		return p.SecondCluster()
+	}
+	return nil
+}
+
 // changed is the function for framework.NodeConfig.MembersChanged.
 func (g *gossip) changed() <-chan struct{} {
 	if p := g.get(); p != nil {
