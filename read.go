@@ -30,6 +30,7 @@ func Read[S, T, C, R any](ctx context.Context, g *Group[C, R], read func(S) T) (
 }
 
 // ReadStale is like [Read], but asks no other node. So it works without a quorum, and the state may be arbitrarily old.
+// After the replica has started, ReadStale waits until it has caught up with a leader once.
 func ReadStale[S, T, C, R any](ctx context.Context, g *Group[C, R], read func(S) T) (T, error) {
 	return readState(ctx, g.g, service.Stale, read)
 }

@@ -69,7 +69,7 @@ func (r *router) query(ctx context.Context, t target, q service.ReadQuery) (serv
 }
 
 // queryElsewhere takes a stale read to the other replicas. "here" is the refusal of this node's, if it has one: that
-// captures, or only others can know the token's history.
+// captures or has not caught up, or only others can know the token's history.
 func (r *router) queryElsewhere(ctx context.Context, t target, q service.ReadQuery, here error) (service.Answer, error) {
 	a, err := anyReplica(ctx, r, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
 		return p.QueryGroup(ctx, t.info.ID, q)
@@ -78,8 +78,11 @@ func (r *router) queryElsewhere(ctx context.Context, t target, q service.ReadQue
 		a, err = t.local.Query(replica.Staying(ctx), q)
 		return a, r.clientError(err)
 	}
-	if errors.Is(err, engine.ErrNotLeader) {
+	switch {
+	case errors.Is(err, engine.ErrNotLeader):
 		err = engine.ErrNoQuorum.Because("no replica that this node reaches can answer: %v", err)
+	case here != nil && (peer.IsUnreachable(err) || errors.Is(err, engine.ErrNoQuorum)):
+		err = engine.ErrNoQuorum.Because("this node reaches no other replica, and its own cannot answer: %v", here)
 	}
 	return a, err
 }

@@ -37,12 +37,16 @@ func (g *Group) backup(ctx context.Context, w io.Writer, withDigests bool, p pur
 	return g.archive(ctx, w, withDigests, p)
 }
 
-// BackupHere works like Backup, but contacts no other replica. It refuses if this replica has neither
-// a state nor a leader: its empty backup could be taken for the group's data.
+// BackupHere works like Backup, but contacts no other replica. It refuses if this replica has no state yet: its empty
+// backup could be taken for the group's data. Otherwise the replica need not have caught up, so that a lone survivor can be saved.
 func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
 	if g.a.progress.position() == 0 && !g.leaders.noneSince().IsZero() {
 		return rep, engine.ErrConflict.Because("this replica of group %q has no leader and has applied nothing since it started, so its backup would be empty: "+
 			"save the replica with the highest APPLIED in 'diarchy group status'", g.cfg.Identity.Name)
+	}
+	if g.a.progress.position() == 0 && !g.freshness.servesStale() {
+		return rep, engine.ErrConflict.Because("this replica of group %q has not received the group's state yet, so its backup would be empty: "+
+			"retry, or save another replica", g.cfg.Identity.Name)
 	}
 	return g.archive(ctx, w, false, forOwnBackup)
 }

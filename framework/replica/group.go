@@ -66,7 +66,7 @@ type GroupConfig struct {
 	// returns the cluster's present level, which the group adopts. If ClusterLevel is nil,
 	// the group keeps its level.
 	CreatedLevel int
-	// RestoreFirst makes a leader refuse commands until the group has had a restore.
+	// RestoreFirst makes the replica refuse commands and reads until the group has had a restore.
 	RestoreFirst bool
 	NodeLevel    int
 	ClusterLevel func() int
@@ -120,7 +120,8 @@ type GroupConfig struct {
 	// AskPeer asks another replica for its status, which PeerState then returns. May be
 	// nil.
 	AskPeer func(context.Context, engine.NodeID)
-	// FreshPeerState asks another replica for its status, and returns false without an answer. nil means PeerState.
+	// FreshPeerState asks another replica for its status, and returns false without an answer. nil means PeerState,
+	// and that a follower counts as caught up when it has applied its own log.
 	FreshPeerState func(context.Context, engine.NodeID) (service.ReplicaStatus, bool)
 	// NameOf returns a node's name, for messages. nil means its id.
 	NameOf func(engine.NodeID) string
@@ -179,6 +180,7 @@ type Group struct {
 	consensus *consensus
 	proposer  proposer
 	barrier   barrier
+	freshness freshness
 	office    office
 	roomMaker roomMaker
 	changes   *notify.Signal
@@ -263,6 +265,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.office = office{member: g.a, group: g, woken: make(chan struct{}, 1)}
 	g.proposer = proposer{member: g.a, office: &g.office, stopping: &g.closing}
 	g.barrier = barrier{member: g.a, office: &g.office}
+	g.freshness = freshness{member: g.a, office: &g.office}
 	g.roomMaker = roomMaker{member: g.a, group: g}
 	s.source, s.captures.borrower, s.timekeeper.proposer = g.consensus, g.a.borrower, &g.proposer
 	g.lookout = lookout{replica: s, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
@@ -277,6 +280,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	go a.run()
 	g.a.ring.notify()
 	g.loops.Go(func() { g.relayChanges(loopCtx) })
+	g.loops.Go(func() { g.freshness.run(loopCtx) })
 	g.loops.Go(func() { g.office.run(loopCtx) })
 	g.loops.Go(func() { g.a.timekeeper.run(loopCtx, g.changes) })
 	return g, nil

@@ -34,6 +34,8 @@ type leader struct {
 	timers *timers
 	term   engine.Term
 	began  time.Time
+	// inherited is the end of the log when the term began. It covers all that earlier leaders have acknowledged.
+	inherited engine.Position
 
 	followers    followerRounds
 	peersAside   atomic.Pointer[[]service.Shortage] // the other members that stand aside, or nil
@@ -119,7 +121,7 @@ func (o *office) look() (engine.Status, *leader) {
 		if s.Role != engine.RoleLeader {
 			l = nil
 		} else if l == nil || l.term != s.Term {
-			l = &leader{member: o.member, group: o.group, timers: &o.timers, term: s.Term, began: time.Now(), busyAt: time.Now()}
+			l = &leader{member: o.member, group: o.group, timers: &o.timers, term: s.Term, inherited: s.Last, began: time.Now(), busyAt: time.Now()}
 		}
 		if l == held || o.holder.CompareAndSwap(held, l) {
 			return s, l

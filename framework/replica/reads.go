@@ -43,7 +43,8 @@ func (g *Group) QueryAsync(ctx context.Context, reads []service.ReadQuery, done 
 }
 
 // Query reads at the given consistency. Linearizable and FromLeader return ErrNotLeader
-// on a replica that does not lead. A query that fails has changed nothing.
+// on a replica that does not lead, and Stale on a follower that has not caught up since it started.
+// A query that fails has changed nothing.
 func (g *Group) Query(ctx context.Context, q service.ReadQuery) (service.Answer, error) {
 	return notify.Await(q, func(reads []service.ReadQuery, done func(int, service.Answer, error)) {
 		// For a linearizable read, it is the engine's goroutine that calls ask.
@@ -59,8 +60,8 @@ func (b *readBatch) start() {
 		b.fail(engine.ErrStopped)
 	case level == service.Linearizable:
 		b.confirmWithFreshTime()
-	case level == service.FromLeader:
-		b.askUnless(b.g.MustLead())
+	case level == service.FromLeader, !b.g.freshness.servesStale():
+		b.askAsLeader()
 	default:
 		b.askUnlessCapturing()
 	}
@@ -291,6 +292,10 @@ func (b *readBatch) newQuestion() (*question, error) {
 		if _, _, _, h := a.progress.get(); h != history { // a restore has come in between
 			a.state.release(m)
 			continue
+		}
+		if a.cfg.RestoreFirst && number == 0 { // see awaitsRestore
+			a.state.release(m)
+			return nil, errNotLoaded
 		}
 		if !a.queried.Load() {
 			a.queried.Store(true)

@@ -36,6 +36,9 @@ func (g *Group) Select(ctx context.Context, q service.SelectQuery) (service.Sele
 	case q.Statement == "" || len(q.Statement) > service.StatementBytesMax:
 		return service.Selection{}, engine.ErrInvalid.Because("a statement has 1 to %d bytes", service.StatementBytesMax)
 	}
+	if err := g.freshness.checkInspection(ctx); err != nil {
+		return service.Selection{}, err
+	}
 	limited, cancel := context.WithTimeout(ctx, patienceOfSelect(ctx))
 	defer cancel()
 	select {

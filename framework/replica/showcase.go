@@ -95,6 +95,9 @@ func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State,
 	if err := s.checkGate(life.Export); err != nil { // the capture may be older than the distrust
 		return service.State{}, err
 	}
+	if err := g.freshness.checkInspection(ctx); err != nil {
+		return service.State{}, err
+	}
 	e, err := s.showcase.get(ctx, s, s.refusesCaptureFor(q))
 	if err != nil {
 		return service.State{}, err

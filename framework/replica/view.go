@@ -1,9 +1,11 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -24,6 +26,10 @@ func (g *Group) View(ctx context.Context, after service.Answer, view func(fsm.Ma
 		if g.barrier.sameHistory(after.Token.History) != nil {
 			return errViewVoid
 		}
+	} else if g.a.awaitsRestore() {
+		return errNotLoaded
+	} else if !g.freshness.servesStale() {
+		return cmp.Or(g.a.checkGate(life.Query), error(errCatchingUp))
 	}
 	state := &g.a.state
 	m, err := state.acquire()

@@ -56,7 +56,7 @@ const (
 // Counters returns the names of this package's counters.
 func Counters() []string {
 	names := []string{countDuplicate, countLate, countStranger, countCrowded, countReplaced, countOlder, countGranted, countLockLost, countAnswered, countRetried,
-		countGivenUp, countTooLate, countRejected}
+		countGivenUp, countTooLate, countRejected, countCaughtUp}
 	for _, code := range counted {
 		names = append(names, countError+code)
 	}

@@ -33,6 +33,7 @@ const (
 func Kinds() []world.Kind {
 	return []world.Kind{
 		{Kind: plan.Kind{Name: "load spike", OneIn: 4, Most: 1, Shortest: 2 * time.Second, Longest: 8 * time.Second}, Do: spike},
+		{Kind: plan.Kind{Name: "probe stale reads", OneIn: 2, Most: 1, Shortest: 20 * time.Second, Longest: plan.Length}, Do: probeStale},
 		// With one such step a group has at most four owners: see rivals.lost.
 		{Kind: plan.Kind{Name: "rivals for a session", OneIn: 2, Most: 1, Shortest: 3 * time.Second, Longest: 30 * time.Second}, Do: compete},
 	}
