@@ -9,6 +9,8 @@ import (
 	"fmt"
 	"io"
 	"iter"
+
+	"github.com/diarchy/diarchy/internal/machine/exactjson"
 )
 
 // Snapshots for states held in Go values. Each Snapshot… function has a Restore…
@@ -17,50 +19,28 @@ import (
 // SnapshotJSON captures a state as JSON. The state may change as soon as SnapshotJSON returns.
 // Until then this replica executes nothing: some seconds for a gigabyte. Use [SnapshotPairs] for a large state.
 // A value that JSON lacks, such as NaN, gives [ErrUnsavable]. So does a state that is nested more than 10,000 levels deep.
+//
+// The bytes are those of json.Marshal, except that a string keeps its invalid UTF-8, as the escapes \udc80 to \udcff.
+// Read them with [RestoreJSON]: json.Unmarshal would replace these.
 func SnapshotJSON(state any) (Snapshot, error) {
-	b, err := json.Marshal(state)
-	if err == nil {
-		err = checkDepth(b)
-	}
-	if err != nil {
+	s := new(captured)
+	if err := exactjson.NewEncoder(s).Encode(state); err != nil {
 		return nil, fmt.Errorf("%w as JSON: %w", ErrUnsavable, err)
 	}
-	return captured{bytes.NewReader(b)}, nil
+	return s, nil
 }
 
-// depthMax is the deepest nesting that encoding/json reads. It writes any.
-const depthMax = 10_000
-
-// checkDepth takes the output of json.Marshal. It is much faster than json.Valid.
-func checkDepth(text []byte) error {
-	for i, depth := 0, 0; i < len(text); i++ {
-		switch text[i] {
-		case '"':
-			for i++; text[i] != '"'; i++ {
-				if text[i] == '\\' {
-					i++
-				}
-			}
-		case '{', '[':
-			if depth++; depth > depthMax {
-				return fmt.Errorf("it is nested more than %d levels deep, and could not be restored: use a slice in place of a linked list", depthMax)
-			}
-		case '}', ']':
-			depth--
-		}
-	}
-	return nil
-}
-
-// RestoreJSON reads what [SnapshotJSON] wrote.
+// RestoreJSON reads what [SnapshotJSON] wrote. A time.Time gets its location as in [StrictJSON].
 func RestoreJSON[T any](r io.Reader) (T, error) {
 	var state T
-	d := json.NewDecoder(r)
-	if err := d.Decode(&state); err != nil {
+	data, err := io.ReadAll(r)
+	if err == nil {
+		err = exactjson.Unmarshal(data, &state)
+	}
+	if err != nil {
 		return state, notState("JSON", err)
 	}
-	_, err := d.Token()
-	return state, atEnd("JSON", err)
+	return state, nil
 }
 
 // SnapshotGob is like [SnapshotJSON], in the format of encoding/gob. A gob snapshot is
@@ -68,11 +48,11 @@ func RestoreJSON[T any](r io.Reader) (T, error) {
 // map in a random order, so equal states do not give equal bytes: with a map, leave
 // [Capabilities].CanonicalSnapshots unset.
 func SnapshotGob(state any) (Snapshot, error) {
-	var b bytes.Buffer
-	if err := gob.NewEncoder(&b).Encode(state); err != nil {
+	s := new(captured)
+	if err := gob.NewEncoder(s).Encode(state); err != nil {
 		return nil, fmt.Errorf("%w as gob: %w", ErrUnsavable, err)
 	}
-	return captured{bytes.NewReader(b.Bytes())}, nil
+	return s, nil
 }
 
 // RestoreGob reads what [SnapshotGob] wrote.
@@ -82,14 +62,30 @@ func RestoreGob[T any](r io.Reader) (T, error) {
 	if err := gob.NewDecoder(in).Decode(&state); err != nil {
 		return state, notState("gob", err)
 	}
+	exactjson.CanonicalizeTimes(&state)
 	_, err := in.ReadByte()
 	return state, atEnd("gob", err)
 }
 
 // captured is a snapshot that is already encoded.
-type captured struct{ *bytes.Reader }
+type captured struct{ chunks [][]byte }
 
-func (captured) Release() {}
+func (c *captured) Write(chunk []byte) (int, error) {
+	c.chunks = append(c.chunks, bytes.Clone(chunk))
+	return len(chunk), nil
+}
+
+func (c *captured) WriteTo(w io.Writer) (int64, error) {
+	out := counter{w: w}
+	for _, chunk := range c.chunks {
+		if _, err := out.Write(chunk); err != nil {
+			return out.n, err
+		}
+	}
+	return out.n, nil
+}
+
+func (*captured) Release() {}
 
 // SnapshotPairs writes a large state one key-value pair at a time, while later commands
 // run. It never encodes the whole state in memory. The pairs must come from a copy that does not change,
@@ -109,15 +105,11 @@ type pair[K, V any] struct {
 func (s stream[K, V]) WriteTo(w io.Writer) (int64, error) {
 	out := counter{w: w}
 	lines := bufio.NewWriterSize(&out, 64<<10)
-	var line bytes.Buffer
-	enc := json.NewEncoder(&line)
+	enc := exactjson.NewEncoder(lines)
 	for k, v := range s {
 		err := enc.Encode(pair[K, V]{k, v})
 		if err == nil {
-			err = checkDepth(line.Bytes())
-		}
-		if err == nil {
-			_, err = line.WriteTo(lines)
+			err = lines.WriteByte('\n')
 		}
 		if err != nil {
 			return out.n, fmt.Errorf("write %v: %w", k, err)
@@ -144,10 +136,14 @@ func (c *counter) Write(b []byte) (int, error) {
 // It stops at the first error.
 func RestorePairs[K, V any](r io.Reader, put func(K, V) error) error {
 	d := json.NewDecoder(r)
+	var line json.RawMessage
 	for {
-		var p pair[K, V]
-		if err := d.Decode(&p); err != nil {
+		if err := d.Decode(&line); err != nil {
 			return atEnd("pairs", err)
+		}
+		var p pair[K, V]
+		if err := exactjson.Unmarshal(line, &p); err != nil {
+			return notState("pairs", err)
 		}
 		if err := put(p.Key, p.Value); err != nil {
 			return err

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"testing/iotest"
+	"time"
 
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -18,10 +19,11 @@ type person struct {
 	Owner   string
 	Balance int
 	Notes   []string
+	Since   time.Time
 }
 
 func people() map[string]person {
-	return map[string]person{"b": {"Bea", 2, []string{"x"}}, "a": {Owner: "Ann"}, "c": {"Cy", -1, nil}}
+	return map[string]person{"b": {"Bea", 2, []string{"x"}, time.Time{}}, "a": {Owner: "Ann"}, "c": {"Cy", -1, nil, time.Time{}}}
 }
 
 // formats has a pair of functions for each format: write a snapshot, read it again.
@@ -132,5 +134,25 @@ func TestStateTooDeepToRestoreIsNotSaved(t *testing.T) {
 	}
 	if _, err := fsm.SnapshotPairs(maps.All(map[int]*link{1: list})).WriteTo(io.Discard); err == nil {
 		t.Error("a pair with one level more was written")
+	}
+}
+
+func TestSnapshotKeepsStringsAndDecodedTimes(t *testing.T) {
+	for _, offset := range []string{"+00:00", "+05:30"} {
+		p, err := fsm.StrictJSON[person]([]byte(`{"Owner":"Café","Since":"2030-01-05T09:00:00` + offset + `"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		p.Owner = p.Owner[:4]
+		for name, f := range formats {
+			s, err := f.write(map[string]person{p.Owner: p})
+			if err != nil {
+				t.Fatal(err)
+			}
+			all, err := f.read(bytes.NewReader(written(t, s)))
+			if got := all[p.Owner]; got.Owner != p.Owner || got.Since != p.Since {
+				t.Errorf("%s, %s: %#v, %v", name, offset, all, err)
+			}
+		}
 	}
 }

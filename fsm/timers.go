@@ -6,9 +6,10 @@ import (
 	"container/heap"
 	"context"
 	"encoding/gob"
-	"encoding/json"
 	"iter"
 	"slices"
+
+	"github.com/diarchy/diarchy/internal/machine/exactjson"
 )
 
 // A Timer is a value that is due at a time.
@@ -114,11 +115,11 @@ type Firing struct {
 }
 
 // MarshalJSON writes the timers in the order in which they fire.
-func (t Timers[T]) MarshalJSON() ([]byte, error) { return json.Marshal(t.sorted()) }
+func (t Timers[T]) MarshalJSON() ([]byte, error) { return exactjson.Marshal(t.sorted()) }
 
 // UnmarshalJSON replaces the timers.
 func (t *Timers[T]) UnmarshalJSON(b []byte) error {
-	return t.replace(func(all any) error { return json.Unmarshal(b, all) })
+	return t.replace(func(all *[]Timer[T]) error { return exactjson.Unmarshal(b, all) })
 }
 
 // GobEncode is like MarshalJSON.
@@ -130,7 +131,10 @@ func (t Timers[T]) GobEncode() ([]byte, error) {
 
 // GobDecode replaces the timers.
 func (t *Timers[T]) GobDecode(b []byte) error {
-	return t.replace(gob.NewDecoder(bytes.NewReader(b)).Decode)
+	return t.replace(func(all *[]Timer[T]) (err error) {
+		*all, err = RestoreGob[[]Timer[T]](bytes.NewReader(b))
+		return err
+	})
 }
 
 func (t *Timers[T]) sorted() []Timer[T] {
@@ -142,7 +146,7 @@ func (t *Timers[T]) sorted() []Timer[T] {
 	return all
 }
 
-func (t *Timers[T]) replace(decode func(any) error) error {
+func (t *Timers[T]) replace(decode func(*[]Timer[T]) error) error {
 	var all []Timer[T]
 	if err := decode(&all); err != nil {
 		return err

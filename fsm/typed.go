@@ -8,6 +8,8 @@ import (
 	"fmt"
 	"strings"
 	"sync"
+
+	"github.com/diarchy/diarchy/internal/machine/exactjson"
 )
 
 // Typed implements [Machine.Apply] for commands and answers that are Go types. Embed it
@@ -196,7 +198,7 @@ func (t *Typed[C, R]) decode(data []byte) (C, error) {
 		return t.Decode(data)
 	}
 	var command C
-	if err := json.Unmarshal(data, &command); err != nil {
+	if json.Unmarshal(data, &command) != nil || exactjson.FinishCommand(data, &command) != nil {
 		return command, jsonError(data, command)
 	}
 	return command, nil
@@ -227,6 +229,9 @@ func refused(err error) Result {
 // field may be misspelt, or belong to a later version of the machine.
 //
 //	m.Decode = fsm.StrictJSON[Command]
+//
+// As with the default decoder, a time.Time keeps its offset, and times with equal offsets have the same location: UTC
+// for 0, and never the host's zone. So == and AddDate give the same on every replica, and after a restore.
 func StrictJSON[C any](data []byte) (C, error) {
 	var command C
 	if !json.Valid(data) { // a Decoder would ignore whatever follows the first value
@@ -235,6 +240,9 @@ func StrictJSON[C any](data []byte) (C, error) {
 	in := json.NewDecoder(bytes.NewReader(data))
 	in.DisallowUnknownFields()
 	err := in.Decode(&command)
+	if err == nil {
+		err = exactjson.FinishCommand(data, &command)
+	}
 	if err == nil {
 		return command, nil
 	}

@@ -5,7 +5,6 @@ import (
 	"context"
 	"crypto/sha256"
 	"encoding/binary"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -15,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/envelope"
+	"github.com/diarchy/diarchy/internal/machine/exactjson"
 )
 
 // Config describes a state machine with the state S. Only Name is required. Except for Migrate, its functions must not
@@ -26,7 +26,7 @@ type Config[S any] struct {
 	Version string
 
 	// Migrate completes a state from another version's snapshot. The fields that both versions have are already decoded
-	// into s. Read any others from snapshot, which is JSON. To change a field's type, also change its JSON name.
+	// into s. Read any others from snapshot, with [fsm.RestoreJSON]. To change a field's type, also change its JSON name.
 	Migrate func(s *S, version string, snapshot []byte) error
 
 	// Invariant says what must always hold; see [fsm.Invariant].
@@ -195,7 +195,7 @@ func (m *Machine[S]) Restore(_ context.Context, info fsm.SnapshotInfo, r io.Read
 	}
 	var state S
 	makeMaps(reflect.ValueOf(&state).Elem()) // first, so that a map that was saved as nil is nil again
-	if err := json.Unmarshal(snapshot, &state); err != nil {
+	if err := exactjson.Unmarshal(snapshot, &state); err != nil {
 		return fmt.Errorf("the snapshot of version %q does not fit %T: %w", info.Version, state, err)
 	}
 	if m.config.Migrate != nil && info.Version != m.config.Version {

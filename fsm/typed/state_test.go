@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/fsmtest"
 	"github.com/diarchy/diarchy/fsm/typed"
+	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 func machineOf[S any](handlers ...typed.Handler[S]) fsm.Machine {
@@ -120,7 +121,6 @@ func TestValuesThatWouldNotSurviveAreFound(t *testing.T) {
 		"varied.List and varied.Recent share": func(s *varied) { s.Recent = s.List[1:] },
 		"two values in varied.Sets share":     func(s *varied) { s.Sets[1] = s.Sets[0] },
 		"varied.Chain and link.Next share":    func(s *varied) { s.Chain.Next = s.Chain },
-		"named.Name has a string that is not": func(s *varied) { s.Name = "é"[:1] },
 		"varied.Times has a time in the zone": func(s *varied) { s.Times[0] = s.Times[0].In(time.FixedZone("CET", 3600)) },
 		"varied.Rate is +Inf":                 func(s *varied) { s.Rate = math.Inf(1) },
 	} {
@@ -153,5 +153,46 @@ func TestZoneInATimerIsFound(t *testing.T) {
 	m.ViewState(func(s any) { s.(*alarms).Timers.Set("a", 1, time.Unix(0, 0).In(time.FixedZone("CET", 3600))) })
 	if err := opened.Invariant(t.Context(), fsm.Step{}); !strings.Contains(fmt.Sprint(err), "alarms.Timers has a time in the zone CET") {
 		t.Errorf("got %v", err)
+	}
+}
+
+func TestRestoredStateRecognizesItsValues(t *testing.T) {
+	type slot struct {
+		Name string
+		At   time.Time
+	}
+	type rooms struct {
+		Booked []slot
+		ByName map[string]slot
+		Timers fsm.Timers[slot]
+	}
+	book := func(s *rooms, _ *typed.Context, b slot) ([]bool, error) {
+		b.Name = b.Name[:4]
+		timer, _ := s.Timers.Get(b.Name)
+		known := []bool{slices.Contains(s.Booked, b), s.ByName[b.Name] == b, timer.Value == b}
+		s.Booked, s.ByName[b.Name] = append(s.Booked, b), b
+		s.Timers.Set(b.Name, math.MaxInt64, b)
+		return known, nil
+	}
+	handlers := []typed.Handler[rooms]{
+		typed.OnCommand(typed.Command[slot, []bool]("book"), book), typed.OnTimer(func(*rooms, *typed.Context, fsm.Timer[slot]) {}),
+	}
+	for _, sent := range [][2]string{{"Café", "Z"}, {"Cafe", "+00:00"}, {"Cafe", "+05:30"}, {"Café", "-00:00"}} {
+		command := fmt.Sprintf(`{"book":{"Name":%q,"At":"2030-01-05T09:00:00%s"}}`, sent[0], sent[1])
+		first, second := script.Player{Machine: machineOf(handlers...)}, script.Player{Machine: machineOf(handlers...)}
+		if _, err := fsmtest.Start(t, first.Machine).Propose(command); err != nil {
+			t.Fatal(err)
+		}
+		restored := fsmtest.Start(t, second.Machine)
+		state, err := first.Save(t.Context(), 1, 1)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if err := second.Load(t.Context(), state); err != nil {
+			t.Fatal(err)
+		}
+		if got, err := restored.Propose(command); got != "[true,true,true]" {
+			t.Errorf("%s: %s, %v", command, got, err)
+		}
 	}
 }

@@ -7,7 +7,6 @@ import (
 	"reflect"
 	"slices"
 	"time"
-	"unicode/utf8"
 
 	"github.com/diarchy/diarchy/internal/machine/envelope"
 )
@@ -70,7 +69,6 @@ func (w *walk) visit(v reflect.Value, in field) {
 		if isTimers(t) {
 			for _, timer := range timerQueue(v).Seq2() {
 				timer = reflect.NewAt(timer.Type().Elem(), timer.UnsafePointer()) // or Interface would refuse its fields
-				w.visit(timer.Elem().FieldByName("Key"), in)
 				w.visit(timer.Elem().FieldByName("Value"), in)
 			}
 		} else if t == timeType && v.CanInterface() {
@@ -100,10 +98,6 @@ func (w *walk) visit(v reflect.Value, in field) {
 		}
 	case reflect.Array:
 		w.visitElements(v, in)
-	case reflect.String:
-		if !utf8.ValidString(v.String()) {
-			w.err = fmt.Errorf("%s has a string that is not UTF-8, which a snapshot would change: use []byte or hex", in)
-		}
 	case reflect.Float32, reflect.Float64:
 		if f := v.Float(); math.IsNaN(f) || math.IsInf(f, 0) {
 			w.err = fmt.Errorf("%s is %v, which a snapshot cannot hold", in, f)
@@ -111,7 +105,7 @@ func (w *walk) visit(v reflect.Value, in field) {
 	}
 }
 
-// visitTime accepts the locations that decoding gives, because clients choose among those.
+// visitTime accepts the locations that decoding gives, and the host's zone, which time.Unix gives.
 func (w *walk) visitTime(t time.Time, in field) {
 	if zone := t.Location(); zone != time.UTC && zone != time.Local && zone.String() != "" {
 		w.err = fmt.Errorf("%s has a time in the zone %s, of which a snapshot keeps only the offset: store it in UTC", in, zone)

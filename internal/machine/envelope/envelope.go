@@ -16,6 +16,7 @@ import (
 	"sync"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/exactjson"
 )
 
 // Encode returns a request. Its error is for the caller, and never a result.
@@ -52,7 +53,7 @@ func DecodeArgs[A any](data []byte) (args A, err error) {
 	if string(data) == "null" && reflect.TypeFor[A]().Kind() == reflect.Pointer { // or any client could crash the handler
 		return args, errors.New("expected a value, not null")
 	}
-	if decodeStrictly(data, &args) {
+	if decodeStrictly(data, &args) && exactjson.FinishCommand(data, &args) == nil {
 		return args, nil
 	}
 	var zero A
