@@ -136,7 +136,7 @@ var Table = []Row{
 	{CodeSessionExpired, maybe, connect.CodeFailedPrecondition, http.StatusGone, 1, Return,
 		"The session was evicted or closed, or has timed out. Commands sent in it before may have been executed; one that waited for its answer was. The client library replaces its own session, and retries, if no earlier attempt can have executed the command."},
 	{CodeResultGone, yes, connect.CodeFailedPrecondition, http.StatusGone, 1, Return,
-		"An earlier attempt executed the command, as number `index`; its result is no longer kept. For a command that waited: the machine may have answered it."},
+		"The command was executed, as number `index`. Its result is too large, cannot be encoded, or is no longer kept for a retry. For a command that waited: the machine may have answered it."},
 	{CodeSessionWindow, no, connect.CodeResourceExhausted, http.StatusTooManyRequests, 1, Later,
 		"The session has more commands in flight than its window allows."},
 	{CodeSessionOrder, no, connect.CodeAborted, http.StatusConflict, 1, Later,

@@ -3,6 +3,8 @@ package enginetest
 import (
 	"bytes"
 	"context"
+	"errors"
+	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -126,7 +128,7 @@ func caseLateClock(c *cluster) {
 	}
 }
 
-// caseResultTooLarge: an answer over the size limit becomes the same application error on
+// caseResultTooLarge: an answer over the size limit becomes the same result_gone on
 // every replica, also when the command is retried. The command's effect remains.
 func caseResultTooLarge(c *cluster) {
 	c.limits.ResultBytes = 100
@@ -145,17 +147,17 @@ func caseResultTooLarge(c *cluster) {
 	if err := l.g.OpenSession(ctx, session, service.SessionOptions{}); err != nil {
 		c.t.Fatal(err)
 	}
-	first, err := l.g.Propose(ctx, command)
-	if err != nil || first.Err != want || len(first.Value) > 0 {
-		c.t.Fatalf("answer %q %q, %v; want %q", first.Value, first.Err, err, want)
+	first, gone := l.g.Propose(ctx, command)
+	if !errors.Is(gone, engine.ErrResultGone) || !strings.HasSuffix(gone.Error(), want) || first.Duplicate || len(first.Value) > 0 {
+		c.t.Fatalf("answer %q %q, %v; want %q", first.Value, first.Err, gone, want)
 	}
 	for range c.nodes {
 		old := c.leader()
 		old.crash()
 		r, err := c.leader().g.Propose(ctx, command)
-		if err != nil {
+		if err != nil && !errors.Is(err, engine.ErrResultGone) {
 			c.t.Errorf("retry on %s: %v", c.leader().id, err)
-		} else if !r.Duplicate || r.Err != first.Err || r.Token != first.Token || !bytes.Equal(r.Value, first.Value) {
+		} else if !r.Duplicate || err == nil || err.Error() != gone.Error() || r.Token != first.Token || !bytes.Equal(r.Value, first.Value) {
 			c.t.Errorf(mark.Unsafe+"retry on %s: %+v; the first answer was %+v", c.leader().id, r, first)
 		}
 		old.start()

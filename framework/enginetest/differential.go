@@ -208,7 +208,7 @@ func (x *script) result(c service.Command, r service.Receipt, err error) {
 		x.c.t.Errorf("uncertain outcome although the group has a stable leader: %v", err)
 	}
 	x.note("session %x seq %d: %s", c.Session.ID[:1], c.Session.Seq, describe(r, err))
-	if err == nil && !r.Duplicate {
+	if r.Token.Number != 0 && !r.Duplicate { // also if its result is too large
 		x.c.acknowledge(r.Token.Number, c.Data)
 	}
 }

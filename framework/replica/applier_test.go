@@ -5,6 +5,7 @@ import (
 	"encoding/binary"
 	"errors"
 	"slices"
+	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
@@ -40,10 +41,14 @@ func TestApplicationErrorsAndTooLargeResults(t *testing.T) {
 		level.SaysExecuted: "result too large (1000 > 100): the command was executed, but its result is lost",
 	} {
 		r := newRig(t, func(r *rig) { r.cfg.Limits.ResultBytes, r.cfg.CreatedLevel = 100, created })
-		for cmd, want := range map[string]string{"no": "refused", "big": large} {
-			rec, err := r.g.Propose(context.Background(), service.Command{Data: []byte(cmd)})
-			if err != nil || rec.Err != want {
-				t.Fatalf("%s: %+v %v", cmd, rec, err)
+		if rec, err := r.g.Propose(t.Context(), service.Command{Data: []byte("no")}); err != nil || rec.Err != "refused" {
+			t.Fatalf("%+v %v", rec, err)
+		}
+		big := service.Command{Data: []byte("big"), Session: service.Session{ID: r.session(1), Seq: 1}}
+		for _, isRetry := range []bool{false, true} {
+			rec, err := r.g.Propose(t.Context(), big)
+			if !errors.Is(err, engine.ErrResultGone) || engine.AsError(err).Index != 2 || !strings.HasSuffix(err.Error(), large) || rec.Duplicate != isRetry {
+				t.Fatalf("%+v %v", rec, err)
 			}
 		}
 	}

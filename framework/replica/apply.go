@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
@@ -230,7 +231,7 @@ func (a *applier) callApply(to engine.Position) error {
 }
 
 // limitResult turns a result that is too long into an application error, the same on
-// every replica. The command's change of state remains.
+// every replica. The command's change of state remains, so its caller gets another error (see reportLost).
 func (a *applier) limitResult(r *fsm.Result) {
 	n := len(r.Value) + len(r.Err)
 	if n <= a.limits.ResultBytes {
@@ -238,9 +239,9 @@ func (a *applier) limitResult(r *fsm.Result) {
 	}
 	executed := ""
 	if r.Err == "" && a.cfg.CreatedLevel >= level.SaysExecuted {
-		executed = ": the command was executed, but its result is lost"
+		executed = outcome.Executed
 	}
-	*r = fsm.Result{Due: r.Due, Out: r.Out, Err: fmt.Sprintf("result too large (%d > %d)%s", n, a.limits.ResultBytes, executed)}
+	*r = fsm.Result{Due: r.Due, Out: r.Out, Err: fmt.Sprintf(outcome.TooLarge, n, a.limits.ResultBytes) + executed}
 }
 
 // finish records the results in their sessions and answers the local callers. It is called only
@@ -263,6 +264,9 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 			continue
 		}
 		r, err := a.answer(s, known)
+		if err == nil && r.Err != "" {
+			r, err = reportLost(r, outcome.Source{SQL: a.opened.Capabilities.SQL, SaysExecuted: a.cfg.CreatedLevel >= level.SaysExecuted})
+		}
 		if s.waiter.times != nil {
 			r.Stages = s.waiter.times.stages(&a.batch)
 			r.Stages.Waiting += s.waiter.caller.waited

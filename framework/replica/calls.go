@@ -25,6 +25,9 @@ func (g *Group) AwaitCalls(ctx context.Context, c service.Calls) ([]service.Call
 	}
 	switch {
 	case len(ends) > 0:
+		for i := range ends {
+			ends[i] = reportLostAnswer(ends[i])
+		}
 		return ends, nil
 	case g.closing.Load():
 		return nil, engine.ErrStopped
@@ -75,7 +78,7 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 		return service.CallEnd{}, cmp.Or(g.MustLead(), refusal)
 	}
 	if len(ends) > 0 && ends[0].How != service.Unknown {
-		return ends[0], nil
+		return reportLostAnswer(ends[0]), nil
 	}
 	body := binary.AppendUvarint(append([]byte{byte(codec.ControlGiveUp)}, c.Session[:]...), c.Numbers[0])
 	r, err := g.proposer.control(ctx, codec.AppendOwner(body, c.Owner))
@@ -86,5 +89,5 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 	if refusal := pass.check(); refusal != nil {
 		return service.CallEnd{}, engine.ErrMaybe.Because("the call has ended, but another replica must tell how (%v); retry", refusal)
 	}
-	return ends[0], nil
+	return reportLostAnswer(ends[0]), nil
 }

@@ -237,7 +237,7 @@ func TestCorrectReplicasAreNeverQuarantined(t *testing.T) {
 			disturb: func(t *testing.T, all trio) {
 				ctx, cancel := waitContext()
 				defer cancel()
-				if _, err := all[0].g.Propose(ctx, service.Command{Data: []byte("big")}); err != nil {
+				if _, err := all[0].g.Propose(ctx, service.Command{Data: []byte("big")}); !errors.Is(err, engine.ErrResultGone) {
 					t.Error(err)
 				}
 			},

@@ -19,6 +19,9 @@ var errUnknownControl = errors.New("unknown or malformed control entry")
 // applyControl carries out one of the framework's own entries. It answers the proposer at
 // once, because the machine may fail at the next entry.
 func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position) error {
+	if a.st.level >= level.NewTickTimes && len(data) > 0 && codec.Control(data[0]) == codec.ControlTick {
+		a.st.time++ // a tick's random numbers follow from its time, which stands still while the leader's clock is behind
+	}
 	a.st.time = max(a.st.time, h.Time)
 	var refusal error
 	execute := func(skip bool) (err error) {

@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
 )
 
 // This file passes on what a machine says besides its answers: events go to the ring (events.go), and
@@ -42,9 +43,9 @@ func (a *applier) beginCall(i int) {
 	switch r := &b.results[i]; {
 	case a.st.level < level.Callers: // replicas of earlier releases leave the result as it is
 	case !a.opened.Capabilities.Callers:
-		r.Err = "the machine wants to answer later, but its Open does not return Capabilities.Callers"
+		r.Err = outcome.LaterWithoutCallers
 	case b.entries[i].Caller.ID == 0:
-		r.Err = "the machine has executed the command and wants to answer later, which needs a session"
+		r.Err = outcome.LaterWithoutSession
 	default:
 		// A replay does not repeat the ends of calls, so it must not bring back one that the table has dropped.
 		if b.entries[i].Index > a.outputsNumber {
@@ -85,6 +86,10 @@ func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition) (o fsm
 	default:
 		counts = true
 	}
+	if o.Call != 0 && isLostAnswer(o.Err) && !a.toldOf["lost answer"] {
+		a.toldOf["lost answer"] = true
+		a.log.Warn("a deferred result is lost, and its caller gets result_gone; further ones are not logged", "command", o.Call, "err", o.Err)
+	}
 	return o, counts
 }
 
@@ -103,7 +108,7 @@ func limitOutput(o fsm.Output, resultBytes int) fsm.Output {
 		o.Err = ""
 	}
 	if len(o.Data)+len(o.Err) > resultBytes {
-		o.Data, o.Err = nil, fmt.Sprintf("the machine's answer is over the group's limit of %d bytes (limits.result_bytes), and is lost", resultBytes)
+		o.Data, o.Err = nil, fmt.Sprintf(outcome.AnswerTooLarge, resultBytes)
 	}
 	return o
 }

@@ -4,12 +4,14 @@ import (
 	"bytes"
 	"context"
 	"encoding/binary"
+	"errors"
 	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/portion"
@@ -57,7 +59,9 @@ func (r *rig) commitAll(cs []service.Command, done func(i int, r service.Receipt
 	r.engine.Hold()
 	r.g.ProposeAsync(context.Background(), cs, func(i int, receipt service.Receipt, err error) {
 		defer all.Done()
-		if err != nil {
+		if errors.Is(err, engine.ErrResultGone) && strings.Contains(err.Error(), "result too large") {
+			receipt.Err = err.Error()
+		} else if err != nil {
 			r.t.Errorf("command %d: %v", i, err)
 		}
 		done(i, receipt)
@@ -143,7 +147,7 @@ func portionsChangeNoResult(t *testing.T) {
 	}
 	want, wantSum := run(1)
 	got, sum := run(1000)
-	if sum != wantSum || !strings.HasPrefix(got[1].Err, "result too large") {
+	if sum != wantSum || !strings.Contains(got[1].Err, "result too large") {
 		t.Errorf("sum %x, want %x; %q", sum, wantSum, got[1].Err)
 	}
 	for i, w := range want {

@@ -16,6 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -390,8 +391,9 @@ func TestCallerIsKnownFromItsLevelOn(t *testing.T) {
 	for created, want := range map[int]string{level.Callers - 1: "{0 }", level.Callers: "{2 ann}"} {
 		talking(t, func(r *rig, _ *talker) { r.cfg.CreatedLevel = created }, func(t *testing.T, r *talkRig) {
 			r.must(r.g.OpenSession(t.Context(), service.SessionID{1}, service.SessionOptions{Name: "ann"}))
-			if got := r.say(0, "wait"); got.Later() == (created == level.Callers) {
-				t.Errorf("level %d, a call without a session: %+v", created, got)
+			got, err := r.g.Propose(t.Context(), service.Command{Data: []byte("wait")})
+			if got.Later() == (created == level.Callers) || got.Later() == errors.Is(err, engine.ErrResultGone) {
+				t.Errorf("level %d, a call without a session: %+v, %v", created, got, err)
 			}
 			r.say(1, "who")
 			r.snapshot()
@@ -409,8 +411,9 @@ func TestCallerIsKnownFromItsLevelOn(t *testing.T) {
 func TestForgottenCapabilitiesAreNamed(t *testing.T) {
 	talking(t, func(_ *rig, m *talker) { m.can = fsm.Capabilities{} }, func(t *testing.T, r *talkRig) {
 		r.session(1)
-		if got := r.say(1, "wait"); !strings.Contains(got.Err, "Capabilities.Callers") {
-			t.Error(got)
+		_, err := r.g.Propose(t.Context(), service.Command{Data: []byte("wait"), Session: service.Session{ID: service.SessionID{1}, Seq: 1}})
+		if !errors.Is(err, engine.ErrResultGone) || !strings.Contains(err.Error(), "Capabilities.Callers") {
+			t.Error(err)
 		}
 		if _, err := r.page(service.EventQuery{}); err == nil || !strings.Contains(err.Error(), "Capabilities.Events") {
 			t.Error(err)
@@ -488,5 +491,20 @@ func TestOutputsAreCompared(t *testing.T) {
 	}
 	if len(sums) != len(outputs) {
 		t.Errorf("%d different outputs have %d digests", len(outputs), len(sums))
+	}
+}
+
+func TestTicksHaveNewTimesFromTheirLevelOn(t *testing.T) {
+	for created, want := range map[int]time.Duration{level.NewTickTimes - 1: 0, level.NewTickTimes: 1} {
+		talking(t, func(r *rig, _ *talker) { r.cfg.CreatedLevel = created }, func(t *testing.T, r *talkRig) {
+			tick := func() time.Time {
+				_, err := r.g.proposer.control(t.Context(), codec.Tick(0))
+				r.must(err)
+				return r.g.Status().Time
+			}
+			if first, second := tick(), tick(); second.Sub(first) != want {
+				t.Errorf("level %d: ticks at %v and %v", created, first, second)
+			}
+		})
 	}
 }

@@ -74,7 +74,7 @@ const (
 	GivenUp CallEnding = 2
 	// SessionEnded: the session ended before the machine answered.
 	SessionEnded CallEnding = 3
-	// Unknown: the session made no such call, or the answer is no longer kept, or a durable machine was
+	// Unknown: the session made no such call, or the answer is lost or no longer kept, or a durable machine was
 	// started again meanwhile. In the last case the machine may still hold the call, so give it up.
 	Unknown CallEnding = 4
 )

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"math/rand/v2"
 	"strings"
 	"sync/atomic"
@@ -50,6 +51,24 @@ func TestTypedRefusalsSurvive(t *testing.T) {
 	if !errors.Is(waits, fsm.ErrLater) || !errors.Is(deferred, ErrTaken) || !errors.Is(asked, ErrTaken) {
 		t.Error(waits, deferred, asked)
 	}
+}
+
+func TestOnlyARollbackIsRefused_extended(t *testing.T) {
+	const pay = typed.Command[string, any]("pay")
+	handle := func(tx *sqlite.Tx, result string) (any, error) {
+		var id int
+		err := tx.QueryRow("insert into payments default values returning id").Scan(&id)
+		return map[string]any{"long": make([]byte, 2<<20), "NaN": math.NaN(), "id": id}[result], err
+	}
+	config := sqlite.TypedConfig{Name: "payroll", Migrations: []sqlite.Migration{{SQL: "create table payments (id integer primary key)"}}}
+	payroll := func() fsm.Machine { return sqlite.NewTyped(config, sqlite.OnCommand(pay, handle)) }
+	clustertest.Run(t, clustertest.Config{Machine: payroll}, func(t *testing.T, c *clustertest.Cluster) {
+		_, kept := pay.Call(t.Context(), c.Group(), "long")
+		_, undone := pay.Call(t.Context(), c.Group(), "NaN")
+		if id, err := pay.Call(t.Context(), c.Group(), "id"); id != 2.0 || !errors.Is(kept, client.ErrResultGone) || !errors.Is(undone, client.ErrRefused) {
+			t.Error(id, err, kept, undone)
+		}
+	})
 }
 
 func TestTypedMistakes(t *testing.T) {

@@ -125,6 +125,9 @@ const (
 	NodeExpiry = 7
 	// VotesReturn: the catalogue counts the votes that a group has given up for lack of nodes, and they return with the nodes.
 	VotesReturn = 7
+
+	// NewTickTimes: the time of a tick is later than that of every earlier entry.
+	NewTickTimes = 8
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -49,7 +49,7 @@ func forbids(pattern, path string) bool {
 	}
 	switch {
 	case pattern == "all but std":
-		return strings.Contains(strings.SplitN(path, "/", 2)[0], ".")
+		return !ours && strings.Contains(strings.SplitN(path, "/", 2)[0], ".")
 	case strings.HasPrefix(pattern, "outer"):
 		outer := []string{"raftengine/", "vsrengine/", "plugins/", "discovery", "server", "client/"}
 		return slices.ContainsFunc(outer, func(p string) bool { return pattern != "outer but "+p && forbids(p, path) })
@@ -136,6 +136,7 @@ func TestForbids(t *testing.T) {
 	}{
 		{"all but std", "context", false},
 		{"all but std", "github.com/x/y", true},
+		{"all but std", module + "/fsm", false},
 		{"here", module + "/fsm", true},
 		{"here", "github.com/hashicorp/raft", false},
 		{"here but fsm", module + "/fsm", false},
