@@ -4,8 +4,8 @@
 // Every replica gives its machine the same commands in the same order. The machine must
 // reach the same state and return the same results on each replica. So it must not read
 // the clock, use random numbers, depend on the order of a map, or read anything from
-// outside. Each [Entry] supplies a replicated time, identifiers and random numbers
-// instead.
+// outside. Each [Entry] supplies a replicated time instead, and a [Generator] identifiers and
+// random numbers.
 //
 // The package contains no engine, opens no connections and starts no processes. The same
 // machine runs inside the host, or in its own process behind plugins/sdk. Read fsm.go first,

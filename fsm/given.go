@@ -12,7 +12,7 @@ import (
 )
 
 // A program usually gets the time, unique identifiers, random numbers and the order of a map from
-// its host. These values would differ between replicas. The functions in this file replace them
+// its host. These values would differ between replicas. This file and generator.go replace them
 // with values that are equal on all replicas.
 
 // Drift lists what can make the replicas of one machine differ. 'diarchy plugin verify'
@@ -30,18 +30,27 @@ func (e Entry) When() time.Time { return time.Unix(0, e.Time).UTC() }
 // A restore that corrects the time (see Time) begins that order again.
 // Two groups produce the same ID only for commands with the same number, received
 // within the same quarter of a microsecond.
-func (e Entry) ID() string {
+//
+// Deprecated: a second call returns the same ID. Use NewID of [Typed], typed.Context, sqlite.Tx or a [Generator].
+// Its values are different, so change over in a new version of the machine.
+func (e Entry) ID() string { return uuidOf(e.Time, e.Index) }
+
+// uuidOf uses the lowest 62 of the given bits.
+func uuidOf(at int64, bits uint64) string {
 	const millisecond = int64(time.Millisecond)
-	fraction := uint64(e.Time%millisecond) << 12 / uint64(millisecond)
+	fraction := uint64(at%millisecond) << 12 / uint64(millisecond)
 	var b [16]byte
-	binary.BigEndian.PutUint64(b[:], uint64(e.Time/millisecond)<<16|7<<12|fraction)
-	binary.BigEndian.PutUint64(b[8:], 2<<62|e.Index&(1<<62-1))
+	binary.BigEndian.PutUint64(b[:], uint64(at/millisecond)<<16|7<<12|fraction)
+	binary.BigEndian.PutUint64(b[8:], 2<<62|bits&(1<<62-1))
 	return fmt.Sprintf("%x-%x-%x-%x-%x", b[:4], b[4:6], b[6:8], b[8:10], b[10:])
 }
 
 // Rand returns a random number generator. It gives the same numbers on every replica and
 // different numbers for each command. Call it only once per command: each call starts the
 // sequence again. The numbers are not secret: they follow from the command's number and time.
+//
+// Deprecated: use Random of [Typed], typed.Context, sqlite.Tx or a [Generator], which continues the sequence.
+// Its values are different, so change over in a new version of the machine.
 func (e Entry) Rand() *rand.Rand {
 	var seed [32]byte
 	binary.LittleEndian.PutUint64(seed[:], e.Index)

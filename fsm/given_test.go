@@ -58,3 +58,16 @@ func TestSorted(t *testing.T) {
 		break
 	}
 }
+
+// These values must never change either.
+func TestGeneratorIsStable(t *testing.T) {
+	g := fsm.NewGenerator(fsm.Entry{Index: 42, Time: 1_700_000_000e9})
+	first := g.NewID()
+	g.EnterTimer("é", 7)
+	if got := first + " " + g.NewID(); got != "018bcfe5-6800-7000-9d05-bd387a129222 018bcfe5-6800-7000-acee-69c46fe69445" {
+		t.Error(got)
+	}
+	if got := fmt.Sprint(g.Random().IntN(1000), g.Random().IntN(1000)); got != "848 204" {
+		t.Error(got)
+	}
+}

@@ -101,8 +101,9 @@ func (t *Timers[T]) FireContext(ctx context.Context, now int64) iter.Seq[Timer[T
 // OnFire returns the value for Typed.Timers. The timers must stay at their address, so let Restore
 // assign to the state instead of replacing a pointer to it.
 func (t *Timers[T]) OnFire(handle func(Timer[T])) Firing {
-	return Firing{due: t.Due, fire: func(ctx context.Context, now int64) {
+	return Firing{due: t.Due, fire: func(ctx context.Context, now int64, g *Generator) {
 		for timer := range t.FireContext(ctx, now) {
+			g.EnterTimer(timer.Key, timer.At)
 			handle(timer)
 		}
 	}}
@@ -110,7 +111,7 @@ func (t *Timers[T]) OnFire(handle func(Timer[T])) Firing {
 
 // Firing connects [Timers] with [Typed]. The zero value fires nothing.
 type Firing struct {
-	fire func(ctx context.Context, now int64)
+	fire func(ctx context.Context, now int64, g *Generator)
 	due  func() int64
 }
 

@@ -6,10 +6,12 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"strings"
 	"sync"
 
 	"github.com/diarchy/diarchy/internal/machine/exactjson"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
 )
 
 // Typed implements [Machine.Apply] for commands and answers that are Go types. Embed it
@@ -35,8 +37,9 @@ type Typed[C, R any] struct {
 	// them.
 	Decode func(data []byte) (C, error)
 
-	// Encode encodes an answer into Result.Value. An error becomes Result.Err, but the
-	// effects of Handle remain. nil encodes JSON.
+	// Encode encodes an answer into Result.Value. nil encodes JSON. After an error the effects of
+	// Handle remain. The caller then gets result_gone from the default and from sdk.EncodeProto.
+	// Any other error is the command's rejection.
 	Encode func(answer R) ([]byte, error)
 
 	// Locker, if set, is locked once for each command or tick, with its timers and notices.
@@ -58,9 +61,10 @@ type Typed[C, R any] struct {
 	// machine needs Capabilities.Callers.
 	Notice func(Notice)
 
-	// The time and the outputs of the command or tick that is being executed.
-	now int64
-	out []Output
+	// The time, the outputs and the generator of the command or tick that is being executed.
+	now       int64
+	out       []Output
+	generator Generator
 	// What is being executed, for a panic.
 	source  CrashSource
 	command uint64
@@ -94,8 +98,14 @@ func (t *Typed[C, R]) Executing() (source CrashSource, command uint64) { return 
 // handlers that get no Entry. After an outage it is much later than the At of a timer that fires.
 func (t *Typed[C, R]) Now() int64 { return t.now }
 
+// NewID is [Generator.NewID], for the command or tick that is being executed.
+func (t *Typed[C, R]) NewID() string { return t.generator.NewID() }
+
+// Random is [Generator.Random], for the command or tick that is being executed.
+func (t *Typed[C, R]) Random() *rand.Rand { return t.generator.Random() }
+
 // Emit adds an [Event] with v as JSON to the result. It panics if v cannot be written as JSON. Like
-// Now, Answer, Refuse and Send, it may be called only from Handle, Tick, Notice, and the handler of Timers.
+// Now, NewID, Random, Answer, Refuse and Send, it may be called only from Handle, Tick, Notice, and the handler of Timers.
 func (t *Typed[C, R]) Emit(topic string, v any) {
 	data, err := json.Marshal(v)
 	if err != nil {
@@ -127,18 +137,18 @@ func (t *Typed[C, R]) step(ctx context.Context, time int64, run func()) {
 		t.Locker.Lock()
 		defer t.Locker.Unlock()
 	}
-	t.now = time
+	t.now, t.generator = time, Generator{index: t.command, time: time}
 	if t.Timers.fire != nil {
 		next := t.source
 		t.source = InTimer
-		t.Timers.fire(ctx, time)
+		t.Timers.fire(ctx, time, &t.generator)
 		t.source = next
 	}
 	run()
 }
 
 func (t *Typed[C, R]) tick(ctx context.Context, time int64, notices []Notice) {
-	t.source = InTimer
+	t.source, t.command = InTimer, 0
 	t.step(ctx, time, func() {
 		if t.Tick != nil {
 			t.Tick(time)
@@ -212,6 +222,7 @@ func (t *Typed[C, R]) encode(answer R) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("the answer, a %T, cannot be written as JSON", answer)
 	}
+	outcome.WarnIfDropsError(answer, "return it as the error of Handle, or set Typed.Encode")
 	return value, nil
 }
 

@@ -26,6 +26,9 @@ func checkQuota(r *rig) error {
 		if e.Index *= 2; e.Caller.ID != 0 {
 			e.Caller.ID = 2*e.Caller.ID - 1
 		}
+		if err := fireTimers(e.Time, tight, free); err != nil {
+			return err
+		}
 		if err := tryWithoutRoom(tight, free, e); err != nil {
 			return fmt.Errorf("command %s: %w", script.Shown(e.Data), err)
 		}
@@ -34,6 +37,19 @@ func checkQuota(r *rig) error {
 		return fmt.Errorf("a machine that has refused commands because of its quota, and one that never got them: %w", err)
 	}
 	return checkRestoredSize(r, free)
+}
+
+// fireTimers keeps timers out of a refused try. They draw from the ids and random numbers of the step in which they fire.
+func fireTimers(now int64, subjects ...*subject) error {
+	for _, s := range subjects {
+		if !s.opened.Capabilities.Ticks {
+			continue
+		}
+		if _, err := s.applyBatch(fsm.Batch{Time: now}); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 func tryWithoutRoom(tight, free *subject, e fsm.Entry) error {
@@ -64,7 +80,7 @@ func tryWithoutRoom(tight, free *subject, e fsm.Entry) error {
 	if err != nil {
 		return err
 	}
-	if refused { // timers have fired in the first try, and a refusal may have outputs of its own
+	if refused { // a refusal may have outputs of its own
 		got[0].out = want[0].out
 	}
 	if err := same(got[0], want[0], false); err != nil {

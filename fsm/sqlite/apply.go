@@ -30,7 +30,7 @@ func (m *Machine[C, R]) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 	overdue := map[string]bool{}
 	for i, e := range entries {
 		clear(overdue)
-		t := turn[C, R]{m, ctx, w, &guard.Moment{Index: e.Index, Time: e.Time}, overdue}
+		t := turn[C, R]{m, ctx, w, &guard.Moment{Index: e.Index, Time: e.Time}, fsm.NewGenerator(e), overdue}
 		if err := t.fireTimers(b.Late); err != nil {
 			return lost(err, fsm.InTimer, 0)
 		}
@@ -64,9 +64,10 @@ func (m *Machine[C, R]) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 // A turn is the work for one entry or tick. The errors of its methods lose the machine.
 type turn[C, R any] struct {
 	*Machine[C, R]
-	ctx    context.Context
-	w      *guard.Guard
-	moment *guard.Moment
+	ctx       context.Context
+	w         *guard.Guard
+	moment    *guard.Moment
+	generator *fsm.Generator
 	// overdue has the keys of the timers that the turn has set for its own time, or earlier. They are no progress.
 	overdue map[string]bool
 }
@@ -78,7 +79,7 @@ func (t turn[C, R]) attempt(e fsm.Entry, work func(*Tx) error) (failure, _ error
 		return nil, err
 	}
 	outputs := len(t.w.Outputs)
-	tx := &Tx{Entry: e, ctx: t.ctx, g: t.w, canSend: true, canTime: t.config.Timer != nil, overdue: t.overdue}
+	tx := &Tx{Entry: e, ctx: t.ctx, g: t.w, generator: t.generator, canSend: true, canTime: t.config.Timer != nil, overdue: t.overdue}
 	if failure = tx.run(t.moment, work); failure != nil {
 		if causeOf(failure) != fsm.ByException {
 			return nil, failure

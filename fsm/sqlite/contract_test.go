@@ -49,7 +49,7 @@ func bank() fsm.Machine {
 				tx.Answer(call.Index, left)
 			}
 			if t.Loan {
-				tx.Timers().Set(tx.ID(), tx.Time+int64(time.Millisecond), transfer{From: t.To, To: t.From, Amount: t.Amount})
+				tx.Timers().Set(tx.NewID(), tx.Time+int64(time.Millisecond), transfer{From: t.To, To: t.From, Amount: t.Amount})
 			}
 			if err == nil && t.Wait {
 				err = tx.Calls("next").Wait()

@@ -220,7 +220,11 @@ func (m *Machine[C, R]) next(ctx context.Context, seed uint64, n int) ([][]byte,
 
 func (m *Machine[C, R]) read(ctx context.Context, e fsm.Entry, moment *guard.Moment, work func(*Tx) error) error {
 	return m.store.Query(ctx, func(g *guard.Guard) error {
-		err := (&Tx{Entry: e, ctx: ctx, g: g}).run(moment, work)
+		tx := &Tx{Entry: e, ctx: ctx, g: g}
+		if moment != nil {
+			tx.generator = fsm.NewGenerator(e)
+		}
+		err := tx.run(moment, work)
 		if _, ok := errors.AsType[*panicked](err); ok {
 			report(err, "a read has failed")
 		}

@@ -152,6 +152,7 @@ func (t turn[C, R]) fireTimers(late fsm.Late) error {
 		if timer == nil || err != nil {
 			return err
 		}
+		t.generator.EnterTimer(timer.Key, timer.At)
 		isProgress := !t.overdue[timer.Key]
 		failure, err := t.attempt(fsm.Entry{Time: t.moment.Time}, func(tx *Tx) error {
 			tx.Timers().Cancel(timer.Key)

@@ -4,6 +4,7 @@ import (
 	"context"
 	"database/sql"
 	"fmt"
+	"math/rand/v2"
 	"runtime/debug"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -24,19 +25,20 @@ var ErrConstraint = conn.ErrConstraint
 // columns declared as timestamp, datetime or date are read as one. The methods ignore their contexts,
 // because a deadline would end a command on some replicas only.
 type Tx struct {
-	// Entry is the command. In a query it has Index, Time and Data. In a timer or notice it has only Time, so
-	// ID and Rand repeat there: use SQL's random(). Elsewhere it is zero.
+	// Entry is the command. In a query it has Index, Time and Data. In a timer or notice it has only Time.
+	// Elsewhere it is zero.
 	fsm.Entry
 
-	ctx      context.Context
-	g        *guard.Guard
-	db       *sql.Conn
-	ended    bool
-	canSend  bool            // it has a result, for events and answers
-	canTime  bool            // the machine has a handler for timers
-	setTimer bool            // it has set or cancelled one
-	setLate  bool            // it has set one that can be late
-	overdue  map[string]bool // see turn
+	ctx       context.Context
+	g         *guard.Guard
+	db        *sql.Conn
+	generator *fsm.Generator // nil without an entry
+	ended     bool
+	canSend   bool            // it has a result, for events and answers
+	canTime   bool            // the machine has a handler for timers
+	setTimer  bool            // it has set or cancelled one
+	setLate   bool            // it has set one that can be late
+	overdue   map[string]bool // see turn
 }
 
 // endedContext makes the driver refuse a statement. There is no other way to give an [sql.Row] an error.
@@ -55,6 +57,20 @@ func (tx *Tx) gate() context.Context {
 
 // Context is for functions that want one. It has the values of the host's call, and never ends.
 func (tx *Tx) Context() context.Context { return context.WithoutCancel(tx.ctx) }
+
+// NewID returns a new UUID at each call; see [fsm.Generator.NewID]. Like Random, it panics outside a command, timer,
+// notice or query.
+func (tx *Tx) NewID() string { return tx.mustGenerate().NewID() }
+
+// Random returns the random numbers. A further call continues their sequence. They are not secret.
+func (tx *Tx) Random() *rand.Rand { return tx.mustGenerate().Random() }
+
+func (tx *Tx) mustGenerate() *fsm.Generator {
+	if tx.generator == nil {
+		panic(guard.Forbidden("ids and random numbers are not allowed here: only a command, a query, a timer or a notice has them"))
+	}
+	return tx.generator
+}
 
 // Exec runs a statement, or several if there are no arguments.
 func (tx *Tx) Exec(query string, args ...any) (sql.Result, error) {

@@ -82,15 +82,41 @@ type Context struct {
 	// Entry is the command. In a query it has Index, Time and Data. In a timer or notice it has only Time.
 	fsm.Entry
 
-	executor *executor // nil in a query
-	timer    uint64    // takes the place of Index in ID and Rand; 0 outside a timer
+	executor *executor      // nil in a query
+	timer    uint64         // takes the place of Index in ID and Rand; 0 outside a timer
+	ofQuery  *fsm.Generator // made at its first use
+}
+
+// NewID returns a new UUID at each call; see [fsm.Generator.NewID].
+func (c *Context) NewID() string { return c.generator().NewID() }
+
+// Random returns the random numbers. A further call continues their sequence. They are not secret.
+func (c *Context) Random() *rand.Rand { return c.generator().Random() }
+
+type generator interface {
+	NewID() string
+	Random() *rand.Rand
+}
+
+func (c *Context) generator() generator {
+	if c.executor != nil {
+		return c.executor
+	}
+	if c.ofQuery == nil {
+		c.ofQuery = fsm.NewGenerator(c.Entry)
+	}
+	return c.ofQuery
 }
 
 // ID is [fsm.Entry.ID]. Each command and each timer has one, so a second call returns the same. Notices that are handled
 // together share theirs.
+//
+// Deprecated: use [Context.NewID]. Its values are different, so change over in a new version of the state machine.
 func (c *Context) ID() string { return c.seed().ID() }
 
 // Rand is [fsm.Entry.Rand]. Each call starts the sequence again, which is the same wherever ID is.
+//
+// Deprecated: use [Context.Random]. Its values are different, so change over in a new version of the state machine.
 func (c *Context) Rand() *rand.Rand { return c.seed().Rand() }
 
 func (c *Context) seed() fsm.Entry { return fsm.Entry{Index: cmp.Or(c.timer, c.Index), Time: c.Time} }

@@ -34,7 +34,7 @@ func (s *counter) wait(c *typed.Context, _ struct{}) (int, error) {
 	if err := c.CheckQuota(s.size(), s.size()+1); err != nil {
 		return 0, err
 	}
-	s.Patience.Set(c.ID(), c.When().Add(time.Minute).UnixNano(), c.Index)
+	s.Patience.Set(c.NewID(), c.When().Add(time.Minute).UnixNano(), c.Index)
 	return 0, s.Queue.Wait(c.Entry)
 }
 
@@ -115,6 +115,43 @@ func TestTimersThatFireTogetherHaveTheirOwnIDs(t *testing.T) {
 	}
 	if len(ids) != 3 || len(numbers) != 3 {
 		t.Errorf("three timers on two replicas got %v and %v", ids, numbers)
+	}
+}
+
+func TestEachCallGivesANewValue(t *testing.T) {
+	type state struct{ Timers fsm.Timers[int] }
+	const set, get = typed.Command[string, int]("set"), typed.Query[int, int]("get")
+	seen := map[any]int{}
+	draw := func(c *typed.Context) {
+		for range 2 {
+			seen[c.NewID()]++
+			seen[c.Random().Uint64()]++
+		}
+	}
+	command := func(index uint64, key string) fsm.Batch {
+		return fsm.Batch{Time: 9, Entries: []fsm.Entry{{Index: index, Time: 9, Data: set.MustEncode(key)}}}
+	}
+	for range 2 { // replicas
+		m := machineOf(
+			typed.OnCommand(set, func(s *state, c *typed.Context, key string) (int, error) {
+				s.Timers.Set(key, c.Time, 0)
+				draw(c)
+				return 0, nil
+			}),
+			typed.OnQuery(get, func(_ *state, c *typed.Context, _ int) (int, error) { draw(c); return 0, nil }),
+			typed.OnTimer(func(_ *state, c *typed.Context, _ fsm.Timer[int]) { draw(c) }),
+			typed.OnNotice(func(_ *state, c *typed.Context, _ fsm.Notice, _ []fsm.Call) { draw(c) }))
+		for _, b := range []fsm.Batch{command(1, "a"), command(2, "a"), {Time: 9}, command(3, "b"), {Time: 9}, {Time: 10, Notices: make([]fsm.Notice, 2)}} {
+			if err := m.Apply(t.Context(), b, make([]fsm.Result, 1)); err != nil {
+				t.Fatal(err)
+			}
+		}
+		if _, err := m.Query(t.Context(), fsm.Query{Index: 3, Time: 10, Data: get.MustEncode(0)}); err != nil {
+			t.Fatal(err)
+		}
+	}
+	if handlers := 3 + 3 + 2 + 1; len(seen) != 4*handlers {
+		t.Errorf("%d handlers on two replicas got %v", handlers, seen)
 	}
 }
 

@@ -11,6 +11,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"log/slog"
 	"net"
 	"os"
 	"path/filepath"
@@ -22,6 +23,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
 )
@@ -49,6 +51,7 @@ func Serve(m fsm.Machine) {
 		os.Exit(2)
 	}
 	exitWithHost()
+	outcome.Log.Store(slog.New(slog.NewJSONHandler(os.Stderr, nil)))
 	plugin.Serve(&plugin.ServeConfig{
 		HandshakeConfig: plugin.HandshakeConfig{
 			MagicCookieKey:   fsmpb.CookieKey,

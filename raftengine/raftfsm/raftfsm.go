@@ -37,8 +37,8 @@ type Options struct {
 	Query func(ctx context.Context, q fsm.Query) ([]byte, error)
 
 	// EncodeResult converts the return value of Apply to bytes. It is not called if that value
-	// is nil or an error. It must be deterministic. If it fails, the command gets an
-	// application error, but its changes remain. The default is [EncodeResult].
+	// is nil or an error. It must be deterministic. Its error is the command's
+	// rejection, and undoes nothing. The default is [EncodeResult].
 	EncodeResult func(result any) ([]byte, error)
 
 	// CanonicalSnapshots promises that equal states persist equal bytes, so that replicas can compare their states.

@@ -7,6 +7,7 @@ import (
 	"reflect"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
 )
 
 // result converts the FSM's return value: nil to an empty answer, an error to an application
@@ -49,8 +50,8 @@ func refused(err error) fsm.Result {
 // and anything else as JSON. For a value that JSON cannot express, such as a channel, a
 // function or NaN, it returns an error that names the type.
 //
-// JSON silently drops unexported fields, even one that holds an error. Such a result needs its
-// own Options.EncodeResult.
+// JSON drops unexported fields, and writes most errors as {}. A result with such an error needs its
+// own Options.EncodeResult: EncodeResult logs a warning, and 'diarchy plugin verify' fails.
 func EncodeResult(result any) ([]byte, error) {
 	switch v := result.(type) {
 	case []byte:
@@ -63,5 +64,6 @@ func EncodeResult(result any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("raftfsm: cannot encode the result of type %T as JSON: return []byte, string, an error or a value for JSON, or set Options.EncodeResult", result)
 	}
+	outcome.WarnIfDropsError(result, "set raftfsm's Options.EncodeResult to a function that returns this error")
 	return b, nil
 }

@@ -159,8 +159,9 @@ func (l language) edges(t *testing.T, advice string) {
 	if r := results[0]; r.Err != "result too large (5242880 > 4194304)" || len(r.Out) != 1 || !bytes.Equal(r.Out[0].Data, slices.Repeat(pattern, 25_000)) {
 		t.Errorf("a long result has the error %q, and %d outputs", r.Err, len(r.Out))
 	}
-	if got := string(results[1].Value); got != entries[1].ID() {
-		t.Errorf("the id is %s, and in Go %s", got, entries[1].ID())
+	//lint:ignore SA1019 released programs call it
+	if got, want := string(results[1].Value), entries[1].ID(); got != want {
+		t.Errorf("the id is %s, and in Go %s", got, want)
 	}
 	if f := m.(fsm.RoomFreer); !f.FreesRoom(t.Context(), []byte("id")) || f.FreesRoom(t.Context(), nil) {
 		t.Error("the machine is not asked whether a command frees room")

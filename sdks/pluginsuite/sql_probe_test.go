@@ -40,6 +40,7 @@ import (
 //	{"pop":QUEUE}                           pops a call, and says its index
 //	{"answer":QUEUE,"with":TEXT}            pops a call, and answers it with the plain bytes
 //	{"add":QUEUE,"call":N,"caller":N}       puts a call into a queue
+//	{"id":true}                             says a new id
 //	{"emit":TOPIC}                          emits the words so far
 //	{"refuse":TEXT}                         refuses
 //	{"throw":"error"}                       throws or panics, with a text that has "thrown" and differs between processes

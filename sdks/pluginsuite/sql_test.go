@@ -51,6 +51,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"what would differ is refused":            refusesWhatWouldDiffer,
 	"time and chance are the entry's":         takesTimeFromTheEntry,
 	"the cut of batches does not show":        hidesTheCutOfBatches,
+	"each id is new, and that of Go":          makesNewIDs,
 	"timers":                                  firesTimers,
 	"late timers":                             firesLateTimers,
 	"late timers keep the tables":             keepsTablesWithLateTimers,

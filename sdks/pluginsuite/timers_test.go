@@ -209,3 +209,19 @@ func countsFailingTimers(t *testing.T, path probeProgram) {
 	p.run("1", do{"cancel": "2"})
 	failing(0, "…")
 }
+
+func makesNewIDs(t *testing.T, path probeProgram) {
+	p, id, emit := path.start(t, nil), do{"id": true}, do{"emit": "id"}
+	p.late.Wait = true
+	g := fsm.NewGenerator(fsm.Entry{Index: p.index, Time: p.now})
+	p.run(g.NewID()+" "+g.NewID(), id, id, lateTimer("a", 0, id, emit), lateTimer("é", 0, id, emit),
+		"insert into on_notice values ('"+toJSON(all{id, emit})+"')")
+	for _, key := range []string{"a", "é"} { // in two ticks with one time
+		g = fsm.NewGenerator(fsm.Entry{Time: p.now})
+		g.EnterTimer(key, p.now)
+		p.lateTick(fmt.Sprintf("<fired:%s><id:%[1]s %s>", key, g.NewID()), 0, 1)
+	}
+	g = fsm.NewGenerator(fsm.Entry{Time: p.now + 1})
+	ended := fsm.Notice{Kind: fsm.CallerEnded, Caller: 9}
+	p.tick(fmt.Sprintf("<id:%s><id:%s>", g.NewID(), g.NewID()), 1, ended, ended)
+}

@@ -17,6 +17,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/exactjson"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
 )
 
 // Encode returns a request. Its error is for the caller, and never a result.
@@ -133,6 +134,7 @@ func EncodeValue(v any) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("a %T cannot be written as JSON", v)
 	}
+	outcome.WarnIfDropsError(v, "return it as the handler's error, or store its text in an exported field")
 	return b, nil
 }
 

@@ -271,6 +271,21 @@ class CommandTest(unittest.TestCase):
         replica.advance(timedelta(days=1))
         self.assertEqual([event.topic for event in replica.events], ["a", "b"])
 
+    def test_each_id_is_new(self):
+        def draw(self, *_):
+            for _ in range(2):
+                self.emit("id", self.entry.new_id())
+
+        def arm(self, key):
+            self.x.set(key.decode(), timedelta(), None)
+            draw(self)
+
+        replica = Replica(holding(Timers[None], Timers, on_command=arm, on_timer=draw))
+        for key in "ab":
+            replica.propose(key)
+            replica.advance(timedelta())
+        self.assertEqual(len({event.data for event in replica.events}), 8)
+
     def test_later_refusal(self):
         replica = Replica(
             holding(Calls, Calls, on_command=lambda m, data: m.answer(m.x.pop(), Refused("")) if data else m.x.wait())

@@ -440,3 +440,35 @@ test("the lane's messages may be cut anywhere, and are bounded", () => {
   }
   assert.throws(() => laneFrames().after(Buffer.of(0, 0, 0, 5)), RangeError);
 });
+
+test("each id is new", () => {
+  class Issuer extends Named {
+    ids = new Set<string>();
+    timers = new Timers(() => this.draw());
+
+    override onCommand(key: Buffer): void {
+      this.timers.set(key.toString(), 0);
+      this.draw();
+    }
+
+    draw(): void {
+      this.ids.add(this.entry.newId()).add(this.entry.newId());
+    }
+  }
+  const replica = new Replica(Issuer);
+  for (const key of "ab") {
+    replica.propose(key);
+    replica.advance(0);
+  }
+  assert.equal(replica.machine.ids.size, 8);
+});
+
+test("an error that JSON drops from a result is logged once", (t) => {
+  const { mock } = t.mock.method(console, "error", () => undefined);
+  inCommand(() => [{}, Object.assign(new Error("sold"), { code: 7 })]);
+  assert.equal(mock.callCount(), 0);
+  const result = inCommand(() => ({ seats: [{ err: new Error("sold") }] }));
+  assert.deepEqual(result, { seats: [{ err: {} }] });
+  assert.equal(mock.callCount(), 1);
+  assert.match(String(mock.calls[0]?.arguments[0]), /result\.seats\[\]\.err.*"check":"dropped-errors"/);
+});

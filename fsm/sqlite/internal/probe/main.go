@@ -30,7 +30,7 @@ type action struct {
 	Errno                      *syscall.Errno
 	After, At                  int64
 	Call, Caller               uint64
-	Late                       bool
+	Late, ID                   bool
 	Timers, From, Pause        int
 	Again                      *int64
 }
@@ -157,6 +157,8 @@ func (p *player) act(a action) error {
 	switch tx := p.tx; {
 	case a.First != "":
 		return p.query(a.First, true)
+	case a.ID:
+		p.say(tx.NewID())
 	case a.Try != nil:
 		p.try(a.Try)
 	case a.Nested != nil:

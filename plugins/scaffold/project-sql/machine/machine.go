@@ -70,7 +70,7 @@ func New() fsm.Machine {
 
 // Each command is a transaction: after an error or a panic it has had no effect. Every replica
 // runs the same commands in the same order, and must reach the same state. So a handler may use
-// only its arguments. Use tx.When() for the time, and tx.ID() for a new identifier.
+// only its arguments. Use tx.When() for the time, and tx.NewID() for a new identifier.
 
 func add(tx *sqlite.Tx, o Order) (Stock, error) { return change(tx, o, o.Count) }
 

@@ -61,8 +61,8 @@ func New() fsm.Machine {
 }
 
 // Every replica runs the same commands in the same order, and must reach the same state. So a
-// handler may use only its arguments and the state. Use c.When() for the time, c.ID() for a new
-// identifier, c.Rand() for random numbers, and fsm.Sorted to iterate over a map.
+// handler may use only its arguments and the state. Use c.When() for the time, c.NewID() for a new
+// identifier, c.Random() for random numbers, and fsm.Sorted to iterate over a map.
 
 func (s *Store) add(c *typed.Context, o Order) (Stock, error) { return s.change(c, o, o.Count) }
 

@@ -64,6 +64,8 @@ class Probe(SqlMachine):
                     self.answer(self.calls(queue).pop(), text.encode())
                 case {"add": queue, "call": call, "caller": caller}:
                     self.calls(queue).add(Call(call, caller))
+                case {"id": _}:
+                    said.append(str(self.entry.new_id()))
                 case {"emit": topic}:
                     self.emit(topic, " ".join(said).encode())
                 case {"errno": number}:

@@ -1,5 +1,7 @@
 // What a machine gets in place of a clock, unique ids and random numbers.
 
+import { createHash } from "node:crypto";
+
 import { OVER_QUOTA, Refused } from "../errors.js";
 import { Random } from "./random.js";
 
@@ -9,6 +11,7 @@ export const NO_BYTES: Buffer = Buffer.alloc(0);
 /** The command, tick or query that is being executed. A tick has only a time. */
 export class Entry {
   #random: Random | undefined;
+  #ids = 0n;
 
   constructor(
     /** The group's time, in Unix nanoseconds. */
@@ -29,10 +32,22 @@ export class Entry {
     return new Date(Number(this.time / MILLISECOND));
   }
 
-  /** A UUID of version 7 for what the command creates, as in Go. These sort in the order of the commands. */
+  /** A new UUID of version 7 at each call, the same as in Go. It has the group's time, and is no secret. */
+  newId(): string {
+    const { key = "", at = 0n } = latestTimers.get(this) ?? {};
+    const seed = Buffer.alloc(32);
+    [BigInt(this.index), this.time, ++this.#ids, at].forEach((each, i) => seed.writeBigInt64BE(each, 8 * i));
+    return this.#uuid(BigInt.asUintN(62, createHash("sha256").update(seed).update(key).digest().readBigUInt64BE()));
+  }
+
+  /** @deprecated It is the same at each use in a command or tick. Use `newId`, in a new version of the machine. */
   get id(): string {
+    return this.#uuid(BigInt(this.index));
+  }
+
+  #uuid(low: bigint): string {
     const fraction = ((this.time % MILLISECOND) << 12n) / MILLISECOND;
-    const bits = ((this.time / MILLISECOND) << 80n) | (7n << 76n) | (fraction << 64n) | (2n << 62n) | BigInt(this.index);
+    const bits = ((this.time / MILLISECOND) << 80n) | (7n << 76n) | (fraction << 64n) | (2n << 62n) | low;
     const digits = bits.toString(16).padStart(32, "0");
     return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
   }
@@ -51,6 +66,13 @@ export class Entry {
       );
     }
   }
+}
+
+const latestTimers = new WeakMap<Entry, { key: string; at: bigint }>();
+
+/** Is called before each timer fires. It tells apart the ids of ticks that have the same time. */
+export function enterTimer(key: string, at: bigint): void {
+  latestTimers.set(currentEntry(), { key, at });
 }
 
 /** An event if `call` is 0, or else the answer to the command with that index. */

@@ -2,6 +2,7 @@
 
 import { Refused } from "../errors.js";
 import type { Call, Notice } from "./calls.js";
+import { warnIfDropsError } from "./dropped.js";
 import { currentEntry, executing, NO_BYTES, type Entry, type Output } from "./entry.js";
 import { dispatch, Handler } from "./handlers.js";
 import { drops, isHandover } from "./handover.js";
@@ -157,7 +158,9 @@ export function outcome(answer: unknown): Outcome {
   if (answer instanceof Refused) return { data: Buffer.from(answer.value), error: reason(answer) };
   if (answer instanceof Promise) throw new TypeError("a machine cannot answer with a promise: use Calls to answer later");
   try {
-    return { data: dump(answer), error: "" };
+    const data = dump(answer);
+    warnIfDropsError(answer, data);
+    return { data, error: "" };
   } catch (error) {
     if (!(error instanceof TypeError)) throw error;
     return {

@@ -1,7 +1,7 @@
 import { Refused } from "../errors.js";
 import type * as pb from "../gen/fsm_pb.js";
 import { Calls, Notice } from "./calls.js";
-import { during, NO_BYTES, type Entry, type Output } from "./entry.js";
+import { during, enterTimer, NO_BYTES, type Entry, type Output } from "./entry.js";
 import { duringHandover } from "./handover.js";
 import { dump } from "./json.js";
 import { Machine, outcome, type Outcome, type Step } from "./machine.js";
@@ -148,8 +148,10 @@ export class Runner<M extends Machine = Machine> {
 
   protected onTimer(): void {
     const timers = this.#firstDue();
-    if (timers && isProgress(timers.nextKey)) this.fired++;
-    timers?.fireNext();
+    if (!timers) return;
+    if (isProgress(timers.nextKey)) this.fired++;
+    enterTimer(timers.nextKey, timers.due);
+    timers.fireNext();
   }
 
   protected onNotice(notice: Notice): void {

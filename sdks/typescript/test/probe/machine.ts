@@ -20,6 +20,7 @@ type Action =
   | { pop: string }
   | { answer: string; with: string }
   | { add: string; call: number; caller: number }
+  | { id: true }
   | { emit: string }
   | { errno: number }
   | { refuse: string; because?: Action[] }
@@ -88,6 +89,7 @@ export default class Probe extends SqlMachine<unknown> {
     else if ("pop" in action) said.push(oldest(action.pop).index);
     else if ("answer" in action) this.answer(oldest(action.answer), Buffer.from(action.with));
     else if ("add" in action) this.calls(action.add).add({ index: action.call, caller: action.caller });
+    else if ("id" in action) said.push(this.entry.newId());
     else if ("emit" in action) this.emit(action.emit, Buffer.from(said.join(" ")));
     else if ("errno" in action) {
       const cause = Object.assign(new Error("no file"), { syscall: "open", errno: action.errno ? -action.errno : undefined });

@@ -1,6 +1,8 @@
 """What a machine gets in place of a clock, unique ids and random numbers."""
 
 import functools
+import hashlib
+import struct
 from contextvars import ContextVar
 from dataclasses import dataclass
 from datetime import datetime
@@ -9,6 +11,15 @@ from uuid import UUID
 
 from .._errors import OVER_QUOTA, Refused
 from .._values import to_datetime
+
+
+@dataclass
+class _Ids:
+    """How many ids a step has made, and its latest timer, which tells apart ticks that have the same time."""
+
+    count: int = 0
+    timer_key: str = ""
+    timer_at: int = 0
 
 
 @dataclass
@@ -30,11 +41,29 @@ class Entry:
         """The time, in UTC."""
         return to_datetime(self.time)
 
+    def new_id(self) -> UUID:
+        """A new UUID of version 7 at each call, the same as in Go. It has the group's time, and is no secret."""
+        ids = self._ids
+        ids.count += 1
+        seed = struct.pack(">QqQq", self.index, self.time, ids.count, ids.timer_at)
+        digest = hashlib.sha256(seed + ids.timer_key.encode(errors="surrogatepass")).digest()
+        return self._uuid(int.from_bytes(digest[:8]) % (1 << 62))
+
     @property
     def id(self) -> UUID:
-        """A UUID of version 7 for what the command creates, as in Go. These sort in the order of the commands."""
+        """Deprecated: it is the same at each use in a command or tick. Use `new_id`, in a new version of the machine."""
+        return self._uuid(self.index)
+
+    def _uuid(self, bits: int) -> UUID:
         milliseconds, rest = divmod(self.time, 10**6)
-        return UUID(int=(milliseconds << 16 | 7 << 12 | (rest << 12) // 10**6) << 64 | 2 << 62 | self.index)
+        return UUID(int=(milliseconds << 16 | 7 << 12 | (rest << 12) // 10**6) << 64 | 2 << 62 | bits)
+
+    @functools.cached_property
+    def _ids(self) -> _Ids:
+        return _Ids()
+
+    def _enter_timer(self, key: str, at: int) -> None:
+        self._ids.timer_key, self._ids.timer_at = key, at
 
     @functools.cached_property
     def random(self) -> Random:

@@ -83,7 +83,8 @@ class Runner:
         return step
 
     def _on_timer(self, step: Step) -> None:
-        key, value = self._the_timers()._pop()
+        at, key, value = self._the_timers()._pop()
+        step.entry._enter_timer(key, at)
         self.fired += key not in step.entry._overdue
         self.machine.on_timer(key, value)
 

@@ -80,7 +80,7 @@ class Timers(Generic[T]):
             heapq.heappop(self._heap)
         return 0
 
-    def _pop(self) -> tuple[str, T]:
+    def _pop(self) -> tuple[int, str, T]:
         """Removes the timer that _due has just found."""
-        _, key = heapq.heappop(self._heap)
-        return key, self._set.pop(key)[1]
+        at, key = heapq.heappop(self._heap)
+        return at, key, self._set.pop(key)[1]

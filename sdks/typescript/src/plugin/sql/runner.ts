@@ -5,7 +5,7 @@ import { inspect } from "node:util";
 import { Refused } from "../../errors.js";
 import { Notice, presentCall } from "../calls.js";
 import { isOrdinary, sqliteCode } from "../crash.js";
-import { currentEntry, executing, NO_BYTES, type Entry } from "../entry.js";
+import { currentEntry, enterTimer, executing, NO_BYTES, type Entry } from "../entry.js";
 import { described, log } from "../failure.js";
 import { NotDeterministic } from "../guard.js";
 import { outcome, stateOf, type Machine, type Outcome, type Step } from "../machine.js";
@@ -114,6 +114,7 @@ export class SqlRunner extends Runner<Hooks> {
     if (!timer) return;
     if (!punctual) this.late.fire--;
     if (isProgress(timer.key)) this.fired++;
+    enterTimer(timer.key, timer.at);
     const result = this.#atomically(() => {
       this.machine.timers.cancel(timer.key);
       this.machine.onTimer?.(timer.value, timer.key);

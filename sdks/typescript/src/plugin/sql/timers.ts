@@ -87,22 +87,23 @@ export function dueOf(state: State): bigint {
 
 export interface DueTimer {
   readonly key: string;
+  readonly at: bigint;
   readonly value: unknown;
   readonly failures: number;
 }
 
 export function firstTimer({ writer }: State): DueTimer | undefined {
-  return timerOf(writer.own("select key, value, failures from diarchy_timers order by at, key limit 1"));
+  return timerOf(writer.own("select key, at, value, failures from diarchy_timers order by at, key limit 1"));
 }
 
 /** The first timer that is due, and cannot be late. */
 export function firstPunctualTimer({ writer }: State, now: bigint): DueTimer | undefined {
-  const sql = `select key, value, failures from diarchy_timers where at <= ? and ${IS_PUNCTUAL} order by at, key limit 1`;
+  const sql = `select key, at, value, failures from diarchy_timers where at <= ? and ${IS_PUNCTUAL} order by at, key limit 1`;
   return timerOf(writer.own(sql, now));
 }
 
-function timerOf([row]: [string, string, bigint][]): DueTimer | undefined {
-  return row && { key: row[0], value: parse(row[1]), failures: Number(row[2]) };
+function timerOf([row]: [string, bigint, string, bigint][]): DueTimer | undefined {
+  return row && { key: row[0], at: row[1], value: parse(row[2]), failures: Number(row[3]) };
 }
 
 /** Counts one more failure, and returns the seconds until the next attempt. */

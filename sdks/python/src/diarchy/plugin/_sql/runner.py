@@ -62,7 +62,8 @@ class SqlRunner(Runner):
         if (row := self._first_punctual(step.entry)) is None:
             row = first_timer(self.machine._store.database.writer)
             self.late.fire -= 1
-        key, text, failures = row
+        key, at, text, failures = row
+        step.entry._enter_timer(key, at)
         self.fired += key not in step.entry._overdue
 
         def fire() -> None:

@@ -29,7 +29,7 @@ _WATCH_FAILING = (
     " begin update diarchy_failing set timers = timers - 1; end",
 )
 
-Row = tuple[str, str, int]  # a timer's key, its value's JSON, and its failures
+Row = tuple[str, int, str, int]  # a timer's key, its time, its value's JSON, and its failures
 
 _json = json.JSONEncoder(separators=(",", ":"), ensure_ascii=False, allow_nan=False).encode
 
@@ -119,13 +119,13 @@ class SqlTimers:
 
 
 def first_timer(writer: Guard) -> Row:
-    row: Row = writer.own("select key, value, failures from diarchy_timers order by at, key limit 1")[0]
+    row: Row = writer.own("select key, at, value, failures from diarchy_timers order by at, key limit 1")[0]
     return row
 
 
 def first_punctual_timer(writer: Guard, now: int) -> Row | None:
     """The first that is due, and cannot be late."""
-    sql = f"select key, value, failures from diarchy_timers where at <= ? and {_IS_PUNCTUAL} order by at, key limit 1"
+    sql = f"select key, at, value, failures from diarchy_timers where at <= ? and {_IS_PUNCTUAL} order by at, key limit 1"
     return next(iter(writer.own(sql, (now,))), None)
 
 

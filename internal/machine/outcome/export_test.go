@@ -1,0 +1,3 @@
+package outcome
+
+func ForgetWarnings() { typeInfos.Clear() }
