@@ -47,7 +47,8 @@ upgraded midway. A script that fails is shortened, and written to a file for --s
 
 The exit code is 0 if the machine is fit to be replicated. It is 1 if a check failed, or if the
 machine refused nearly all commands, which proves nothing. Warnings name source lines that
-could make replicas on different computers differ, although no check failed on this one.
+could make replicas on different computers differ, although no check failed on this one,
+and rejected commands that have changed the state.
 They change the exit code only with --fail-on-warnings.`
 
 const pluginVerifyExamples = `  diarchy plugin verify ./orders

@@ -27,10 +27,11 @@ type check struct {
 }
 
 const (
-	usualCommands = 200
-	deterministic = "deterministic"
-	randomBytes   = "random-bytes"
-	waitingCalls  = "waiting-calls"
+	usualCommands  = 200
+	preparedGrowth = 3 // check.prepare makes at most so many commands of one
+	deterministic  = "deterministic"
+	randomBytes    = "random-bytes"
+	waitingCalls   = "waiting-calls"
 )
 
 // effort sets the number of commands for some of fsmtest's checks; all other checks use
@@ -83,6 +84,18 @@ func all() []check {
 		check{
 			name: "crash", promise: "a machine that is killed during a batch recovers from snapshot and log, with the same answers",
 			needs: "snapshot-beside-apply", most: 10_000, rounds: 1, run: checkCrash,
+		},
+		check{
+			name: unusualValues, promise: "multi-byte text, other spellings of a time, null and large numbers do no harm, and survive a snapshot",
+			needs: "snapshot-beside-apply", most: 500, rounds: 1, prepare: withVariants, run: checkUnusualValues,
+		},
+		check{
+			name: rejections, promise: "a rejected command changes nothing",
+			needs: unusualValues, most: 100, rounds: 1, prepare: withRepeats, run: checkRejections,
+		},
+		check{
+			name: droppedErrors, promise: "an error in a result reaches the caller",
+			needs: deterministic, most: usualCommands, rounds: 1, prepare: withRepeats, run: checkDroppedErrors,
 		},
 		check{
 			name: "memory", promise: "memory use grows only with the state, not with the number of commands",
@@ -166,6 +179,9 @@ func (v *verifier) lists(c check) [][][]byte {
 	if c.prepare != nil {
 		for i := range lists {
 			lists[i] = c.prepare(random, lists[i])
+		}
+		if n := len(v.o.Corpus); n > 0 { // it may be a saved failure, which added commands could hide
+			lists = slices.Insert(lists, 0, v.commands[:min(n, preparedGrowth*c.most)])
 		}
 	}
 	return lists

@@ -28,7 +28,7 @@ var (
 		remedies: map[cause]string{
 			theClock:  "use c.When() for the time of a command",
 			timeZone:  "c.When() is in UTC; do not convert it to another time zone",
-			chance:    "use c.Rand() for random numbers, c.ID() for identifiers and fsm.Sorted for maps, and collect the results of goroutines in a fixed order",
+			chance:    "use c.Random() for random numbers, c.NewID() for identifiers and fsm.Sorted for maps, and collect the results of goroutines in a fixed order",
 			directory: "keep data in the state and its snapshots, or below fsm.Dir",
 			files:     "keep data in the state and its snapshots, or below fsm.Dir",
 		},
@@ -38,7 +38,7 @@ var (
 		fixed: []string{"PYTHONHASHSEED=0", "TZ=UTC0"},
 		remedies: map[cause]string{
 			theClock:  "use self.entry.when in the command, and read no clock in a module's body, a default value or a thread",
-			chance:    "use self.entry.random and self.entry.id in the command, draw nothing in a module's body, do not use id(), and sort a set before you iterate",
+			chance:    "use self.entry.random and self.entry.new_id() in the command, draw nothing in a module's body, do not use id(), and sort a set before you iterate",
 			directory: "keep data in the fields of the dataclass, or in the directory that on_open gets",
 			files:     "keep data in the fields of the dataclass, or pack it into a package and read it with importlib.resources",
 			unsaved:   "keep all that commands change in the fields of the dataclass, and not in a module's variable or an attribute that begins with _",
@@ -48,7 +48,7 @@ var (
 		examples: "the method exampleCommand", listsCommands: true,
 		remedies: map[cause]string{
 			theClock:  "use this.entry.when in the command, and read no clock in a module's body or a field's first value",
-			chance:    "use this.entry.random and this.entry.id in the command, and draw nothing in a module's body or a field's first value",
+			chance:    "use this.entry.random and this.entry.newId() in the command, and draw nothing in a module's body or a field's first value",
 			locale:    "name the locale in Intl, toLocaleString and localeCompare",
 			directory: "keep data in the machine's fields, or in the directory that onOpen gets",
 			files:     "keep data in the machine's fields, or import it, so that the build packs it",

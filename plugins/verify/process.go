@@ -44,6 +44,7 @@ type processes struct {
 	// directories of the processes.
 	disk, dirs string
 	opened     atomic.Int64
+	dropped    dropListener
 
 	// aspects lists what differs between processes at placeA and processes at placeB. The field
 	// "alike" describes what could not be made different.
@@ -85,7 +86,7 @@ func newProcesses(o Options, inSource []string) (*processes, error) {
 	spec := o.Plugin
 	spec.SHA256 = sum // all processes run the same program, even if the file changes
 	spec.Launch = p.launch
-	p.host, err = plugins.New(plugins.Options{RunDir: filepath.Join(o.RunDir, "run"), Logger: o.Logger, Specs: []plugins.Spec{spec}})
+	p.host, err = plugins.New(plugins.Options{RunDir: filepath.Join(o.RunDir, "run"), Logger: p.dropped.beside(o.Logger), Specs: []plugins.Spec{spec}})
 	if err != nil {
 		return nil, err
 	}

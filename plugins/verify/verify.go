@@ -14,7 +14,7 @@
 // causes.go and source.go look for the reason of a fault. revived.go is the machine
 // that is killed. shrink.go and corpus.go handle the lists of commands. scripts.go has the
 // checks of invariants and upgrades. language.go has the advice for each language, and commands.go
-// finds the commands that were not sent.
+// finds the commands that were not sent. values.go, rejections.go and dropped.go have one check each.
 package verify
 
 import (
@@ -147,7 +147,8 @@ type Result string
 const (
 	OK     Result = "ok"
 	Failed Result = "failed"
-	// Differs: two versions answer differently, which may be meant. It does not change the verdict.
+	// Differs: two versions answer differently, or a rejected command has changed the state. Either may be meant, so
+	// it does not change the verdict.
 	Differs Result = "differs"
 	// Absent: the machine does not have the feature that the check tests.
 	Absent Result = "absent"
@@ -343,6 +344,9 @@ func (v *verifier) explain(ctx context.Context, c check, list [][]byte, err erro
 		for _, command := range list {
 			out.Shrunk = append(out.Shrunk, command)
 		}
+	}
+	if errors.Is(err, errRejectionChanged) {
+		out.Result = Differs
 	}
 	out.Detail, out.Causes = err.Error(), v.withSuspects(v.causesOf(ctx, c, list, whole))
 	if d := new(fsmtest.Divergence); errors.As(err, &d) {
