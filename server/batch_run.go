@@ -352,7 +352,7 @@ func (b *batches) findRoom(p *part, o *outcome) {
 	case p.kind == readCall: // from a node or a service that does not know ReadQuery.AnswerBytes
 		*o = outcome{err: errNoRoom}
 	default:
-		*o = outcome{err: resultDropped(o.token)}
+		*o = outcome{err: resultDropped(o.token, o.duplicate)}
 	}
 }
 

@@ -65,8 +65,8 @@ func (s *Server) needsMoreRoom(group string, room int, err error) bool {
 }
 
 // resultDropped is the error for a command whose result found no room.
-func resultDropped(command service.Token) error {
-	return &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: command.Number,
+func resultDropped(command service.Token, duplicate bool) error {
+	return &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: command.Number, Duplicate: duplicate,
 		Message: "the command happened, but this node had no room for its result: send fewer such commands at once; " + aboutBudget}
 }
 
@@ -113,7 +113,7 @@ func (s *Server) propose(ctx context.Context, group string, c service.Command) (
 	t.answered(kind, bytes)
 	if bytes > room {
 		if t.surplus = s.pools.spare.Try(t.holder(""), bytes-room); t.surplus == nil {
-			return service.Receipt{}, resultDropped(rec.Token)
+			return service.Receipt{}, resultDropped(rec.Token, rec.Duplicate)
 		}
 	}
 	return rec, err

@@ -50,6 +50,9 @@ func writeError(w http.ResponseWriter, err error) {
 	if e.Code == pb.CodeResultGone {
 		h.Set(headerIndex, strconv.FormatUint(e.Index, 10))
 	}
+	if e.Duplicate {
+		h.Set(headerRepeated, "true")
+	}
 	writeJSON(w, row.HTTP, bodyOf(e))
 }
 
@@ -110,6 +113,7 @@ func errorPB(e *engine.Error) *pb.Error {
 	return &pb.Error{
 		Code: string(e.Code), Message: service.ValidText(e.Error()), Happened: happenedOf(e),
 		Leader: string(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfterMs: uint32(e.RetryAfter.Milliseconds()),
+		Duplicate: e.Duplicate,
 	}
 }
 

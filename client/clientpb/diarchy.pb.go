@@ -259,7 +259,10 @@ type Error struct {
 	Index uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	// Set if an overloaded group has rejected the request (busy): the least pause before a
 	// retry, in milliseconds.
-	RetryAfterMs  uint32 `protobuf:"varint,7,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	RetryAfterMs uint32 `protobuf:"varint,7,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
+	// With result_gone: the session already had a command with this sequence number, so this
+	// request executed nothing.
+	Duplicate     bool `protobuf:"varint,8,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -341,6 +344,13 @@ func (x *Error) GetRetryAfterMs() uint32 {
 		return x.RetryAfterMs
 	}
 	return 0
+}
+
+func (x *Error) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
 }
 
 // Token names a state of a group: a command number within a history.
@@ -10602,7 +10612,7 @@ var File_diarchy_proto protoreflect.FileDescriptor
 const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"\rdiarchy.proto\x12\n" +
-	"diarchy.v1\"\xdc\x01\n" +
+	"diarchy.v1\"\xfa\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x120\n" +
@@ -10611,7 +10621,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\vleader_addr\x18\x05 \x01(\tR\n" +
 	"leaderAddr\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\x12$\n" +
-	"\x0eretry_after_ms\x18\a \x01(\rR\fretryAfterMs\"9\n" +
+	"\x0eretry_after_ms\x18\a \x01(\rR\fretryAfterMs\x12\x1c\n" +
+	"\tduplicate\x18\b \x01(\bR\tduplicate\"9\n" +
 	"\x05Token\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\fR\ahistory\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"@\n" +

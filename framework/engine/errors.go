@@ -76,6 +76,8 @@ type Error struct {
 	Index uint64
 	// RetryAfter is set if an overloaded group has rejected the request with CodeBusy. It is the least pause before a retry.
 	RetryAfter time.Duration
+	// Duplicate is set with CodeResultGone if the session already had a command with this sequence number.
+	Duplicate bool
 }
 
 func (e *Error) Error() string {

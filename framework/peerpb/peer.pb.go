@@ -703,6 +703,7 @@ type Error struct {
 	LeaderAddr    string                 `protobuf:"bytes,5,opt,name=leader_addr,json=leaderAddr,proto3" json:"leader_addr,omitempty"`
 	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	RetryAfterNs  int64                  `protobuf:"varint,7,opt,name=retry_after_ns,json=retryAfterNs,proto3" json:"retry_after_ns,omitempty"`
+	Duplicate     bool                   `protobuf:"varint,8,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -784,6 +785,13 @@ func (x *Error) GetRetryAfterNs() int64 {
 		return x.RetryAfterNs
 	}
 	return 0
+}
+
+func (x *Error) GetDuplicate() bool {
+	if x != nil {
+		return x.Duplicate
+	}
+	return false
 }
 
 type Ops struct {
@@ -3524,7 +3532,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\"+\n" +
 	"\x13PrepareLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\"\a\n" +
-	"\x05Empty\"\xc6\x01\n" +
+	"\x05Empty\"\xe4\x01\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1a\n" +
 	"\bhappened\x18\x02 \x01(\rR\bhappened\x12\x18\n" +
@@ -3533,7 +3541,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vleader_addr\x18\x05 \x01(\tR\n" +
 	"leaderAddr\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\x12$\n" +
-	"\x0eretry_after_ns\x18\a \x01(\x03R\fretryAfterNs\"J\n" +
+	"\x0eretry_after_ns\x18\a \x01(\x03R\fretryAfterNs\x12\x1c\n" +
+	"\tduplicate\x18\b \x01(\bR\tduplicate\"J\n" +
 	"\x03Ops\x12%\n" +
 	"\x03ops\x18\x01 \x03(\v2\x13.diarchy.peer.v1.OpR\x03ops\x12\x1c\n" +
 	"\tabandoned\x18\x02 \x03(\x04R\tabandoned\"\xf4\x01\n" +

@@ -223,7 +223,7 @@ func (c *Cluster) execute(cmd service.Command) (service.Receipt, error) {
 		if rec, ok := s.seen[cmd.Session.Seq]; ok {
 			if s.gone {
 				e := engine.ErrResultGone.Because("command %d was executed; its result is no longer kept", rec.Token.Number)
-				e.Index = rec.Token.Number
+				e.Index, e.Duplicate = rec.Token.Number, true
 				return service.Receipt{}, e
 			}
 			rec.Duplicate = true

@@ -44,14 +44,14 @@ func (s *Session) Receipt(seq uint64, history engine.UUID) (service.Receipt, err
 	}
 	rec := &s.records[at]
 	if !rec.kept {
-		return service.Receipt{}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: rec.number,
+		return service.Receipt{}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: rec.number, Duplicate: true,
 			Message: fmt.Sprintf("the command happened, as number %d; its result is no longer kept: it was over limits.session_result_bytes or the limit for all sessions, or a durable machine was started again", rec.number)}
 	}
 	return service.Receipt{Token: service.Token{History: history, Number: rec.number}, Value: bytes.Clone(rec.value), Err: rec.err, Duplicate: true}, nil
 }
 
 func errAcknowledged() error {
-	return &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Message: "the command happened and its answer was acknowledged"}
+	return &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Duplicate: true, Message: "the command happened and its answer was acknowledged"}
 }
 
 // DropResults drops the results of the sessions that keep the most, until the others fit. So long results
