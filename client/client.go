@@ -130,6 +130,7 @@ type Client struct {
 	nextNode atomic.Uint32 // index of the node to try first while no leader is known
 	zone     zone
 	lines    lifeline.Set
+	activity activity
 	latest   atomic.Pointer[string] // see incarnation.go; changed under mu
 	outages  *slog.Logger           // for reportOutage; nil for the default logger
 

@@ -60,6 +60,7 @@ func (c *Client) refreshNodes() {
 
 // refreshAt returns false if another node should be asked. It never makes the client change its cluster.
 func (c *Client) refreshAt(n *node) bool {
+	c.activity.note()
 	ctx, cancel := context.WithTimeout(c.ctx, 2*c.cfg.DeadAfter)
 	defer cancel()
 	res, err := n.rpc.ListNodes(ctx, &pb.ListNodesRequest{})

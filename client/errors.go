@@ -46,6 +46,7 @@ type Error struct {
 	unreachable bool // the network has no route to the host, or connecting timed out
 	slow        bool // the node has not answered yet; another node may be faster
 	answered    bool // something answered at the address, but did not open a stream
+	duplicate   bool // the session already had a command with this sequence number
 }
 
 func (e *Error) Error() string {
@@ -185,8 +186,10 @@ func errorFrom(m *pb.Error) *Error {
 	case pb.Happened_HAPPENED_YES:
 		h = Yes
 	}
+	// Earlier releases lack the field. Only the session table reports result_gone without a number.
+	duplicate := m.Duplicate || m.Code == pb.CodeResultGone && m.Index == 0
 	return &Error{Code: m.Code, Happened: h, Message: m.Message, Leader: m.Leader, LeaderAddr: m.LeaderAddr, Index: m.Index,
-		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond}
+		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond, duplicate: duplicate}
 }
 
 // fromConnect converts the error of a call, or that which has ended a stream.

@@ -3,7 +3,25 @@ package client
 import (
 	"maps"
 	"slices"
+	"time"
 )
+
+// Suspend makes the group's client see a gap on the wall clock alone, as after its host was frozen.
+func Suspend(g *Group, d time.Duration) {
+	a := &g.c.activity
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	last := *a.last.Load()
+	last.wall = last.wall.Add(-d)
+	a.last.Store(&last)
+}
+
+// ImplicitSessions are the sessions for the group's next commands.
+func ImplicitSessions(g *Group) []*Session {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return slices.Clone(g.sessions)
+}
 
 // Known is the number of nodes that the group's client knows.
 func Known(g *Group) int {

@@ -96,6 +96,7 @@ type Group struct {
 
 	mu       sync.Mutex
 	sessions []*Session // opened by Propose
+	epoch    epoch      // of those sessions
 	next     int
 }
 
@@ -149,6 +150,9 @@ func (g *Group) Propose(ctx context.Context, command []byte) (Result, error) {
 		res, e := s.propose(ctx, command)
 		if e == nil {
 			return res, nil
+		}
+		if e.collided {
+			g.dropSession(s)
 		}
 		if !isExpiry(e.err) || e.maybe {
 			return res, e.err
@@ -207,7 +211,14 @@ func (g *Group) Query(ctx context.Context, query []byte, o ReadOptions) (Answer,
 // ownSession returns a session with room in its window. If all are full, it opens another one,
 // or returns a full one when there are SessionsMax already.
 func (g *Group) ownSession(ctx context.Context) (*Session, error) {
+	now := g.c.activity.note()
 	g.mu.Lock()
+	if g.epoch < now { // a clone may still use the old sessions, so they are left to the group's eviction
+		for _, s := range g.sessions {
+			s.line.Retire()
+		}
+		g.epoch, g.sessions = now, nil
+	}
 	for i := range g.sessions {
 		s := g.sessions[(g.next+i)%len(g.sessions)]
 		if s.window.HasRoom() {
@@ -230,6 +241,7 @@ func (g *Group) ownSession(ctx context.Context) (*Session, error) {
 }
 
 func (g *Group) dropSession(s *Session) {
+	s.line.Retire()
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	g.sessions = slices.DeleteFunc(g.sessions, func(x *Session) bool { return x == s })

@@ -19,7 +19,7 @@ import (
 // node holds the connections to one node's client port: a stream for the data path,
 // reopened when it breaks, and an HTTP/2 connection for all other calls.
 //
-// Invariant: at most one stream is alive, and at most one is being opened.
+// Invariant: at most one stream takes new calls, and at most one is being opened.
 type node struct {
 	c         *Client
 	addr      string
@@ -33,6 +33,7 @@ type node struct {
 
 	mu         sync.Mutex
 	cur        *stream
+	previous   *stream       // if it is outdated, it may still have calls in flight
 	connecting chan struct{} // closed when the current attempt ends; nil when no attempt is running
 	failure    *Error        // error of the last attempt
 	failures   int           // failed attempts in a row
@@ -89,7 +90,7 @@ func (n *node) stream(ctx context.Context, patient bool) (*stream, *Error) {
 		if n.cur != nil && !n.c.isCurrent(n.cur.incarnation) {
 			n.cur.end(lost(errFailover))
 		}
-		if n.cur != nil && n.cur.alive() {
+		if n.cur != nil && n.cur.alive() && !n.cur.isOutdated() {
 			defer n.mu.Unlock()
 			return n.cur, nil
 		}
@@ -223,6 +224,13 @@ func (n *node) connect() {
 	if n.cur != nil {
 		n.wg.Go(n.cur.wait)
 	}
+	if n.cur != nil && n.cur.isOutdated() {
+		n.transport.CloseIdleConnections()
+		if n.previous != nil {
+			n.previous.end(lost(errSuspended))
+		}
+		n.previous = n.cur
+	}
 	n.cur, n.failure, n.failures = s, nil, 0
 	n.markAnswering()
 	if n.closed != nil {
@@ -235,8 +243,10 @@ func (n *node) connect() {
 func (n *node) close(why *Error) {
 	n.mu.Lock()
 	n.closed = why
-	if n.cur != nil {
-		n.cur.end(why)
+	for _, s := range []*stream{n.cur, n.previous} {
+		if s != nil {
+			s.end(why)
+		}
 	}
 	n.mu.Unlock()
 	n.wg.Wait()

@@ -104,6 +104,8 @@ func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
 type proposeError struct {
 	err   *Error
 	maybe bool
+	// collided: the session had a command with this number already, which may be another process's.
+	collided bool
 }
 
 func (s *Session) propose(ctx context.Context, command []byte) (Result, *proposeError) {
@@ -150,6 +152,12 @@ func (s *Session) send(ctx context.Context, command []byte) (answer, *proposeErr
 	t.session = s
 	r := request{data: command, session: s.id, seq: seq, acked: acked}
 	ans, e := s.g.callStream(ctx, t, r)
+	// A duplicate is this command only if an earlier attempt may have arrived. It must not be sent again either way.
+	collided := !t.maybe && (ans.duplicate || e != nil && e.duplicate)
+	if collided {
+		e = &Error{Code: pb.CodeOutcomeUnknown, Happened: Maybe, Message: "the session already had a command with this number: " +
+			"a clone of this process has used the session, or a proxy has repeated the request; check the state before you send the command again"}
+	}
 	if e == nil {
 		s.window.Leave(seq)
 		return ans, nil
@@ -162,7 +170,7 @@ func (s *Session) send(ctx context.Context, command []byte) (answer, *proposeErr
 	} else {
 		s.leave(seq, e)
 	}
-	return answer{}, &proposeError{err: e, maybe: t.maybe}
+	return answer{}, &proposeError{err: e, maybe: t.maybe, collided: collided}
 }
 
 var errNoTimeouts = &lifeline.Failure{Code: pb.CodeUnsupported,

@@ -1,6 +1,11 @@
 package client
 
-import "time"
+import (
+	"errors"
+	"time"
+)
+
+var errSuspended = errors.New("the connection was replaced, because this process was suspended")
 
 // pingAfter is how long a connection is silent before the client sends a ping. Nodes, and some
 // proxies, close connections that are silent for a minute.
@@ -30,6 +35,10 @@ func (s *stream) watch() {
 			idle = 0
 		}
 		inFlight, _ := s.calls.Len()
+		if inFlight == 0 && s.isOutdated() {
+			s.end(lost(errSuspended))
+			return
+		}
 		due := inFlight > 0 || s.n.silence() > 0 || idle >= pingAfter
 		if now := s.heard.Load(); !due || now != heard {
 			silent, heard = 0, now

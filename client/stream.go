@@ -31,6 +31,7 @@ type stream struct {
 	dead   chan struct{} // closed when the stream ends
 	// incarnation is the one that the node has named or accepted at the start. After a failover, another stream is opened.
 	incarnation string
+	epoch       epoch // in which it was opened
 
 	// These belong to the method send.
 	batch  []request
@@ -77,7 +78,7 @@ const (
 // openStream connects and starts the stream's goroutines. If it returns an error, no request was
 // sent.
 func openStream(ctx context.Context, n *node) (*stream, *Error) {
-	header := http.Header{}
+	header, opened := http.Header{}, n.c.activity.note()
 	asked := n.introduce(header)
 	conn, e := dialDirect(ctx, &n.c.cfg, n.addr, header)
 	if e != nil {
@@ -86,7 +87,7 @@ func openStream(ctx context.Context, n *node) (*stream, *Error) {
 	n.noteCluster(conn.cluster)
 	n.c.noteIncarnation(asked, conn.incarnation)
 	life, cancel := context.WithCancel(n.c.ctx)
-	s := &stream{n: n, cancel: cancel, dead: make(chan struct{}), incarnation: cmp.Or(conn.incarnation, asked)}
+	s := &stream{n: n, cancel: cancel, dead: make(chan struct{}), incarnation: cmp.Or(conn.incarnation, asked), epoch: opened}
 	heard := &heardConn{conn, &s.heard}
 	if conn.frames {
 		s.start(framesTransport{frames.New(heard, messageBytesMax), conn}, bufferBytes)
@@ -118,6 +119,9 @@ func (s *stream) start(t transport, buffered int) {
 	s.wg.Go(func() { s.calls.Run(s.dead) })
 	s.wg.Go(s.receive)
 }
+
+// isOutdated reports whether the process was suspended after the stream was opened. It then takes no new calls.
+func (s *stream) isOutdated() bool { return s.epoch < s.n.c.activity.note() }
 
 func (s *stream) alive() bool {
 	select {

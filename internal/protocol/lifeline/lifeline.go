@@ -81,6 +81,10 @@ type Line struct {
 	giving chan struct{}         // has an element for each request that gives a call up
 	lease  atomic.Pointer[lease] // nil unless the session is kept alive
 
+	// These are under set.mu.
+	running   int // its goroutines
+	isRetired bool
+
 	mu        sync.Mutex
 	waiting   int // the calls in all polls
 	polls     map[*poll]struct{}
@@ -139,10 +143,32 @@ func (l *Line) join(f func()) bool {
 	if s.lines == nil {
 		s.lines = map[*Line]struct{}{}
 	}
-	if s.lines[l] = struct{}{}; f != nil {
-		s.running.Go(f)
+	s.lines[l] = struct{}{}
+	if f != nil {
+		l.running++
+		s.running.Go(func() {
+			f()
+			s.mu.Lock()
+			defer s.mu.Unlock()
+			l.running--
+			l.leaveIfIdleLocked()
+		})
 	}
 	return true
+}
+
+// Retire is for a session that gets no new commands. Its line stays in the set only while it has calls.
+func (l *Line) Retire() {
+	l.set.mu.Lock()
+	defer l.set.mu.Unlock()
+	l.isRetired = true
+	l.leaveIfIdleLocked()
+}
+
+func (l *Line) leaveIfIdleLocked() {
+	if l.isRetired && l.running == 0 {
+		delete(l.set.lines, l)
+	}
 }
 
 // persist repeats a request after the errors that a session outlasts.
