@@ -60,7 +60,7 @@ class PureTest(unittest.TestCase):
 
     def test_forms_of_addresses(self):
         for given in (["a:1", "[::1]:2"], [["a:1", "[::1]:2"]], [" a:1 , [::1]:2\n"], [{"a:1"}, "[::1]:2"]):
-            self.assertCountEqual(diarchy.Client(*given)._aio._cluster._configured, ["a:1", "[::1]:2"])
+            self.assertCountEqual(diarchy.Client(*given)._aio._scopes.settings.addresses, ["a:1", "[::1]:2"])
 
     def test_wrong_arguments(self):
         for wrong in ("no port", "a:1,", "a:65536", [], None, ("a", 1), b"a:1"):
@@ -137,7 +137,9 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
             return remove(stream, answered)
 
         async with self.queue.session(ttl=3600) as session:
-            while not any(stream._open for link in self.client._cluster._open for stream in link.streams.values()):
+            while not any(
+                stream._open for link in self.client._scopes.current().cluster._open for stream in link.streams.values()
+            ):
                 await self.queue.query()
             take = asyncio.create_task(session.propose({"take": {}}))
             with mock.patch.object(_stream.Stream, "_remove", cancelling), self.assertRaises(asyncio.CancelledError):

@@ -25,7 +25,7 @@ import grpc
 
 import diarchy
 from diarchy._pb.fsm_pb2 import DESCRIPTOR, Crash
-from diarchy.aio import _cluster
+from diarchy.aio import _cluster, _settings
 from diarchy.plugin import Machine, NotDeterministic, _crash, _server
 from diarchy.plugin.testing import Replica
 
@@ -139,7 +139,7 @@ class AddressTest(unittest.IsolatedAsyncioTestCase):
         real = grpc.aio.insecure_channel
         self.enterContext(mock.patch("grpc.aio.insecure_channel", lambda _, options: real(resolved, options)))
         self.enterContext(mock.patch.object(_cluster, "_CONNECT_TIMEOUT", 1))  # gRPC allows no less
-        cluster = _cluster.Cluster(["db.test:7960"], None, None, 60, 1)
+        cluster = _cluster.Cluster(_settings.Settings(["db.test:7960"], None, None, 60, 1), lambda: None)
         self.addAsyncCleanup(cluster.close)
         async with asyncio.timeout(60):
             while True:  # on a busy computer, even the last address may be too slow

@@ -97,7 +97,7 @@ class StreamTest(unittest.IsolatedAsyncioTestCase):
 
     async def open(self, name="g"):
         await self.client.group(name).propose("first")
-        (link,) = self.client._cluster._open
+        (link,) = self.client._scopes.current().cluster._open
         await until(lambda: link.streams[name]._open)
         self.node.alone.clear()
         return link.streams[name]
@@ -179,7 +179,7 @@ class StreamTest(unittest.IsolatedAsyncioTestCase):
                 *({"code": each} for each in said),
                 redirect if code == "deadline" else {"code": "deadline"},
             ]
-            attempts = _retry.Attempts(self.group._route, 60)
+            attempts = _retry.Attempts(self.client._scopes.current().route("g"), 60)
             query = asyncio.create_task(attempts.ask("Query", pb.QueryRequest(group="g", data=b"slow")))
             sent = len(self.node.messages) + len(self.node.failures)
             await until(lambda sent=sent: len(self.node.messages) > sent)

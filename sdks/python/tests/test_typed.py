@@ -75,7 +75,11 @@ class Zone(tzinfo):
 class TypedTest(unittest.IsolatedAsyncioTestCase):
     def setUp(self):
         self.machine, self.sent = Wallet(), []
-        for owner, name, run in ((aio.Session, "propose", self.machine.on_command), (aio.Group, "query", self.machine.on_query)):
+        for owner, name, run in (
+            (aio.Session, "propose", self.machine.on_command),
+            (aio.Group, "propose", self.machine.on_command),
+            (aio.Group, "query", self.machine.on_query),
+        ):
             self.enterContext(mock.patch.object(owner, name, self.sender(run)))
         self.group = aio.Client("127.0.0.1:1").group("wallet")
 

@@ -1,45 +1,20 @@
 """The client without asyncio. It runs `diarchy.aio` in one thread, which keeps sessions alive while the program works."""
 
-import _thread
 import asyncio
 import functools
-import os
-import selectors
-import threading
+import sys
 from _queue import SimpleQueue  # gevent replaces that of "queue", even if it leaves threads alone
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
-from . import aio
+from . import _background, _forks, aio
 from ._environment import read_environment
+from ._errors import Error
 from ._kv import If, Outcome
 from ._values import TLS, Consistency, Token
 
 P = ParamSpec("P")
 T = TypeVar("T")
-
-_starting = threading.Lock()
-
-
-@functools.cache
-def _start() -> tuple[asyncio.AbstractEventLoop, int]:
-    needed = (_thread.start_new_thread, selectors.DefaultSelector)
-    if any(str(getattr(part, "__module__", "")).startswith("gevent") for part in needed):
-        raise RuntimeError(
-            "gevent has replaced the threads or selectors of this process, so this client would hang: "
-            "use it in a process without that monkey patching, or use the HTTP API"
-        )
-    loop = asyncio.new_event_loop()
-    threading.Thread(target=loop.run_forever, name="diarchy", daemon=True).start()
-    return loop, os.getpid()
-
-
-def _loop() -> asyncio.AbstractEventLoop:
-    with _starting:
-        loop, process = _start()
-    if process != os.getpid():
-        raise RuntimeError("gRPC does not survive a fork: send the first request after it, or use the start method 'spawn'")
-    return loop
 
 
 class _Job(Generic[T]):
@@ -56,7 +31,11 @@ class _Job(Generic[T]):
         self._outcome: SimpleQueue[tuple[T] | BaseException] = SimpleQueue()
 
     def result(self) -> T:
-        loop = _loop()
+        if sys.is_finalizing():  # the loop's thread has been stopped
+            raise Error("the interpreter is exiting: send the request earlier, for example with atexit", "closed")
+        if _background.is_current():
+            raise RuntimeError("nothing was sent: a destructor or a log handler has called the client in the client's own thread")
+        loop = _background.loop()
         try:
             loop.call_soon_threadsafe(self._begin)
             outcome = self._outcome.get()
@@ -66,6 +45,15 @@ class _Job(Generic[T]):
             loop.call_soon_threadsafe(self._interrupt)
             raise
         raise outcome
+
+    def clean_up(self) -> None:
+        """Like result, for closing. Destructors do that, which run at exit, or in any thread that collects garbage."""
+        if sys.is_finalizing():
+            return
+        if _background.is_current():
+            _background.loop().call_soon_threadsafe(self._begin)
+        else:
+            self.result()
 
     def _begin(self) -> None:
         self._task = asyncio.create_task(self._do())
@@ -91,12 +79,12 @@ def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> 
     return call
 
 
-def _or_abandoning(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
-    """For what takes or gives up a session or a lock. If that is interrupted, nothing stays that is kept alive."""
+def _closing(method: Callable[[Any], Coroutine[Any, Any, None]]) -> Callable[[Any], None]:
+    """For what gives up a session or a lock. If that is interrupted, nothing stays that is kept alive."""
 
     @functools.wraps(method)
-    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return _Job(lambda: method(self._aio, *args, **kwargs), self._aio._abandon).result()
+    def call(self: Any, /) -> None:
+        _Job(lambda: method(self._aio), self._aio._abandon).clean_up()
 
     return call
 
@@ -126,7 +114,7 @@ def _wrapping(method: Callable[Concatenate[Any, P], Any], wrapper: Callable[[Any
 
 
 class _Context:
-    """A session or a lock in a `with` statement: see _or_abandoning."""
+    """A session or a lock in a `with` statement: see _closing."""
 
     _aio: Any
 
@@ -135,7 +123,7 @@ class _Context:
         return self
 
     def __exit__(self, *exception: object) -> None:
-        _Job(lambda: self._aio.__aexit__(*exception), self._aio._abandon).result()
+        _Job(lambda: self._aio.__aexit__(*exception), self._aio._abandon).clean_up()
 
 
 class Session(_Context):
@@ -151,7 +139,7 @@ class Session(_Context):
 
     propose = _blocking(aio.Session.propose)
     wait_ended = _blocking(aio.Session.wait_ended)
-    close = _or_abandoning(aio.Session.close)
+    close = _closing(aio.Session.close)
 
 
 class Group:
@@ -202,8 +190,11 @@ class Lock(_Context):
         """False before the session can have timed out, and soon after somebody has deleted the key."""
         return self._aio.held
 
-    acquire = _or_abandoning(aio.Lock.acquire)
-    release = _or_abandoning(aio.Lock.release)
+    def acquire(self) -> None:
+        """Waits for the lock, and asks again if its session ends meanwhile. After an exception nothing is held or asked for."""
+        self.__enter__()
+
+    release = _closing(aio.Lock.release)
     wait_lost = _blocking(aio.Lock.wait_lost)
 
 
@@ -256,4 +247,9 @@ class Client:
     group = _wrapping(aio.Client.group, Group)
     kv = _wrapping(aio.Client.kv, KV)
     create_group_from = _blocking(aio.Client.create_group_from)
-    close = _blocking(aio.Client.close)
+
+    def close(self) -> None:
+        """Closes all sessions, and so releases all locks. Requests that are under way fail."""
+        _Job(self._aio.close).clean_up()
+        if not sys.is_finalizing():
+            _forks.prepare_unannounced_fork()

@@ -25,8 +25,14 @@ class Error(Exception):
         super().__init__(message)
         self.message = message
         self.code = code
-        self.happened = happened
+        self.happened = Happened(happened)  # it is plain text after a trip through JSON
         self.index = index
+        self._set_args(Error, message, code, self.happened, index)
+
+    def _set_args(self, kind: type["Error"], *args: object) -> None:
+        """Task queues rebuild an exception as `type(error)(*error.args)`. A subclass may have another constructor."""
+        if type(self).__init__ is kind.__init__:
+            self.args = args
 
     def __str__(self) -> str:
         return f"{self.message} ({self.code}; happened: {self.happened})"
@@ -41,6 +47,7 @@ class Refused(Error):
     def __init__(self, message: str, index: int = 0, value: bytes = b"") -> None:
         super().__init__(message, "over_quota" if message.startswith(OVER_QUOTA) else "refused", Happened.YES, index)
         self.value = value
+        self._set_args(Refused, message, index, value)
         if message.startswith(SKIPPED):  # it has crashed the machine, and had no effect
             self.code, self.happened = "skipped", Happened.NO
 
@@ -48,14 +55,21 @@ class Refused(Error):
         return self.message
 
 
+class QueryRefused(Refused):
+    """The refusal of a query, as its client gets it."""
+
+    def __init__(self, message: str, index: int = 0) -> None:
+        super().__init__(message, index)
+        self.code, self.happened = "invalid", Happened.NO
+        self._set_args(QueryRefused, message, index)
+
+
 def query_refusal(error: Error) -> Refused | None:
     """The refusal that a node reports with an error, if that is one."""
     text = error.message.removeprefix("query: ")
     if error.code != "invalid" or text == error.message or text.startswith((FAILED, "answer too large (")):
         return None
-    refusal = Refused(text, error.index)
-    refusal.code, refusal.happened = error.code, error.happened
-    return refusal
+    return QueryRefused(text, error.index)
 
 
 class Conflict(Error):
@@ -63,3 +77,4 @@ class Conflict(Error):
 
     def __init__(self, message: str, index: int = 0) -> None:
         super().__init__(message, "conflict", Happened.NO, index)
+        self._set_args(Conflict, message, index)

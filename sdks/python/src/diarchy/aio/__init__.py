@@ -1,7 +1,7 @@
 """The client for asyncio, which the blocking client runs too. Read _client.py first.
 
 From the bottom: _link is one connection, _cluster knows the nodes, _retry repeats a request, _session
-executes commands once, and _group and _store are what a program calls.
+executes commands once, _scope keeps these within one process and event loop, and _group and _store are what a program calls.
 """
 
 from ._client import Client

@@ -6,40 +6,28 @@ import itertools
 import logging
 import math
 import random
-import re
 import time
-from collections.abc import Coroutine, Iterable, Sequence
-from pathlib import Path
+from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
-
-import grpc
 
 from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
-from .._values import TLS
 from ._link import CLUSTER_HEADER, Link
+from ._settings import ADDRESS, Settings
 
 T = TypeVar("T")
 
-_ADDRESS = re.compile(r"(\[[0-9a-fA-F:.]+\]|[\w.-]+):\d{1,5}")
 _NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
 _LEARNED_MAX = 64
 _CONNECT_TIMEOUT = 5.0
 _RECONNECT_AFTER = 0.25
 _REFRESH_EVERY = 10.0
 _REFRESH_IDLE_MAX = 600.0  # so that a client which nobody closes does not keep its connection for ever
+_SILENCE = 30.0  # without a request or a renewal of the node list
 _REPORT_EVERY = 60.0
 _LINGER = 0.01  # grpcio's thread reports the end of cancelled calls to their loop, and logs an error if that has closed
 
 _log = logging.getLogger("diarchy")
-
-
-def _addresses(given: Sequence[object]) -> list[str]:
-    texts = [text for each in given for text in (each if isinstance(each, Iterable) and not isinstance(each, str) else [each])]
-    addresses = [address.strip() for text in texts for address in str(text).split(",")]
-    if not addresses or not all(_ADDRESS.fullmatch(a) and int(a.rpartition(":")[2]) < 1 << 16 for a in addresses):
-        raise ValueError(f"expected the client ports of some nodes as host:port, not {texts!r}")
-    return addresses
 
 
 class Cluster:
@@ -49,16 +37,11 @@ class Cluster:
     All requests name its latest incarnation, so that the old site of a failover refuses them.
     """
 
-    def __init__(self, given: Sequence[object], token: str | None, tls: TLS | None, timeout: float, dead_after: float) -> None:
-        addresses = _addresses(given)
-        if token and not (token.isascii() and token.isprintable()):
-            raise ValueError("the token has a line break or another character that no token has")
-        if not (timeout > 0 and dead_after > 0):
-            raise ValueError("timeout and dead_after must be above 0")
-        self.timeout, self.dead_after = timeout, dead_after
-        self._connect_timeout = max(_CONNECT_TIMEOUT, dead_after)
+    def __init__(self, settings: Settings, on_silence: Callable[[], None]) -> None:
+        self.timeout, self.dead_after = settings.timeout, settings.dead_after
+        self._connect_timeout = max(_CONNECT_TIMEOUT, self.dead_after)
         self.closed = False
-        self._configured = random.sample(sorted(set(addresses)), len(set(addresses)))
+        self._configured = random.sample(settings.addresses, len(settings.addresses))
         self._learned: list[str] = []  # oldest first
         self._id = ""
         self._incarnation = ""
@@ -68,10 +51,31 @@ class Cluster:
         self._open: set[Link] = set()  # also the spent ones
         self._down: set[str] = set()  # until a new link works
         self._tasks: set[asyncio.Task[Any]] = set()
-        self._headers = [("authorization", f"Bearer {token}")] if token else []
-        self._credentials = tls and grpc.ssl_channel_credentials(
-            *(p and Path(p).read_bytes() for p in (tls.ca, tls.key, tls.cert))
-        )
+        self._headers, self._credentials = settings.headers, settings.credentials
+        self._on_silence = on_silence
+        self._active_at = time.monotonic(), time.time()
+        self._is_dropped = False
+
+    def note_activity(self) -> None:
+        """Replaces the connections and implicit sessions after a silence.
+
+        The process may have been frozen meanwhile, and even cloned. A frozen host's monotonic clock may stand still.
+        """
+        before, now = self._active_at, (time.monotonic(), time.time())
+        self._active_at = now
+        if now[0] - before[0] >= _SILENCE or now[1] - before[1] >= _SILENCE:
+            self._retire_links()
+            self._on_silence()
+
+    def disconnect(self) -> None:
+        """For a client that the program has dropped. Its connections close as soon as they have no requests."""
+        self._is_dropped = True
+        self._retire_links()
+
+    def _retire_links(self) -> None:
+        for link in self._open:
+            link.retire()
+        self._links.clear()
 
     def check_open(self) -> None:
         if self.closed:
@@ -99,7 +103,7 @@ class Cluster:
         return address in self._configured or address in self._learned
 
     def learn(self, address: str) -> None:
-        if address not in self._configured + self._learned and _ADDRESS.fullmatch(address):
+        if address not in self._configured + self._learned and ADDRESS.fullmatch(address):
             self._learned.append(address)
             if len(self._learned) > _LEARNED_MAX:
                 self._forget(self._learned[0])
@@ -134,6 +138,10 @@ class Cluster:
         configured = itertools.cycle(self._configured)
         while time.monotonic() - self._used_at < _REFRESH_IDLE_MAX or any(link.is_awaited() for link in self._open):
             await asyncio.sleep(_REFRESH_EVERY)
+            if self._is_dropped:
+                self._retire_links()  # those of its last background requests
+                break
+            self.note_activity()
             if self._id and not await self._refresh_at(next(configured)):
                 others = [link.address for link in self._working()] or self._learned
                 if others:
@@ -164,7 +172,8 @@ class Cluster:
     async def connect(self, address: str, within: float) -> Link:
         """Returns a link that works or knows its failure. Nothing is sent to a node before it has answered."""
         self.check_open()
-        self._used_at = time.monotonic()
+        self.note_activity()
+        self._used_at = self._active_at[0]
         if not self._refreshing:
             self._refreshing = True
             self.spawn(self._refresh())

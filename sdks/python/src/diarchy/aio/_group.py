@@ -7,7 +7,8 @@ from .._errors import Error, Happened, query_refusal
 from .._pb import diarchy_pb2 as pb
 from .._values import Consistency, Event, Result, Token, to_bytes, to_datetime, to_text
 from ._link import Link
-from ._retry import Attempts, Route
+from ._retry import Attempts
+from ._scope import Scope, Scopes
 from ._session import Session
 
 P = ParamSpec("P")
@@ -17,25 +18,32 @@ T = TypeVar("T")
 class Group:
     """One replicated machine. Commands and queries are bytes, text, or anything else as JSON. Times are in seconds."""
 
-    def __init__(self, route: Route, unclosed: set[Session]) -> None:
-        self._route, self._unclosed = route, unclosed
-        self._session = self.session()
+    def __init__(self, name: str, scopes: Scopes) -> None:
+        self._name, self._scopes = name, scopes
 
     def session(self, ttl: float | None = None) -> Session:
         """A caller of its own. With `ttl` the client keeps it alive, and the group ends it that long after the client's death."""
-        return Session(self._route, ttl, self._unclosed)
+        return Session(self._name, ttl, self._scopes)
+
+    def _owns(self, session: Session) -> bool:
+        return session._group == self._name and session._scopes is self._scopes
+
+    def _follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:
+        return self._scopes.iterate(lambda scope: Attempts(scope.route(self._name), None).follow(read))
 
     async def propose(self, command: object, *, timeout: float | None = None, wait: float | None = None) -> Result:
         """Executes a command exactly once, or raises an Error that says whether it has happened.
 
         `timeout` limits the time until it is executed. If the machine answers later, the call is given up after `wait`.
         """
-        limit = Attempts(self._route, timeout)
+        data = to_bytes(command)
+        return await self._scopes.run(lambda scope: self._propose(scope, data, timeout, wait))
+
+    async def _propose(self, scope: Scope, command: bytes, timeout: float | None, wait: float | None) -> Result:
+        limit = Attempts(scope.route(self._name), timeout)
         while True:
-            if not self._session.alive:
-                self._session = self.session()
             try:
-                return await self._session.propose(command, timeout=limit.left, wait=wait)
+                return await scope.implicit_session(self._name)._propose(command, limit.left, wait)
             except Error as error:
                 if error.code != "session_expired" or error.happened is not Happened.NO:
                     raise
@@ -50,9 +58,9 @@ class Group:
     ) -> Result:
         """Reads the state, which is at least as new as `after`. Raises Refused if the machine refuses the query."""
         level = pb.Consistency.Value(f"CONSISTENCY_{consistency.upper()}")
-        request = pb.QueryRequest(group=self._route.group, data=to_bytes(query), consistency=level, after=_token(after))
+        request = pb.QueryRequest(group=self._name, data=to_bytes(query), consistency=level, after=_token(after))
         try:
-            answer = await Attempts(self._route, timeout).ask("Query", request)
+            answer = await self._scopes.run(lambda scope: Attempts(scope.route(self._name), timeout).ask("Query", request))
         except Error as error:
             if refusal := query_refusal(error):
                 raise refusal from None
@@ -76,7 +84,7 @@ class Group:
         from ..plugin._signature import signature_of  # the class has imported that package, which other clients do without
 
         signature = signature_of(method)
-        if session and session._route is not self._route:
+        if session and not self._owns(session):
             raise ValueError("the session belongs to another group or client")
 
         async def call(*args: P.args, **kwargs: P.kwargs) -> T:
@@ -104,7 +112,7 @@ class Group:
         positions, ask for `progress`, or that of a quiet topic becomes too old.
         """
         start = {"after": after} if isinstance(after, str) else {"after_command": _token(after)}
-        request = pb.EventsRequest(group=self._route.group, topic=to_bytes(topic), prefix=prefix, **start)
+        request = pb.EventsRequest(group=self._name, topic=to_bytes(topic), prefix=prefix, **start)
 
         async def read(link: Link) -> AsyncGenerator[list[Event], None]:
             with link.call("Events", request) as call:
@@ -115,7 +123,7 @@ class Group:
                     events = [Event(e.position, to_text(e.topic), e.data, to_datetime(e.time), e.error) for e in page.events]
                     yield [Event(page.position, progress=True)] if progress and not events else events
 
-        return Attempts(self._route, None).follow(read)
+        return self._follow(read)
 
 
 def _token(token: Token | None) -> Any:

@@ -8,6 +8,7 @@ from typing import Any, Protocol
 import grpc
 from google.protobuf import any_pb2, empty_pb2, message, unknown_fields
 
+from .. import _forks
 from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
 
@@ -45,6 +46,8 @@ class NodeError(Error):
         self.has_leader = bool(detail.leader)
         self.leader: str = detail.leader_addr
         self.retry_after: float = detail.retry_after_ms / 1000  # 0 unless an overloaded group has rejected the request
+        # Earlier releases lack the field. Only the session table reports result_gone without a number.
+        self.duplicate: bool = detail.duplicate or (detail.code == "result_gone" and not detail.index)
 
 
 class Carrier(Protocol):
@@ -81,6 +84,12 @@ class Link:
         self._channel = (
             grpc.aio.secure_channel(target, credentials, options) if credentials else grpc.aio.insecure_channel(target, options)
         )
+        self._process = _forks.this_process()
+        _forks.note_opened(self)
+
+    def retire(self) -> None:
+        """Takes no new requests, and ends after its last one."""
+        self._full = True
 
     @property
     def spent(self) -> bool:
@@ -93,12 +102,12 @@ class Link:
         """Returns the id of the node's cluster; earlier releases name none."""
         connecting, ready = grpc.ChannelConnectivity.CONNECTING, grpc.ChannelConnectivity.READY
         for _ in range(_ADDRESSES_MAX):
-            if self._channel.get_state() == ready:
+            if self.failure or self._channel.get_state() == ready:
                 break
             try:
                 return await self._greet_once(timeout)
             except Error as error:  # gRPC may have gone on to the name's next address, which needs time of its own
-                if error.happened is Happened.NO or self._channel.get_state() not in (connecting, ready):
+                if error.happened is Happened.NO or self.failure or self._channel.get_state() not in (connecting, ready):
                     raise
         return await self._greet_once(timeout)
 
@@ -141,8 +150,9 @@ class Link:
         try:
             yield call
         finally:
-            self._calls.discard(call)
-            call.cancel()
+            if self._process == _forks.this_process():  # a child must not write to its parent's socket
+                self._calls.discard(call)
+                call.cancel()
 
     async def receive(self, step: Awaitable[Any]) -> Any:
         task = asyncio.current_task()
@@ -172,11 +182,11 @@ class Link:
 
     async def attend(self, dead_after: float) -> None:
         """Returns when the link is of no more use, or raises if the node is silent. A slow node still answers pings."""
-        ping = self._channel.unary_unary("/grpc.health.v1.Health/Check")  # the one call that no rate limit counts
         while not self.failure and (self.is_awaited() or not self.spent):
             heard = self._heard
             await asyncio.sleep(dead_after / 2)
-            if self._heard == heard and self.is_awaited():
+            if self._heard == heard and self.is_awaited() and not self.failure:
+                ping = self._channel.unary_unary("/grpc.health.v1.Health/Check")  # the one call that no rate limit counts
                 try:
                     await self.receive(ping(_PING, timeout=dead_after, metadata=self._headers))
                 except Error:
@@ -187,14 +197,17 @@ class Link:
         return bool(self._calls - {stream.call for stream in self.streams.values() if not stream.has_callers})
 
     def fail(self, why: Error) -> None:
-        self.failure = self.failure or why
+        self.failure = self.failure or Error(why.message, why.code)  # a traceback would keep gRPC's objects: see _forks
         self.settled.set()
         for call in list(self._calls):
             call.cancel()
 
     async def close(self) -> None:
         self.fail(Error(f"the connection to {self.address} was closed", "unavailable"))
-        await self._channel.close()
+        channel, self._channel = self._channel, None
+        _forks.note_closed(self)
+        if channel:
+            await channel.close()
 
 
 def _detail(status: Any) -> Any:

@@ -27,6 +27,10 @@ _UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
 _BRIEFLY_FOR = 2.0
 _REDIRECTS_MAX = 3  # without a pause
 _ATTEMPT_MAX = 600.0
+_COLLIDED = (
+    "the session already had a command with this number: a clone of this process has used the session, "
+    "or a proxy has repeated the request; check the state before you send the command again"
+)
 
 
 def tells_more(error: Error, earlier: Error) -> bool:
@@ -56,6 +60,7 @@ class Attempts:
 
     def __init__(self, route: Route, timeout: float | None, *, writes: bool = False, upkeep: bool = False) -> None:
         self.maybe = False  # an attempt may have taken effect
+        self.collided = False  # the session had a command with this number already, which may be another process's
         self.sent = time.monotonic()  # the start of the last attempt
         self._route, self._cluster = route, route.cluster
         self._writes, self._upkeep = writes, upkeep
@@ -103,7 +108,15 @@ class Attempts:
                 route.address = self._address
                 if batched and not queued:
                     offer_stream(self._cluster, link, route.group)
+                if method == "Propose" and answer.duplicate:
+                    self._check_duplicate()
                 return answer
+
+    def _check_duplicate(self) -> None:
+        """A duplicate is this command only if an earlier attempt may have arrived. It must not be sent again either way."""
+        if self._writes and not self.maybe:
+            self.maybe = self.collided = True
+            raise Error(_COLLIDED, "outcome_unknown", Happened.MAYBE) from None
 
     async def follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:
         """Yields from one node after another. `read` goes on where it has stopped, and ends only by an error."""
@@ -135,6 +148,9 @@ class Attempts:
     async def _after(self, error: Error) -> None:
         """Prepares the next attempt, or raises the error for the caller."""
         self._failures += 1
+        error.__traceback__ = error.__context__ = None  # a caller that keeps its error must not keep gRPC running: see _forks
+        if isinstance(error, NodeError) and error.duplicate:
+            self._check_duplicate()
         # An expired session has refused this attempt, and says nothing about earlier ones.
         lost = error.happened is Happened.MAYBE and error.code != "session_expired"
         self.maybe |= lost and self._writes

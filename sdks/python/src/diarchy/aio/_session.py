@@ -5,13 +5,20 @@ import contextlib
 import math
 import os
 import time
-from collections.abc import Coroutine
-from typing import Any, Self
+from collections.abc import Callable, Coroutine
+from typing import TYPE_CHECKING, Any, Self, TypeVar
 
+from .. import _background
 from .._errors import LATER, Error, Happened, Refused
+from .._forks import this_process
 from .._pb import diarchy_pb2 as pb
 from .._values import Result, Token, to_bytes
-from ._retry import Attempts, Route
+from ._retry import Attempts
+
+if TYPE_CHECKING:
+    from ._scope import Scope, Scopes
+
+T = TypeVar("T")
 
 _WINDOW = 256
 _POLL_SECONDS = 20
@@ -43,14 +50,20 @@ class Window:
 
 
 class Session:
-    """One caller, as a machine sees it. It opens with its first command, or in a `with` statement."""
+    """One caller, as a machine sees it. It opens with its first command, or in a `with` statement.
 
-    def __init__(self, route: Route, ttl: float | None, unclosed: set["Session"]) -> None:
+    From then on it belongs to that process. In a forked child it has ended, and closing it there does nothing.
+    """
+
+    def __init__(self, group: str, ttl: float | None, scopes: "Scopes | None") -> None:
         if ttl is not None and not 1 <= ttl <= 86400:
             raise ValueError(f"ttl is {ttl}: expected 1 to 86400 seconds")
         self.ttl = ttl
-        self._route, self._unclosed = route, unclosed
-        self._names = {"group": route.group, "session": os.urandom(16)}
+        self._group = group
+        self._scopes = scopes  # None in an implicit session, which must not keep a dropped client connected
+        self._scope: Scope | None = None  # until the first request
+        self._is_retired = False
+        self._commands = 0  # in flight
         self._window = Window()
         self._opening = asyncio.Lock()
         self._opened = self._closed = False
@@ -61,7 +74,7 @@ class Session:
         self._tasks: set[asyncio.Task[Any]] = set()
 
     async def __aenter__(self) -> Self:
-        await self._open(None)
+        await self._run(lambda: self._open(None), self._abandon)
         return self
 
     async def __aexit__(self, *_: object) -> None:
@@ -70,15 +83,70 @@ class Session:
     @property
     def alive(self) -> bool:
         """False once the session has ended, or may have. It reads the clock, so it is right even if the loop was blocked."""
-        return not self._ended.is_set() and time.monotonic() < self._good_until
+        return not self._ended.is_set() and time.monotonic() < self._good_until and not self._is_inherited()
 
     async def wait_ended(self) -> None:
         """Returns when `alive` has become False."""
-        await self._ended.wait()
+        if self.alive:
+            await self._run(self._ended.wait)
 
     async def propose(self, command: object, *, timeout: float | None = None, wait: float | None = None) -> Result:
         """Like Group.propose, but fails with session_expired once this session has ended."""
-        answer = await self._send(to_bytes(command), Attempts(self._route, timeout, writes=True))
+        data = to_bytes(command)
+        return await self._run(lambda: self._propose(data, timeout, wait))
+
+    async def close(self) -> None:
+        """Ends the session. If the group cannot be told within seconds, the session times out there, or is evicted."""
+        if not self._is_inherited():
+            await self._run(self._close, self._abandon)
+
+    def _is_inherited(self) -> bool:
+        return self._scope is not None and self._scope.process != this_process()
+
+    async def _run(self, work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[], object] = lambda: None) -> T:
+        """Runs work in the session's event loop. For `undo`, see _background.run."""
+        assert self._scopes
+        if self._is_inherited():
+            raise Error("the session belongs to the process that has forked this one: open another", "session_expired")
+        scope = self._scope
+        if scope is None or scope.loop.is_closed():
+            scope = self._scopes.current()
+            if scope:
+                self._bind(scope)
+        if scope and scope.loop is asyncio.get_running_loop():
+            return await work()
+        if scope and not scope.is_background:
+            raise RuntimeError("nothing was sent: this session or lock belongs to another event loop; open one in each loop")
+        return await _background.run(lambda: self._run(work), undo)
+
+    def _bind(self, scope: "Scope") -> None:
+        """The id is drawn only now, so that processes which were forked before do not share it."""
+        if self._scope is None:
+            self._names = {"group": self._group, "session": os.urandom(16)}
+        elif self in self._scope.unclosed:
+            self._scope.unclosed.remove(self)
+            scope.unclosed.add(self)
+        self._tasks.clear()  # they have ended with their loop
+        self._scope, self._route, self._unclosed = scope, scope.route(self._group), scope.unclosed
+
+    def _retire(self) -> None:
+        """An implicit session takes no new commands. A clone may still use it, so it is left to the group's eviction."""
+        self._is_retired = True
+        if not self._commands:
+            self._unclosed.discard(self)
+
+    async def _propose(self, command: bytes, timeout: float | None, wait: float | None) -> Result:
+        attempts = Attempts(self._route, timeout, writes=True)
+        self._commands += 1
+        try:
+            return await self._execute(command, attempts, wait)
+        finally:
+            self._commands -= 1
+            if self._is_retired or (attempts.collided and not self._scopes):
+                self._retire()
+
+    async def _execute(self, command: bytes, attempts: Attempts, wait: float | None) -> Result:
+        answer = await self._send(command, attempts)
         number = answer.token.number
         if answer.error == LATER:
             try:
@@ -90,8 +158,7 @@ class Session:
             raise Refused(answer.error, number, answer.value)
         return Result(answer.value, Token(answer.token.history, answer.token.number))
 
-    async def close(self) -> None:
-        """Ends the session. If the group cannot be told within seconds, the session times out there, or is evicted."""
+    async def _close(self) -> None:
         self._closed = True
         self._end("the session has been closed")
         if self._first_sent < math.inf:
@@ -104,9 +171,14 @@ class Session:
             finally:
                 self._unclosed.discard(self)
 
-    def _abandon(self) -> asyncio.Task[None]:
+    def _abandon(self) -> None:
+        """Closes the session without waiting, if this loop has used it."""
+        if self._scope and self._scope.loop is asyncio.get_running_loop():
+            self._start_closing()
+
+    def _start_closing(self) -> asyncio.Task[None]:
         """Closes the session in a task that no caller's cancellation ends."""
-        return self._route.cluster.spawn(self.close())
+        return self._route.cluster.spawn(self._close())
 
     def _end(self, why: str) -> None:
         if not self._ended.is_set():

@@ -14,7 +14,7 @@ from .._pb import diarchy_pb2 as pb
 from .._values import Consistency, Token
 from ._group import Group
 from ._link import Link, NodeError
-from ._retry import OUTLASTED, Attempts
+from ._retry import OUTLASTED
 from ._session import Session
 
 _WATCH_CREDIT = 256 << 10
@@ -60,7 +60,7 @@ class KV:
 
     async def put_in_session(self, session: Session, key: str, value: str | bytes, *, timeout: float | None = None) -> Outcome:
         """Sets a key that is deleted when the session ends."""
-        if session.ttl is None or session._route is not self._group._route:
+        if session.ttl is None or not self._group._owns(session):
             raise ValueError("expected a session of this group, with a ttl")
         return await _execute(session, pack(_kv.PUT_IN_SESSION, blob(key), blob(value)), timeout)
 
@@ -85,12 +85,12 @@ class KV:
 
     def watch(self, prefix: str = "", *, after: str | None = None, keys_only: bool = False) -> AsyncGenerator[Change, None]:
         """Yields the existing items and then every change, or only the changes `after` a position or "now"."""
-        watch, route = _kv.Watch(prefix, keys_only, after), self._group._route
+        watch = _kv.Watch(prefix, keys_only, after)
 
         async def read(link: Link) -> AsyncGenerator[list[Change], None]:
             first = pb.WatchKeysRequest(
                 id=1,
-                group=route.group,
+                group=self._group._name,
                 data=watch.query(),
                 position=watch.position() or "0",
                 history=watch.history,
@@ -116,7 +116,7 @@ class KV:
             finally:
                 credits.put_nowait(0)
 
-        return Attempts(route, None).follow(read)
+        return self._group._follow(read)
 
     def lock(self, key: str, value: str | bytes = b"", *, ttl: float = 15, wait: float | None = None) -> "Lock":
         """A lock for a `with` statement. It outlives a dead holder by `ttl`. After `wait` seconds, acquiring raises Conflict."""
@@ -167,13 +167,17 @@ class Lock:
 
     async def acquire(self) -> None:
         """Waits for the lock, and asks again if its session ends meanwhile. After an exception nothing is held or asked for."""
+        await self._session._run(self._acquire, self._abandon)
+
+    async def _acquire(self) -> None:
         if self._asked:
             raise RuntimeError("a Lock is for one grant: call lock() again")
         self._asked = True
         try:
             grant = await self._contend()
         except BaseException as error:
-            await asyncio.wait([self._abandon()])
+            self._released = True
+            await asyncio.wait([self._session._start_closing()])
             if isinstance(error, Error) and error.code == "given_up":
                 raise Conflict(f"lock {self._key!r} is still held after {self._wait} s") from None
             raise
@@ -182,6 +186,9 @@ class Lock:
 
     async def release(self) -> None:
         """Passes the lock on. An Error says that it may not have been held to the end."""
+        await self._session._run(self._release, self._abandon)
+
+    async def _release(self) -> None:
         command = pack(_kv.DELETE_IF, blob(self._key), self.token)
         if self._released:
             return
@@ -192,12 +199,12 @@ class Lock:
                 raise self._deleted
             await _execute(self._session, command, None)
         finally:
-            await asyncio.wait([self._abandon()])
+            await asyncio.wait([self._session._start_closing()])
 
-    def _abandon(self) -> asyncio.Task[None]:
+    def _abandon(self) -> None:
         """Gives up the lock or the request for it, at whatever stage."""
         self._released = True
-        return self._session._abandon()
+        self._session._abandon()
 
     async def _contend(self) -> Outcome:
         """A waiter has done nothing under the lock. So when it has lost its place in the queue, it takes a new one."""
@@ -217,7 +224,10 @@ class Lock:
                 if not passes or self._session._closed or deadline - time.monotonic() <= _PAUSE:
                     raise
             self._session._abandon()
+            scope = self._session._scope
+            assert scope
             self._session, again = self._group.session(self._session.ttl), True
+            self._session._bind(scope)
             await asyncio.sleep(_PAUSE)
 
     async def _guard(self, after: Token | None) -> None:

@@ -28,6 +28,7 @@ class Answer:
     value: bytes
     token: Token
     error: str
+    duplicate: bool
 
 
 @dataclass(slots=True)
@@ -117,6 +118,7 @@ class Stream:
                 self._watching.cancel()
             if self._timer:
                 self._timer.cancel()
+            self.call = None  # gRPC runs until it is freed: see _forks
             self._wake.set()
             for id in list(self._calls):
                 self._fail(self._remove(id), Error(why, "unavailable"))
@@ -124,7 +126,7 @@ class Stream:
     async def _messages(self) -> AsyncGenerator[Any, None]:
         """A message goes out as soon as the loop gets to it, with the calls that have come by then."""
         yield pb.StreamRequest()
-        while not self.call.done():
+        while self.call and not self.call.done():
             if self._has_cancelled:
                 self._has_cancelled = False
                 if ids := [id for id, call in self._calls.items() if call.request is None and call.answer.cancelled()]:
@@ -168,7 +170,7 @@ class Stream:
                 if outcome.HasField("failure"):
                     answer.set_exception(NodeError(outcome.failure))
                 else:
-                    answer.set_result(Answer(outcome.value, Token(history, outcome.number), outcome.error))
+                    answer.set_result(Answer(outcome.value, Token(history, outcome.number), outcome.error, outcome.duplicate))
         self._end_if_abandoned()
 
     def _remove(self, id: int) -> _Call:

@@ -42,4 +42,4 @@ else:
         return SqlMachine
 
 
-_guard.install()
+_guard.install_in_plugin()

@@ -14,6 +14,7 @@ import time
 import uuid
 from collections.abc import Callable
 from datetime import date, datetime, tzinfo
+from types import BuiltinMethodType
 from typing import Any
 
 from ._entry import Entry, executing
@@ -25,6 +26,13 @@ class NotDeterministic(RuntimeError):
     """A machine has asked for something that differs between replicas."""
 
 
+def install_in_plugin() -> None:
+    """An application that imports a state machine for typed calls keeps its standard library."""
+    if "DIARCHY_PLUGIN" in os.environ or "DIARCHY_DEBUG_SOCKET" in os.environ:
+        install()
+
+
+@functools.cache
 def install() -> None:
     for name in ("time", "monotonic", "perf_counter"):
         _replace(time, name, lambda entry, _: entry.time / 1e9)
@@ -74,6 +82,13 @@ def rebind(module: str) -> None:
     """For a module that has run `from time import time` before it imported this package."""
     names = getattr(sys.modules.get(module), "__dict__", {})
     names.update({name: _replacements[id(value)] for name, value in names.items() if id(value) in _replacements})
+
+
+def replacement(value: object) -> Any:
+    """The guarded form of a function that was taken before the installation, or None."""
+    if type(value) is BuiltinMethodType and value.__name__ in ("now", "utcnow", "today") and value.__self__ in (date, datetime):
+        return getattr(value.__self__, value.__name__)
+    return _replacements.get(id(value))
 
 
 def _now(entry: Entry, _real: object = None, _cls: object = None, tz: tzinfo | None = None) -> datetime:

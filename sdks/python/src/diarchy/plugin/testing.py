@@ -10,10 +10,12 @@ from typing import Any, Generic, TypeVar, cast
 
 from .._errors import LATER, Refused
 from .._values import to_bytes
+from . import _guard
 from ._calls import CALL_GIVEN_UP, CALLER_ENDED, Notice
 from ._entry import Entry
 from ._kinds import runner_of
 from ._machine import Machine, Output, Step, open_machine
+from ._rebind import rebind_project
 from ._runner import Runner
 from ._timers import Late
 
@@ -23,6 +25,8 @@ M = TypeVar("M", bound=Machine)
 
 _NEVER_SENT = 1 << 52  # the index of no command
 _LATE_COUNT = 100  # late timers in one tick
+
+_guard.install()
 
 
 @dataclass
@@ -57,6 +61,7 @@ class Replica(Generic[M]):
     """
 
     def __init__(self, machine: Callable[[], M], *, quota: int = 0) -> None:
+        rebind_project(getattr(machine, "__module__", ""))
         self._make = machine
         self._runner = self._open()
         self.machine = cast(M, self._runner.machine)
