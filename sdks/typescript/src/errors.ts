@@ -1,5 +1,7 @@
 // The errors of docs/reference/errors.md.
 
+import { shareAcrossCopies } from "./copies.js";
+
 /** The refusal by which a machine says that it answers later. */
 export const LATER = "the answer comes later: wait for this call";
 /** How a refusal begins if the command would grow the state beyond its quota. */
@@ -82,3 +84,5 @@ export class Conflict extends DiarchyError {
 export class AbortError extends DiarchyError {
   override name = "AbortError";
 }
+
+for (const [name, kind] of Object.entries({ DiarchyError, Refused, Conflict, AbortError })) shareAcrossCopies(kind, name);

@@ -12,6 +12,7 @@ import { transformSync } from "esbuild";
 import { Client, DiarchyError, If, Op } from "diarchy";
 
 import { Link } from "../src/client/link.js";
+import type { Command } from "../src/client/stream.js";
 
 const address = process.env.DIARCHY_TEST_NODE ?? "";
 
@@ -40,6 +41,39 @@ suite("on a node", { skip: !address && "needs a node", timeout: 120_000 }, () =>
     const items = await Promise.all(Array.from({ length: 1100 }, () => kv.get("many", { signal })));
     assert.deepEqual(new Set(items.map((item) => item?.revision)).size, 1);
     assert.equal(warnings.mock.callCount(), 0);
+  });
+
+  test("a silence replaces the connection and the session, except for commands in flight", async (t) => {
+    const waiting = desk.propose(WAIT);
+    await untilWaiting(1);
+    const sent = t.mock.method(Link.prototype, "send");
+    const route = async () => {
+      await desk.propose('"who"');
+      const call = sent.mock.calls.at(-1)!;
+      return { link: call.this, session: (call.arguments[0] as Command).session };
+    };
+    const [before, later] = [await route(), Date.now() + 30_000];
+    t.mock.method(Date, "now", () => later);
+    const thawed = await route();
+    assert.notEqual(thawed.link, before.link);
+    assert.notDeepEqual(thawed.session, before.session);
+    assert.deepEqual((await route()).session, thawed.session);
+    await desk.propose('"all"');
+    assert.match((await waiting).text(), /done/);
+  });
+
+  test("a dropped client disconnects", async () => {
+    await run(`
+      import http2 from "node:http2";
+      import v8 from "node:v8";
+      import vm from "node:vm";
+      import { Client } from "diarchy";
+      v8.setFlagsFromString("--expose-gc");
+      const [{ connect }, connections, gc] = [http2, [], vm.runInNewContext("gc")];
+      http2.connect = (...args) => (connections[connections.length] = connect(...args));
+      await (async () => void (await new Client("127.0.0.1:7960", { timeoutMs: 60_000 }).kv("kv").add("dropped")))();
+      const timer = setInterval(() => (connections[0].destroyed ? clearInterval(timer) : gc()), 50);
+    `);
   });
 
   test("keys", async () => {

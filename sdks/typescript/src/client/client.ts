@@ -10,6 +10,9 @@ import { Attempts } from "./retry.js";
 import type { Session } from "./session.js";
 import type { ClientOptions, CreateOptions } from "./values.js";
 
+// Background work refers to the cluster, but only the program and its groups refer to the client.
+const dropped = new FinalizationRegistry<Cluster>((cluster) => cluster.disconnect());
+
 /** A client of one cluster. It connects with its first request. While it is idle, it does not keep the process alive. */
 export class Client implements AsyncDisposable {
   readonly #cluster: Cluster;
@@ -20,6 +23,7 @@ export class Client implements AsyncDisposable {
   constructor(addresses: string | readonly string[], options: ClientOptions = {}) {
     if (typeof options !== "object") throw new TypeError("expected options: several addresses go into one array");
     this.#cluster = new Cluster(addresses, options);
+    dropped.register(this, this.#cluster);
   }
 
   /** A client with the command line's variables, such as DIARCHY_ADDR. The options that are given come first. */
@@ -32,7 +36,10 @@ export class Client implements AsyncDisposable {
   group(name: string): Group {
     if (typeof name !== "string") throw new TypeError(`expected the name of a group, not ${inspect(name)}`);
     let group = this.#groups.get(name);
-    if (!group) this.#groups.set(name, (group = new Group({ cluster: this.#cluster, group: name, address: "" }, this.#unclosed)));
+    if (!group) {
+      group = new Group({ cluster: this.#cluster, group: name, address: "" }, this.#unclosed, this);
+      this.#groups.set(name, group);
+    }
     return group;
   }
 

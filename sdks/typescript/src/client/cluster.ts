@@ -16,6 +16,7 @@ const CONNECT_TIMEOUT_MS = 5000;
 const RECONNECT_AFTER_MS = 250;
 const REFRESH_EVERY_MS = 10_000;
 const REFRESH_IDLE_MAX_MS = 600_000; // so that a client which nobody closes does not keep its connection for ever
+const SILENCE_MS = 30_000; // without a request or a renewal of the node list
 const REPORT_EVERY_MS = 60_000;
 
 /**
@@ -34,6 +35,9 @@ export class Cluster {
   #isRefreshing = false;
   #usedAt = -Infinity;
   #reportedAt = -Infinity;
+  #activeAt = { monotonic: performance.now(), wall: Date.now() };
+  #epoch = 0;
+  #isDropped = false;
   readonly #links = new Map<string, Link>(); // for new requests
   readonly #open = new Set<Link>(); // also the spent ones
   readonly #down = new Set<string>(); // until a new link works
@@ -60,6 +64,26 @@ export class Cluster {
 
   throwIfClosed(): void {
     if (this.closed.aborted) throw new DiarchyError("the client has been closed", "closed");
+  }
+
+  /**
+   * Replaces the connections after a silence, and returns the number of silences so far.
+   * The process may have been frozen meanwhile, and even cloned. A frozen host's monotonic clock may stand still.
+   */
+  noteActivity(): number {
+    const [before, now] = [this.#activeAt, { monotonic: performance.now(), wall: Date.now() }];
+    this.#activeAt = now;
+    if (Math.max(now.monotonic - before.monotonic, now.wall - before.wall) >= SILENCE_MS) {
+      this.#epoch++;
+      this.#retireLinks();
+    }
+    return this.#epoch;
+  }
+
+  /** For a client that the program has dropped. Its connections close once its sessions and streams have stopped using them. */
+  disconnect(): void {
+    this.#isDropped = true;
+    this.#retireLinks();
   }
 
   /** The limit of a request that begins now. */
@@ -89,7 +113,8 @@ export class Cluster {
   /** Returns a link that has worked or knows its failure. Nothing is sent to a node before it has answered. */
   async connect(address: string, limit: Limit): Promise<Link> {
     this.throwIfClosed();
-    this.#usedAt = performance.now();
+    this.noteActivity();
+    this.#usedAt = this.#activeAt.monotonic;
     if (!this.#isRefreshing) void this.#refresh();
     const link = this.#link(address);
     if (link.isSettled) return link;
@@ -109,6 +134,16 @@ export class Cluster {
   close(): void {
     this.#closing.abort();
     for (const link of this.#open) link.fail(new DiarchyError("the client has been closed", "closed"));
+  }
+
+  #retireLinks(): void {
+    for (const link of this.#open) link.retire();
+    this.#links.clear();
+  }
+
+  #isInUse(): boolean {
+    const idleMaxMs = this.#isDropped ? REFRESH_EVERY_MS : REFRESH_IDLE_MAX_MS;
+    return performance.now() - this.#usedAt < idleMaxMs || [...this.#open].some((link) => link.isBusy);
   }
 
   #knows(address: string): boolean {
@@ -135,15 +170,18 @@ export class Cluster {
   async #refresh(): Promise<void> {
     this.#isRefreshing = true;
     let turn = 0;
-    while (performance.now() - this.#usedAt < REFRESH_IDLE_MAX_MS || [...this.#open].some((link) => link.isBusy)) {
+    for (;;) {
       // All clients of a process ask together. One after another, they could keep it alive. A timer may fire a little early.
       await delay(REFRESH_EVERY_MS + 100 - (performance.now() % REFRESH_EVERY_MS), undefined, { ref: false });
       if (this.closed.aborted) return;
+      if (!this.#isInUse()) break;
+      this.noteActivity();
       if (!this.#id || (await this.#refreshAt(this.#configured[turn++ % this.#configured.length]!))) continue;
       const working = [...this.#links.values()].filter((link) => link.isWorking).map((link) => link.address);
       const others = working.length > 0 ? working : this.#learned;
       if (others.length > 0 && !this.closed.aborted) await this.#refreshAt(others[randomInt(others.length)]!);
     }
+    if (this.#isDropped) this.#retireLinks();
     this.#isRefreshing = false;
   }
 

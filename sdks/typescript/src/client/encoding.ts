@@ -2,6 +2,7 @@
 
 import { inspect } from "node:util";
 
+import { shareAcrossCopies } from "../copies.js";
 import { Conflict, DiarchyError, type Happened, Refused } from "../errors.js";
 import { Payload, type Result, toDate, type Token, toText } from "./values.js";
 import { milliseconds } from "./waiting.js";
@@ -159,6 +160,9 @@ export class Op {
     return new Op(pack(Code.Get, blob(key)));
   }
 }
+
+shareAcrossCopies(If, "If");
+shareAcrossCopies(Op, "Op");
 
 export function transaction(conditions: readonly If[], then: readonly Op[], otherwise: readonly Op[]): Uint8Array {
   const list = (parts: readonly (If | Op)[], kind: typeof If | typeof Op): Uint8Array[] => {

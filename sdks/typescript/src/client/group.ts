@@ -59,11 +59,15 @@ export interface Progress {
 export class Group {
   /** @internal */
   readonly route: Route;
+  /** @internal It keeps the client from counting as dropped. */
+  readonly client: object;
   readonly #unclosed: Set<Session>;
   #session: Session | undefined;
+  #epoch = 0; // of that session
 
   /** @internal */
-  constructor(route: Route, unclosed: Set<Session>) {
+  constructor(route: Route, unclosed: Set<Session>, client: object) {
+    this.client = client;
     this.route = route;
     this.#unclosed = unclosed;
   }
@@ -72,13 +76,24 @@ export class Group {
   async propose(command: unknown, options: ProposeOptions = {}): Promise<Result> {
     const [data, limit] = [toBytes(command), this.route.cluster.limit(options)];
     for (;;) {
-      if (!this.#session?.alive) this.#session = new Session(this.route, this.#unclosed);
+      const session = this.#implicitSession();
       try {
-        return await this.#session.execute(data, limit, options.waitMs);
+        return await session.execute(data, limit, options.waitMs);
       } catch (error) {
+        if (session.hasCollided) session.retire();
         if (!(error instanceof DiarchyError && error.code === "session_expired" && error.happened === "no")) throw error;
       }
     }
+  }
+
+  #implicitSession(): Session {
+    const epoch = this.route.cluster.noteActivity();
+    if (!this.#session?.alive || this.#session.hasCollided || this.#epoch !== epoch) {
+      this.#session?.retire();
+      this.#session = new Session(this.route, this.#unclosed);
+      this.#epoch = epoch;
+    }
+    return this.#session;
   }
 
   /** Reads the state, or throws Refused if the machine refuses the query. */

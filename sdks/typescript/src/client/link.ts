@@ -43,14 +43,18 @@ export class NodeError extends DiarchyError {
   readonly leader: string | undefined;
   /** 0 unless an overloaded group has rejected the request. */
   readonly retryAfterMs: number;
+  /** The session already had a command with this sequence number. */
+  readonly duplicate: boolean;
 
-  constructor({ message, code, happened, index, leader, leaderAddr, retryAfterMs }: pb.Error) {
+  constructor({ message, code, happened, index, leader, leaderAddr, retryAfterMs, duplicate }: pb.Error) {
     super(message, code, {
       happened: happened === pb.Happened.NO ? "no" : happened === pb.Happened.YES ? "yes" : "maybe",
       index,
     });
     this.leader = leader ? leaderAddr : undefined;
     this.retryAfterMs = retryAfterMs;
+    // Earlier releases lack the field. Only the session table reports result_gone without a number.
+    this.duplicate = duplicate || (code === "result_gone" && index === 0n);
   }
 }
 
@@ -133,6 +137,11 @@ export class Link {
   /** Makes nodes of earlier incarnations refuse the next calls. */
   require(incarnation: string): void {
     this.#headers = { ...this.#headers, [INCARNATION_HEADER]: incarnation };
+  }
+
+  /** Takes no new requests, and ends after its last one. */
+  retire(): void {
+    this.#full = true;
   }
 
   settle(): void {

@@ -26,6 +26,9 @@ const UNREACHED_MAX = 20; // attempts in a row, before a watch is reported
 const BRIEFLY_FOR_MS = 2000;
 const REDIRECTS_MAX = 3; // without a pause
 const ATTEMPT_MAX_MS = 600_000;
+const COLLIDED =
+  "the session already had a command with this number: a clone of this process has used the session, " +
+  "or a proxy has repeated the request; check the state before you send the command again";
 
 /** What a node has said tells more than that another is away. A deadline tells more only than a redirect. */
 export function tellsMore(error: DiarchyError, earlier: DiarchyError): boolean {
@@ -61,6 +64,8 @@ interface Traits {
 export class Attempts {
   /** An attempt may have taken effect. */
   maybe = false;
+  /** The session had a command with this number already, which may be another process's. */
+  collided = false;
   /** The start of the last attempt. */
   sentAt = performance.now();
   readonly #route: Route;
@@ -87,8 +92,18 @@ export class Attempts {
   }
 
   /** Like ask, for a command or query. `request` makes it for each attempt. */
-  send(request: (noForward: boolean) => Command | Query, before?: () => void): Promise<Answer> {
-    return this.#repeat((link, timeoutMs) => link.send(request(!this.#forward), timeoutMs, this.#limit.signal), before);
+  async send(request: (noForward: boolean) => Command | Query, before?: () => void): Promise<Answer> {
+    const { signal } = this.#limit;
+    const answer = await this.#repeat((link, timeoutMs) => link.send(request(!this.#forward), timeoutMs, signal), before);
+    if (answer.duplicate) this.#checkDuplicate();
+    return answer;
+  }
+
+  /** A duplicate is this command only if an earlier attempt may have arrived. It must not be sent again either way. */
+  #checkDuplicate(): void {
+    if (!this.#traits.writes || this.maybe) return;
+    this.maybe = this.collided = true;
+    throw new DiarchyError(COLLIDED, "outcome_unknown", { happened: "maybe" });
   }
 
   async #repeat<T>(attempt: (link: Link, timeoutMs: number) => Promise<T>, before?: () => void): Promise<T> {
@@ -146,6 +161,7 @@ export class Attempts {
   /** Prepares the next attempt, or throws the error for the caller. */
   async #after(error: unknown): Promise<void> {
     if (!(error instanceof DiarchyError)) throw error;
+    if (error instanceof NodeError && error.duplicate) this.#checkDuplicate();
     const { code } = error;
     this.#failures++;
     // An expired session has refused this attempt, and says nothing about earlier ones.

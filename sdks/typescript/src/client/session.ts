@@ -1,6 +1,6 @@
 // Sessions: commands that are executed once, and keep-alives.
 
-import { randomBytes } from "node:crypto";
+import { createHash, randomBytes } from "node:crypto";
 
 import { DiarchyError, LATER, Refused } from "../errors.js";
 import { Calls } from "./calls.js";
@@ -10,6 +10,11 @@ import { type ProposeOptions, Result, toBytes, toToken } from "./values.js";
 import { Limit, milliseconds, Places, sleep } from "./waiting.js";
 
 const WINDOW = 256;
+
+/** Node's generator has its state in the process, so clones would draw the same bytes. Their clocks tell them apart. */
+function newId(): Uint8Array {
+  return createHash("sha256").update(randomBytes(16)).update(`${Date.now()} ${process.hrtime.bigint()}`).digest().subarray(0, 16);
+}
 
 /** Numbers commands. A place is free again when its command and all earlier ones have left. */
 class Window {
@@ -34,6 +39,8 @@ export class Session implements AsyncDisposable {
   readonly ttlMs: number | undefined;
   /** @internal */
   readonly route: Route;
+  /** @internal Another process may have used it. */
+  hasCollided = false;
   readonly #unclosed: Set<Session>;
   readonly #names: { group: string; session: Uint8Array };
   readonly #window = new Window();
@@ -41,6 +48,8 @@ export class Session implements AsyncDisposable {
   readonly #ending = new AbortController();
   readonly #opening = new Places(1);
   #opened = false;
+  #isRetired = false;
+  #commands = 0; // in flight
   #firstSentAt = Infinity; // of a request to open it
   #goodUntil = Infinity;
   #closing: Promise<void> | undefined;
@@ -50,7 +59,7 @@ export class Session implements AsyncDisposable {
     this.ttlMs = ttlMs === undefined ? undefined : Math.ceil(milliseconds("ttlMs", ttlMs, 1000, 86_400_000));
     this.route = route;
     this.#unclosed = unclosed;
-    this.#names = { group: route.group, session: randomBytes(16) };
+    this.#names = { group: route.group, session: newId() };
     this.#calls = new Calls(route, this.#names.session, this.signal);
   }
 
@@ -88,8 +97,9 @@ export class Session implements AsyncDisposable {
   async execute(data: Uint8Array, limit: Limit, waitMs = Infinity): Promise<Result> {
     milliseconds("waitMs", waitMs);
     this.throwIfEnded();
-    if (!this.#opened) await this.open(limit);
+    this.#commands++;
     try {
+      if (!this.#opened) await this.open(limit);
       const receipt = await this.#send(data, limit);
       const call = receipt.token;
       const answer = receipt.error === LATER ? await this.#calls.answer(call, waitMs, limit.signal) : receipt;
@@ -98,7 +108,16 @@ export class Session implements AsyncDisposable {
     } catch (error) {
       if (error instanceof DiarchyError && error.code === "session_expired") this.end(error.message);
       throw error;
+    } finally {
+      this.#commands--;
+      if (this.#isRetired) this.retire();
     }
+  }
+
+  /** @internal An implicit session gets no new commands. A clone may still use it, so it is left to the group's eviction. */
+  retire(): void {
+    this.#isRetired = true;
+    if (this.#commands === 0) this.#unclosed.delete(this);
   }
 
   /** @internal */
@@ -182,6 +201,7 @@ export class Session implements AsyncDisposable {
       this.#window.leave(seq);
       return receipt;
     } catch (error) {
+      this.hasCollided ||= attempts.collided;
       if (attempts.maybe && this.ttlMs) void this.#recall(seq, data).finally(() => this.#window.leave(seq));
       else this.#window.leave(seq);
       throw error;

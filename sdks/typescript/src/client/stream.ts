@@ -1,7 +1,7 @@
 // One call of the gRPC method Stream. It carries commands and queries, and their answers in any order.
 // It uses HTTP/2 directly, because Connect's chain of iterators would cost more than all the rest of a request.
 
-import http2 from "node:http2";
+import * as http2 from "node:http2";
 
 import { create, fromBinary, toBinary } from "@bufbuild/protobuf";
 import { ConnectError } from "@connectrpc/connect";
@@ -57,6 +57,8 @@ export interface Answer {
   readonly token: Token;
   /** The machine's refusal of a command, or "". */
   readonly error: string;
+  /** The session already had a command with this sequence number. */
+  readonly duplicate: boolean;
 }
 
 /** A request with a caller that waits. */
@@ -206,11 +208,12 @@ export class Stream {
     for (const message of this.#frames.after(chunk)) {
       const { runs, incarnation } = fromBinary(pb.StreamResponseSchema, message);
       for (const { history, outcomes } of runs) {
-        for (const { id, failure, value, number, error } of outcomes) {
+        for (const { id, failure, value, number, error, duplicate } of outcomes) {
           const pending = this.#pending.get(Number(id));
           this.#pending.delete(Number(id));
+          const token = { history: new Uint8Array(history), number };
           if (failure) pending?.reject(this.#line.failure(failure));
-          else pending?.resolve({ value: new Uint8Array(value), token: { history: new Uint8Array(history), number }, error });
+          else pending?.resolve({ value: new Uint8Array(value), token, error, duplicate });
         }
       }
       this.#line.noteIncarnation(incarnation);

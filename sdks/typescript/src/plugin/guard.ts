@@ -15,7 +15,11 @@ export class NotDeterministic extends Error {
 
 type Original = (...args: unknown[]) => unknown;
 
+let isInstalled = false;
+
 export function installGuard(): void {
+  if (isInstalled) return;
+  isInstalled = true;
   guardClocks();
   replace(Math, "random", (entry) => entry.random.float());
 

@@ -23,4 +23,5 @@ export { Random } from "./random.js";
 export { serve } from "./server.js";
 export { Timers, type Timer } from "./timers.js";
 
-installGuard();
+// An application that imports a state machine for typed calls keeps Node's own functions.
+if (process.env.DIARCHY_PLUGIN || process.env.DIARCHY_DEBUG_SOCKET) installGuard();

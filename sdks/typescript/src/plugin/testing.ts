@@ -11,6 +11,7 @@ import { parse } from "../client/json.js";
 import { LATER, Refused } from "../errors.js";
 import { Notice } from "./calls.js";
 import { Entry, MILLISECOND, NO_BYTES, type Output } from "./entry.js";
+import { installGuard } from "./guard.js";
 import type { Handler, Kind } from "./handlers.js";
 import { asBuffer, request, type Json } from "./json.js";
 import type { Machine, Step } from "./machine.js";
@@ -24,6 +25,8 @@ type Raw = string | Uint8Array;
 
 const LATE_COUNT = 100; // late timers in one tick
 const NEVER_SENT = 2 ** 52; // the index of no command
+
+installGuard();
 
 /** A command, and its answer so far. */
 export class Sent<T = unknown> {
