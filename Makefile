@@ -22,7 +22,7 @@ lint: ## format, vet, staticcheck, shellcheck
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
 PYTHON_PROJECTS = examples/python-queue examples/python-reservations plugins/scaffold/python plugins/scaffold/python-sql tools/bench-service/apps/python sdks/suite/testdata/ledger
-RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python $(PYTHON_PROJECTS)
+RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python sdks/suite/testdata/applications $(PYTHON_PROJECTS)
 MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --cache-dir bin/mypy
 lint-python: ## ruff on the Python package, its example, template and benchmark, and mypy on all but their tests
 	ruff format --diff $(RUFF)
@@ -30,7 +30,7 @@ lint-python: ## ruff on the Python package, its example, template and benchmark,
 	$(MYPY) sdks/python/src sdks/python/launcher.py sdks/python/libraries.py
 	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
 
-TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript plugins/scaffold/typescript-sql) tools/bench-service/apps/typescript
+TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript plugins/scaffold/typescript-sql) tools/bench-service/apps/typescript sdks/suite/testdata/applications
 NPM_BIN = sdks/typescript/node_modules/.bin
 NPM_TOOLS = sdks/typescript/node_modules/.package-lock.json
 $(NPM_TOOLS): sdks/typescript/package-lock.json
@@ -38,7 +38,7 @@ $(NPM_TOOLS): sdks/typescript/package-lock.json
 
 tools-typescript: $(NPM_TOOLS) ## install the tools of the TypeScript package; needs Node 20.19 or later, and npm
 
-PRETTIER = $(NPM_BIN)/prettier --config sdks/typescript/package.json --log-level warn $(TYPESCRIPT:%='%/**/*.{ts,js}') '!**/gen/**'
+PRETTIER = $(NPM_BIN)/prettier --config sdks/typescript/package.json --log-level warn $(TYPESCRIPT:%='%/**/*.{ts,js,mjs}') '!**/gen/**'
 lint-typescript: $(NPM_TOOLS) ## prettier, tsc and eslint on the TypeScript package, its tests, example, template and benchmark
 	$(PRETTIER) --check
 	$(NPM_BIN)/tsc -p sdks/typescript
@@ -50,7 +50,7 @@ lint-tools: ## the same for the modules under tools/, which need many others
 # One way of compiling for all but the race detector: what one step has built, the next
 # need not build again, nor need the tests that build programs.
 TESTS = test test-extended test-macos stress test-python test-typescript test-typescript-sql test-long test-race test-race-core test-released test-simulated procedures monitoring
-lint lint-tools vuln simulate endurance $(TESTS): export CGO_ENABLED = 0
+lint lint-tools vuln simulate endurance applications $(TESTS): export CGO_ENABLED = 0
 
 # Tests sync all the time, and they end processes, not machines. So their files and those of
 # the go command are in memory, if programs can run from there and 8 GB are free.
@@ -155,6 +155,10 @@ procedures: ## those of docs/operating/ at full length, on real processes under 
 
 monitoring: ## causes the fault of each kind of alert, until a real Prometheus reports it: a minute
 	@$(call marked,monitoring,-long)
+
+applications: $(NPM_TOOLS) ## the recipes of docs/developing/applications.md in the real frameworks, on Linux; needs micromamba
+	.ci/applications bin/_applications
+	$(GO) test ./sdks/suite -vet=off -count=1 -timeout 60m -run '^TestApplications$$' -frameworks $(CURDIR)/bin/_applications
 
 BUILD_WITH_PLUGIN = CGO_ENABLED=0 $(GO) build -ldflags='-s -w' -o bin/$@/ ./cmd/diarchy ./internal/testkit/kubernetes/orders
 systemd: ## the unit and its drop-in under a real systemd, as root

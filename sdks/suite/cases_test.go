@@ -33,7 +33,7 @@ var lanes = [][]struct {
 }{
 	{{"keys", keys}, {"errors", refusals}, {"skipped", skipped}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"watch", watch}},
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}},
-	{{"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
+	{{"cloned process", clonedProcess}, {"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"old site", oldSite}, {"replaced server", replacedServer}, {"watch without nodes", watchWithoutNodes}, {"failover elsewhere", failoverElsewhere}},
 	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},
 	{

@@ -154,6 +154,8 @@ type relay struct {
 	addr   string
 	muteAt atomic.Pointer[string]
 	lost   atomic.Bool
+	// session is the last one that a client has named: see noteSession.
+	session atomic.Pointer[client.SessionID]
 
 	mu     sync.Mutex
 	target string
@@ -211,6 +213,7 @@ func (r *relay) pass(conn net.Conn) {
 			if text := r.muteAt.Load(); text != nil && bytes.Contains(b, []byte(*text)) {
 				muted.Store(true)
 			}
+			r.noteSession(b)
 			return node.Write(b)
 		}), conn)
 	}()
