@@ -47,7 +47,7 @@ func TestApplicationErrorsAndTooLargeResults(t *testing.T) {
 		big := service.Command{Data: []byte("big"), Session: service.Session{ID: r.session(1), Seq: 1}}
 		for _, isRetry := range []bool{false, true} {
 			rec, err := r.g.Propose(t.Context(), big)
-			if !errors.Is(err, engine.ErrResultGone) || engine.AsError(err).Index != 2 || !strings.HasSuffix(err.Error(), large) || rec.Duplicate != isRetry {
+			if !errors.Is(err, engine.ErrResultGone) || engine.AsError(err).Index != 2 || !strings.HasSuffix(err.Error(), large) || engine.AsError(err).Duplicate != isRetry {
 				t.Fatalf("%+v %v", rec, err)
 			}
 		}

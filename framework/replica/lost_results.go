@@ -16,7 +16,7 @@ func reportLost(r service.Receipt, from outcome.Source) (service.Receipt, error)
 	if !from.IsLost(r.Err) {
 		return r, nil
 	}
-	return service.Receipt{Token: r.Token, Duplicate: r.Duplicate}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: r.Token.Number,
+	return service.Receipt{Token: r.Token, Duplicate: r.Duplicate}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: r.Token.Number, Duplicate: r.Duplicate,
 		Message: fmt.Sprintf("command %d has happened, so read the state instead of sending it again: %s", r.Token.Number, r.Err)}
 }
 
