@@ -3,11 +3,17 @@
 import assert from "node:assert/strict";
 import { createRequire } from "node:module";
 import { test } from "node:test";
-import { compileFunction } from "node:vm";
+import { compileFunction, runInNewContext } from "node:vm";
 
 import { buildSync } from "esbuild";
 
 import * as own from "diarchy";
+
+import { stringify } from "../src/client/json.js";
+
+test("values from another realm are encoded whole", () => {
+  assert.equal(stringify(runInNewContext("[new Map([['a', 1]]), new Set([2]), Uint8Array.of(0)]")), '[{"a":1},[2],"AA=="]');
+});
 
 test("instanceof accepts the errors and operations of another copy", () => {
   const bundle = buildSync({

@@ -1,6 +1,7 @@
 // JSON with integers of 64 bits. Node 20 has no JSON.rawJSON, so they pass through as marked strings.
 
 import { randomUUID } from "node:crypto";
+import { types } from "node:util";
 
 const MARK = randomUUID();
 const MARKED = new RegExp(`"${MARK}(-?\\d+)"`, "g");
@@ -12,10 +13,12 @@ export function stringify(value: unknown): string {
   const text = JSON.stringify(value, function (this: Record<string, unknown>, key, each: unknown) {
     const original = this[key]; // before toJSON, which a Buffer has
     if (typeof original === "bigint") return MARK + original;
-    if (original instanceof Uint8Array) return Buffer.from(original).toString("base64");
-    if (each instanceof Map) return Object.fromEntries(each) as unknown;
-    if (each instanceof Set) return [...each] as unknown;
-    if (each instanceof Promise) throw new TypeError("JSON has no promises: is an await missing?");
+    // Under Jest, values such as the results of structuredClone come from another realm, where instanceof fails.
+    if (types.isUint8Array(original)) return Buffer.from(original).toString("base64");
+    const tag = (each as { [Symbol.toStringTag]?: unknown } | null | undefined)?.[Symbol.toStringTag];
+    if (each instanceof Map || tag === "Map") return Object.fromEntries(each as Map<string, unknown>);
+    if (each instanceof Set || tag === "Set") return [...(each as Set<unknown>)];
+    if (each instanceof Promise || tag === "Promise") throw new TypeError("JSON has no promises: is an await missing?");
     if (typeof each === "number" && !Number.isFinite(each)) throw new TypeError(`JSON has no ${each}`);
     return each;
   }) as string | undefined;
