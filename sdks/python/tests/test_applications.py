@@ -69,17 +69,31 @@ class ForkTest(ProgramTest):
     def test_fork_right_after_a_client_was_closed(self):
         program = """
             def work():
-                with diarchy.Client(NODE, timeout=60) as client, client.kv("kv").lock(KEY + "/lock"):
+                with diarchy.Client(NODE, timeout=60) as client, client.kv("kv").lock("lock/" + KEY) as lock:
                     print(client.kv("kv").add(KEY).number)
+                    next(changes := client.kv("kv").watch(KEY))
                     try:
                         client.group("missing").query()
                     except diarchy.Error as error:
-                        return client, error
+                        return client, error, lock, changes
             gc.disable()
             kept = work()
+            gc.freeze()
             in_child(lambda: (work(), in_child(work)))
         """
         self.assertEqual(self.output(program), ["1", "2", "3"])
+
+    def test_fork_in_the_coroutine_that_has_closed_a_client(self):
+        program = """
+            async def work():
+                async with diarchy.aio.Client(NODE, timeout=60) as client:
+                    print((await client.kv("kv").add(KEY)).number)
+            async def main():
+                await work()
+                in_child(lambda: (asyncio.run(work()), os._exit(0)))
+            asyncio.run(main())
+        """
+        self.assertEqual(self.output(program), ["1", "2"])
 
     def test_child_of_a_connected_client_leaves_its_parent_alone(self):
         program = """
@@ -146,11 +160,11 @@ class LifeCycleTest(ProgramTest):
 class ConnectionTest(unittest.IsolatedAsyncioTestCase):
     async def test_dropped_client_disconnects(self):
         self.enterContext(mock.patch.object(_cluster, "_REFRESH_EVERY", 0.01))
-        kv = aio.Client(NODE, timeout=60).kv("kv")
-        await kv.add("dropped")
-        cluster = kv._group._scopes.current().cluster
+        handles = [aio.Client(NODE, timeout=60).kv("kv")]  # a variable could live on in a snapshot of this frame
+        await handles[0].add("dropped")
+        cluster = handles[0]._group._scopes.current().cluster
         self.assertFalse(cluster._is_dropped)
-        del kv
+        handles.clear()
         gc.collect()
         await until(lambda: not cluster._open and not cluster._tasks)
 
@@ -196,7 +210,10 @@ class ErrorTest(unittest.TestCase):
 STAMPS = """
 from dataclasses import dataclass, field
 from datetime import datetime
+from functools import partial
 from time import time
+
+CLOCKS = {"all": [partial(time)]}
 
 @dataclass
 class Stamp:
@@ -204,7 +221,7 @@ class Stamp:
     when: datetime = field(default_factory=datetime.now)
 
 def stamps(clock=time):
-    return [time(), clock(), Stamp().seconds, Stamp().when.year]
+    return [time(), clock(), CLOCKS["all"][0](), Stamp().seconds, Stamp().when.year]
 """
 
 
@@ -228,4 +245,4 @@ class GuardTest(ProgramTest):
             from diarchy.plugin.testing import Replica
             print(*map(int, Replica(Clock).propose({"read": {}})))
         """
-        self.assertEqual(self.output(program, project), ["1700000000"] * 3 + ["2023"])
+        self.assertEqual(self.output(program, project), ["1700000000"] * 4 + ["2023"])

@@ -86,15 +86,25 @@ def _await_shutdown() -> None:
 
     Its threads end in the background, and a child could inherit their locks. If another library uses gRPC, they stay.
     """
-    for pause in _SHUTDOWN_PAUSES:
+    for attempt, pause in enumerate(_SHUTDOWN_PAUSES):
         if _usage.is_polling():
-            gc.collect()
+            _collect(frozen_too=attempt >= 2)
         elif not _THREADS.is_dir():
             time.sleep(_SHUTDOWN_GRACE)
             return
         elif not _has_native_threads():
             return
         time.sleep(pause)
+
+
+def _collect(*, frozen_too: bool) -> None:
+    """Servers often call gc.freeze before they fork, which would preserve the garbage."""
+    was_frozen = frozen_too and gc.get_freeze_count() > 0
+    if was_frozen:
+        gc.unfreeze()
+    gc.collect()
+    if was_frozen:
+        gc.freeze()
 
 
 def _has_native_threads() -> bool:

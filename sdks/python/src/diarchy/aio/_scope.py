@@ -3,6 +3,7 @@
 import asyncio
 import contextlib
 import functools
+import weakref
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, TypeVar
 
@@ -24,6 +25,7 @@ class Scope:
         self.is_background = _background.is_current()
         self.cluster = Cluster(settings, on_silence=self._retire_sessions)
         self.unclosed: set[Session] = set()
+        self.streams: weakref.WeakSet[AsyncGenerator[Any, None]] = weakref.WeakSet()  # those that nobody awaits
         self._routes: dict[str, Route] = {}
         self._implicit: dict[str, Session] = {}
 
@@ -50,6 +52,10 @@ class Scope:
             for session in list(self.unclosed):  # opened meanwhile
                 session._end("the client has been closed")
             await self.cluster.close()
+            # Nothing may keep gRPC's calls, since a fork can follow at once. The loop's current step has the cancelled ones.
+            while self.streams:
+                await self.streams.pop().aclose()
+            await asyncio.sleep(0)
 
 
 class Scopes:
@@ -93,7 +99,12 @@ class Scopes:
         if scope := self.current():
             async with contextlib.aclosing(start(scope)) as values:
                 async for value in values:
-                    yield value
+                    scope.streams.add(values)
+                    try:
+                        yield value
+                    finally:
+                        scope.streams.discard(values)
+                    scope.cluster.check_open()
                     if self.current() is not scope:
                         raise RuntimeError("this stream was started in another process or event loop: start a new one")
             return
@@ -107,7 +118,7 @@ class Scopes:
 
     async def close(self) -> None:
         for scope in self._own():
-            if scope.loop.is_closed() and scope.unclosed:
+            if not scope.loop.is_running() and scope.unclosed:
                 await _background.run(functools.partial(self._adopt, scope))
         self._is_closed = True
         for scope in self._own():
@@ -119,7 +130,7 @@ class Scopes:
                 asyncio.run_coroutine_threadsafe(scope.close(), scope.loop)
 
     async def _adopt(self, ended: Scope) -> None:
-        """Takes over the sessions of a closed loop, so that they can be closed."""
+        """Takes over the sessions of a loop that has stopped, so that they can be closed."""
         scope = self.current()
         assert scope
         for session in list(ended.unclosed):

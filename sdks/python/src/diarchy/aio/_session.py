@@ -128,6 +128,8 @@ class Session:
             scope.unclosed.add(self)
         self._tasks.clear()  # they have ended with their loop
         self._scope, self._route, self._unclosed = scope, scope.route(self._group), scope.unclosed
+        if self._opened and self.ttl:
+            self._spawn(self._keep_alive(self.ttl, self._good_until - 0.9 * self.ttl))
 
     def _retire(self) -> None:
         """An implicit session takes no new commands. A clone may still use it, so it is left to the group's eviction."""

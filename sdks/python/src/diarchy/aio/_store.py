@@ -4,6 +4,7 @@ import asyncio
 import contextlib
 import math
 import time
+import weakref
 from collections.abc import AsyncGenerator, Sequence
 from typing import Any, Self
 
@@ -182,7 +183,8 @@ class Lock:
                 raise Conflict(f"lock {self._key!r} is still held after {self._wait} s") from None
             raise
         self._token = grant.revision
-        self._watching = self._session._spawn(self._guard(grant.token))
+        # A finished task's exception would keep gRPC running: see _forks.
+        self._watching = weakref.ref(self._session._spawn(self._guard(grant.token)))
 
     async def release(self) -> None:
         """Passes the lock on. An Error says that it may not have been held to the end."""
@@ -193,7 +195,8 @@ class Lock:
         if self._released:
             return
         self._released = True
-        self._watching.cancel()
+        if watching := self._watching():
+            watching.cancel()
         try:
             if self._deleted:
                 raise self._deleted

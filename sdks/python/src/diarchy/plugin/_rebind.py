@@ -8,6 +8,7 @@ import functools
 import site
 import sys
 from types import FunctionType
+from typing import Any
 
 from ._guard import replacement
 
@@ -23,29 +24,46 @@ def rebind_project(module: str) -> None:
             continue
         path = getattr(loaded, "__dict__", {}).get("__file__")
         if package == own or (isinstance(path, str) and not path.startswith(libraries)):
-            _rebind_members(loaded, name, set())
+            _Walk(name).rebind_members(loaded)
 
 
-def _rebind_members(owner: object, module: str, seen: set[int]) -> None:
-    """Follows the classes and functions that the module defines. isinstance would evaluate lazy objects, such as Django's."""
-    seen.add(id(owner))
-    for name, member in list(vars(owner).items()):
-        value = member.__func__ if type(member) in (staticmethod, classmethod) else member
-        if guarded := replacement(value):
-            setattr(owner, name, guarded)
-        elif type(value) is FunctionType and value.__module__ == module:
-            _rebind_function(value)
-        elif issubclass(type(value), type) and value.__module__ == module and id(value) not in seen:
-            _rebind_members(value, module, seen)
+class _Walk:
+    """Follows a module's own classes and functions, and plain containers."""
 
+    def __init__(self, module: str) -> None:
+        self._module = module
+        self._seen: set[int] = set()
 
-def _rebind_function(function: FunctionType) -> None:
-    """A dataclass keeps each `default_factory` in the closure of its constructor."""
-    if function.__defaults__:
-        function.__defaults__ = tuple(replacement(value) or value for value in function.__defaults__)
-    if function.__kwdefaults__:
-        function.__kwdefaults__ = {name: replacement(value) or value for name, value in function.__kwdefaults__.items()}
-    for cell in function.__closure__ or ():
-        with contextlib.suppress(ValueError):  # the cell is empty
-            if guarded := replacement(cell.cell_contents):
-                cell.cell_contents = guarded
+    def rebind_members(self, owner: object) -> None:
+        for name, member in list(vars(owner).items()):
+            value = member.__func__ if type(member) in (staticmethod, classmethod) else member
+            if name != "__builtins__" and (guarded := self._guarded(value)) is not value:
+                setattr(owner, name, guarded)
+
+    def _guarded(self, value: Any) -> Any:
+        """Changes a value in place, or returns its replacement. isinstance would evaluate lazy objects, such as Django's."""
+        kind = type(value)
+        if kind is tuple:
+            items = tuple(map(self._guarded, value))
+            return value if all(new is old for new, old in zip(items, value, strict=True)) else items
+        if kind is functools.partial and (function := replacement(value.func)):
+            return functools.partial(function, *value.args, **value.keywords)
+        if id(value) not in self._seen:
+            self._seen.add(id(value))
+            self._rebind_inside(value)
+        return replacement(value) or value
+
+    def _rebind_inside(self, value: Any) -> None:
+        kind = type(value)
+        if kind is list:
+            value[:] = map(self._guarded, value)
+        elif kind is dict:
+            value.update({key: self._guarded(item) for key, item in list(value.items())})
+        elif issubclass(kind, type) and value.__module__ == self._module:
+            self.rebind_members(value)
+        elif kind is FunctionType and value.__module__ == self._module:
+            value.__defaults__ = self._guarded(value.__defaults__)
+            self._guarded(value.__kwdefaults__)
+            for cell in value.__closure__ or ():  # the constructor of a dataclass has each default_factory there
+                with contextlib.suppress(ValueError):  # the cell is empty
+                    cell.cell_contents = self._guarded(cell.cell_contents)
