@@ -21,7 +21,8 @@ import (
 // that, unless a majority has lost what it had acknowledged. Then this replica may have the only
 // copy, so it stops (commitnote.go).
 //
-// A replica that has lost the end of its log refuses some votes (repair.go).
+// A replica that has lost the end of its log refuses some votes (repair.go), and one that takes part in an
+// election refuses pre-votes (election.go).
 //
 // raft would fill the disk with a snapshot that cannot fit.
 
@@ -56,7 +57,7 @@ func (e *replica) admitOne(rpc raft.RPC) {
 		}
 		return
 	default:
-		if e.refuseForLostEnd(rpc) {
+		if e.refuseForLostEnd(rpc) || e.refuseRival(rpc) {
 			return
 		}
 		if req, ok := req.(*raft.TimeoutNowRequest); ok && len(req.ID) == 0 { // raft names the sender of its own, in a transfer

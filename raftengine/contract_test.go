@@ -107,12 +107,15 @@ func (r *contractRun) setCurrentTerm() bool {
 var keyVoteTerm, keyVoteCandidate = []byte("LastVoteTerm"), []byte("LastVoteCand")
 
 func (r *contractRun) persistVote() bool {
-	r.must(errors.Join(raftStable{r.e.store}.SetUint64(keyVoteTerm, r.term), r.want.SetUint64(keyVoteTerm, r.term)))
+	r.must(raftStable{r.e.store}.SetUint64(keyVoteTerm, r.term))
+	if r.e.store.setAll == nil { // otherwise the previous vote must stay whole until the candidate is set
+		r.must(r.want.SetUint64(keyVoteTerm, r.term))
+	}
 	if !r.called("SetUint64(LastVoteTerm, %d)", r.term) {
 		return false
 	}
 	candidate := []byte(enginerig.NodeID(r.rng.IntN(20)))
-	r.must(errors.Join(raftStable{r.e.store}.Set(keyVoteCandidate, candidate), r.want.Set(keyVoteCandidate, candidate)))
+	r.must(errors.Join(raftStable{r.e.store}.Set(keyVoteCandidate, candidate), r.want.SetUint64(keyVoteTerm, r.term), r.want.Set(keyVoteCandidate, candidate)))
 	return r.called("Set(LastVoteCand, %s)", candidate)
 }
 

@@ -217,6 +217,9 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if l, ok := e.disk.(*journallog.Log); ok {
 		e.snaps.MakeRoom = l.MakeRoom
 		e.store.isInnerCommand = l.IsInnerCommand
+		if !e.set.stock {
+			e.store.setAll = l.SetAll
+		}
 	}
 	return e.openHealer(c)
 }

@@ -54,6 +54,12 @@ func (g *termGuard) leave() {
 	}
 }
 
+func (g *termGuard) newest() uint64 {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.term
+}
+
 // change is called before a term is stored. It returns false if the term is not new.
 func (g *termGuard) change(term uint64) bool {
 	g.mu.Lock()

@@ -50,8 +50,7 @@ func (e *replica) found(spread int) {
 }
 
 func (e *replica) awaitPreVote(ctx context.Context, from raft.Server, granted chan<- struct{}) {
-	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(e.id), Addr: e.trans.EncodePeer(e.id, e.trans.LocalAddr())}
-	req := &raft.RequestPreVoteRequest{RPCHeader: header, Term: 2, LastLogIndex: 1, LastLogTerm: 1}
+	req := &raft.RequestPreVoteRequest{RPCHeader: e.header(), Term: 2, LastLogIndex: 1, LastLogTerm: 1}
 	for {
 		var resp raft.RequestPreVoteResponse
 		if e.trans.RequestPreVote(from.ID, from.Address, req, &resp) == nil {

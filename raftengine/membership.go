@@ -117,6 +117,10 @@ func checkMembers(members []engine.Member, self engine.NodeID) error {
 	return nil
 }
 
+// writesPerTransfer is how long a transfer takes, in appends: the last entries on both replicas, and then a term and a
+// vote on both, with two copies each.
+const writesPerTransfer = 10
+
 // Transfer implements engine.Engine.
 //
 // raft refuses proposals during a transfer, so they wait in the inbox. raft's future may
@@ -137,7 +141,7 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	e.trans.idle.ResetTimeouts()
 	e.holdProposals(false)
 	defer e.endTransfer()
-	limit, cancel := context.WithTimeout(ctx, 2*e.set.election+time.Second)
+	limit, cancel := context.WithTimeout(ctx, 2*e.set.election+time.Second+writesPerTransfer*e.store.watch.expectedWrite())
 	defer cancel()
 	select {
 	case <-e.pend.dispatched():

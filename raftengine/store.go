@@ -9,6 +9,7 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 )
@@ -23,11 +24,15 @@ import (
 // if the log is empty. The field "floor" is an index. Entries below it are not returned, since
 // an installed snapshot has replaced them. Once failed is set, the backend is not called again.
 type store struct {
-	back  backend
-	watch *stallWatch
-	cache *cache
-	confs *configHistory
-	terms *termGuard
+	back     backend
+	watch    *stallWatch
+	cache    *cache
+	confs    *configHistory
+	terms    *termGuard
+	election *election
+	// setAll stores several values with one write. It is nil if the backend cannot, and with option stock.
+	setAll   func(map[string][]byte) error
+	voteTerm uint64 // waits to be stored with the vote's candidate; used only by raft's main goroutine
 	// repair restores a damaged entry. onEnd is called with the log's new last entry before
 	// that entry counts as stored.
 	repair func(index uint64) error
@@ -61,7 +66,7 @@ type store struct {
 
 // openStore reads the log's first and last index, and the term.
 func openStore(back backend, w *stallWatch, confs *configHistory) (*store, error) {
-	s := &store{back: back, watch: w, cache: newCache(logCacheEntries, logCacheBytes), confs: confs, terms: newTermGuard()}
+	s := &store{back: back, watch: w, cache: newCache(logCacheEntries, logCacheBytes), confs: confs, terms: newTermGuard(), election: newElection()}
 	s.repair, s.onEnd = func(uint64) error { return logstore.ErrAppendOnly }, func(entryID) error { return nil }
 	if err := s.reload(); err != nil {
 		return nil, err
@@ -90,8 +95,12 @@ func (s *store) reload() error {
 	return nil
 }
 
-// keyCurrentTerm is raft's key for its term.
-var keyCurrentTerm = []byte("CurrentTerm")
+// raft's keys for its term and its vote.
+var (
+	keyCurrentTerm  = []byte("CurrentTerm")
+	keyLastVoteTerm = []byte("LastVoteTerm")
+	keyLastVoteCand = []byte("LastVoteCand")
+)
 
 // call runs one backend call and watches how long it takes.
 func (s *store) call(what string, f func() error) error {
@@ -238,9 +247,11 @@ func (s *store) write(logs []*raft.Log) error {
 	if err := s.call("append", func() error { return s.back.StoreLogs(logs) }); err != nil {
 		return err
 	}
+	took := time.Since(began)
 	s.appends.Add(1)
+	s.watch.observeWrite(took)
 	if s.onSynced != nil {
-		s.onSynced(time.Since(began))
+		s.onSynced(took)
 	}
 	return nil
 }
@@ -315,7 +326,10 @@ func (s *store) changed() {
 
 func (s *store) set(what string, f func() error) error {
 	s.awaitWrite()
-	return s.call("write "+what, f)
+	began := time.Now()
+	err := s.call("write "+what, f)
+	s.watch.observeWrite(time.Since(began))
+	return err
 }
 
 func (s *store) close() error {
@@ -382,13 +396,35 @@ func (raftLog) IsMonotonic() bool { return true }
 type raftStable struct{ *store }
 
 func (s raftStable) Set(key, value []byte) error {
+	if string(key) == string(keyLastVoteCand) {
+		return s.setVote(value)
+	}
 	return s.exitBeforePanic(s.set(string(key), func() error { return s.back.Set(key, value) }))
 }
 
+// setVote completes a vote. raft sets the vote's term and then its candidate, and acts only after both. So they may
+// share a write.
+func (s raftStable) setVote(candidate []byte) error {
+	defer s.election.beginWrite()()
+	return s.set(string(keyLastVoteCand), func() error {
+		if s.setAll == nil {
+			return s.back.Set(keyLastVoteCand, candidate)
+		}
+		return s.setAll(map[string][]byte{string(keyLastVoteTerm): journallog.Uint64(s.voteTerm), string(keyLastVoteCand): candidate})
+	})
+}
+
 func (s raftStable) SetUint64(key []byte, value uint64) error {
-	isTerm := string(key) == string(keyCurrentTerm)
+	isTerm, isVote := string(key) == string(keyCurrentTerm), string(key) == string(keyLastVoteTerm)
+	if isVote && s.setAll != nil {
+		s.voteTerm = value
+		return nil
+	}
 	if isTerm && !s.terms.change(value) && s.term.Load() == value {
 		return nil // it is stored already, and raft's fast path must not wait for the disk (fastpath.go)
+	}
+	if isTerm || isVote {
+		defer s.election.beginWrite()()
 	}
 	err := s.set(string(key), func() error { return s.back.SetUint64(key, value) })
 	if err == nil && isTerm {

@@ -14,12 +14,10 @@ import (
 // then campaigns at once, and the others vote although they still have a leader.
 //
 // The voters take turns, so that they do not split the vote. A later one has its turn only if it has voted for nobody
-// meanwhile: those before it are down, or lack entries.
+// meanwhile: those before it are down, or lack entries. It waits while one of them is still storing its term.
 //
 // If the leader lives after all, as behind a firewall that rejects connections, this costs one change of leader and
 // nothing else. Elections are safe at any time, and no read relies on a lease (read.go).
-
-var keyLastVoteTerm = []byte("LastVoteTerm")
 
 // onLeaderEnded must not block. The replica may be starting or stopping.
 func (e *replica) onLeaderEnded(v idle.Vacancy) {
@@ -30,24 +28,36 @@ func (e *replica) onLeaderEnded(v idle.Vacancy) {
 // succeed waits for this replica's turn, and campaigns if the group still needs a leader.
 func (e *replica) succeed(v idle.Vacancy) {
 	conf, _ := e.confs.latest()
-	place := slices.Index(successors(conf.conf, v.Leader, v.Spread), e.id)
+	order := successors(conf.conf, v.Leader, v.Spread)
+	place := slices.Index(order, e.id)
 	if place < 0 || !notify.Sleep(e.Context(), time.Duration(place)*v.Turn) {
 		return
 	}
-	if _, lost := e.healer.LostEnd.Get(); lost || e.trans.gate.held() {
+	for e.maySucceed(v) && (e.hasLaterTerm(order[:place], v.Turn/2) || e.isElecting()) {
+		if !notify.Sleep(e.Context(), v.Turn) {
+			return
+		}
+	}
+	if !e.maySucceed(v) {
 		return
 	}
-	voted, _ := raftStable{e.store}.GetUint64(keyLastVoteTerm) // 0 if it has never voted
-	r := e.raft.Load()
-	if _, leader := r.LeaderWithID(); r.State() != raft.Follower || voted > v.Term || leader != "" && leader != v.Leader {
-		return
-	}
-	next := r.CurrentTerm() + 1
+	next := e.raft.Load().CurrentTerm() + 1
 	if conf, _ = e.confs.latest(); !isVoter(conf.conf, e.id) || e.trans.seized.Swap(next) == next {
 		return
 	}
 	e.log.Info("the leader's process has ended; this replica campaigns at once", "leader", v.Leader)
 	e.passToRaft(raft.RPC{Command: newTimeoutNow(), RespChan: make(chan raft.RPCResponse, 1)})
+}
+
+// maySucceed reports whether this replica can campaign, and knows of no other successor.
+func (e *replica) maySucceed(v idle.Vacancy) bool {
+	if _, lost := e.healer.LostEnd.Get(); lost || e.trans.gate.held() {
+		return false
+	}
+	voted, _ := raftStable{e.store}.GetUint64(keyLastVoteTerm) // 0 if it has never voted
+	r := e.raft.Load()
+	_, leader := r.LeaderWithID()
+	return r.State() == raft.Follower && voted <= v.Term && (leader == "" || leader == v.Leader)
 }
 
 func newTimeoutNow() *raft.TimeoutNowRequest {

@@ -49,6 +49,7 @@ type transport struct {
 	lostEnd      *repair.LostEnd
 	raft         *atomic.Pointer[raft.Raft]
 	terms        *termGuard
+	election     *election
 	layer        *streamLayer
 	gate         *gate
 	peers        *peers
@@ -94,7 +95,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	}
 	log := e.log
 	t := &transport{
-		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock, raft: &e.raft, terms: e.store.terms,
+		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock, raft: &e.raft, terms: e.store.terms, election: e.store.election,
 		withhold: c.Withhold, snapshotFits: c.SnapshotFits, layer: layer, peers: newPeers(func() { notify.Poke(e.readWake) }), logEnd: newLogEnd(),
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
 		onStart: func() { e.store.scanning.Store(false) },
@@ -111,6 +112,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 	})
 	if !t.stock {
 		t.idle = idle.Join(idleReplica{e, t}, c.Group, c.Streams, e.set.heartbeat, log)
+		t.election.holdTimer = t.idle.HoldElectionTimer
 	}
 	return t, nil
 }
@@ -210,7 +212,15 @@ func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *ra
 	if req.LeadershipTransfer && req.Term != t.seized.Load() {
 		t.handed.Store(req.Term)
 	}
-	return t.askForVote(func() error { return t.net.RequestVote(id, to, req, resp) })
+	request := func() error { return t.net.RequestVote(id, to, req, resp) }
+	if t.stock {
+		return request()
+	}
+	isOpen := func() bool {
+		r := t.raft.Load()
+		return r.State() == raft.Candidate && r.CurrentTerm() == req.Term
+	}
+	return t.election.ask(id, isOpen, func() error { return t.askForVote(request) })
 }
 
 // askForVote repeats a request that has met a closed connection. raft keeps idle connections, and notices only
@@ -239,7 +249,11 @@ func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req 
 	if t.silent.Load() {
 		return errSilent
 	}
-	return t.askForVote(func() error { return t.net.RequestPreVote(id, to, req, resp) })
+	err := t.askForVote(func() error { return t.net.RequestPreVote(id, to, req, resp) })
+	if err == nil && resp.Granted {
+		t.election.onPreVote()
+	}
+	return err
 }
 
 func (t *transport) TimeoutNow(id raft.ServerID, to raft.ServerAddress, req *raft.TimeoutNowRequest, resp *raft.TimeoutNowResponse) error {

@@ -3,6 +3,8 @@ package raftengine
 import (
 	"sync"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/flow/stall"
 )
 
 // stallWatch detects storage calls that hang. Each call costs two short critical sections. The
@@ -13,10 +15,12 @@ import (
 // than the limit in the field "after". The timer is armed whenever a call runs and "stalled" is
 // false.
 type stallWatch struct {
-	after    time.Duration
+	least    time.Duration
 	onChange func() // called without mu when the field "stalled" changes
 
 	mu      sync.Mutex
+	writes  stall.Meter
+	after   time.Duration // "least", or more on a slow disk
 	began   []time.Time
 	timer   *time.Timer
 	armed   bool
@@ -26,7 +30,7 @@ type stallWatch struct {
 }
 
 func newStallWatch(after time.Duration, onChange func()) *stallWatch {
-	w := &stallWatch{after: after, onChange: onChange}
+	w := &stallWatch{least: after, after: after, onChange: onChange}
 	w.timer = time.AfterFunc(time.Hour, w.checkAge)
 	w.timer.Stop()
 	return w
@@ -62,11 +66,25 @@ func (w *stallWatch) end(i int) {
 	}
 }
 
+// observeWrite adapts the limit to a write that has ended.
+func (w *stallWatch) observeWrite(took time.Duration) {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	w.writes.Observe(took)
+	w.after = w.writes.Limit(w.least)
+}
+
+func (w *stallWatch) expectedWrite() time.Duration {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	return w.writes.Expected()
+}
+
 // arm starts the timer if it is needed. The caller holds mu.
 func (w *stallWatch) arm(d time.Duration) {
 	if !w.armed && !w.stalled && !w.stopped {
 		w.armed = true
-		w.timer.Reset(d)
+		w.timer.Reset(min(d, w.least)) // the limit may fall meanwhile
 	}
 }
 

@@ -3,20 +3,20 @@ package room
 import (
 	"cmp"
 	"context"
-	"slices"
 	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/stall"
 )
 
 // probe finds out whether the disk is slow or hangs. It makes small writes of its own: those of the logs
 // take longer under load, and an idle group makes none.
 type probe struct {
-	mu    sync.Mutex
-	began time.Time        // of the write in progress; zero between two
-	took  [3]time.Duration // by the latest writes
+	mu     sync.Mutex
+	began  time.Time // of the write in progress; zero between two
+	writes stall.Meter
 }
 
 const (
@@ -60,7 +60,8 @@ func (r *Watch) writeProbe() {
 	r.cfg.Dir.WriteProbe()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.took, p.began = [3]time.Duration{p.took[1], p.took[2], time.Since(p.began)}, time.Time{}
+	p.writes.Observe(time.Since(p.began))
+	p.began = time.Time{}
 }
 
 // DiskStatus implements GroupConfig.Disk.
@@ -68,8 +69,8 @@ func (r *Watch) DiskStatus() service.DiskStatus {
 	p := &r.probe
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	s := service.DiskStatus{Sync: slices.Min(p.took[:])}
-	if waited := time.Since(p.began); !p.began.IsZero() && waited >= cmp.Or(r.cfg.StallAfter, probeEvery) {
+	s := service.DiskStatus{Sync: p.writes.Shortest()}
+	if waited := time.Since(p.began); !p.began.IsZero() && waited >= p.writes.Limit(cmp.Or(r.cfg.StallAfter, probeEvery)) {
 		s.Hangs = waited
 	}
 	return s

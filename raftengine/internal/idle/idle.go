@@ -73,11 +73,13 @@ type Group struct {
 	sent map[raft.ServerID]*standing // the newest standing heartbeat to each follower
 
 	raft         atomic.Pointer[raft.Raft] // replaced only under pacing
-	pacing       sync.Mutex                // guards the next four fields
+	pacing       sync.Mutex                // guards the next six fields
 	timeouts     raft.ReloadableConfig     // the timeouts with which raft was started
 	stretched    bool                      // raft was given longer timeouts
 	factor       time.Duration             // by which raft's timeouts are multiplied
 	extraTimeout time.Duration             // added to raft's timeouts while this replica leads
+	holdWanted   bool                      // the argument of HoldElectionTimer
+	held         bool                      // raft was given heldTimeout
 
 	// Only hub.pace and the method "beat", which it calls, use the following fields.
 	due         time.Time // when beat is due next

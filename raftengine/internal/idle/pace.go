@@ -98,7 +98,7 @@ func (g *Group) Steer(r *raft.Raft) {
 	}
 	g.pacing.Lock()
 	defer g.pacing.Unlock()
-	g.timeouts, g.stretched = r.ReloadableConfig(), false
+	g.timeouts, g.stretched, g.held = r.ReloadableConfig(), false, false
 	g.raft.Store(r)
 }
 
@@ -195,9 +195,43 @@ func (g *Group) ResetTimeouts() {
 	}
 	g.pacing.Lock()
 	defer g.pacing.Unlock()
-	if g.stretched {
-		_ = g.stretchTimeouts(1, 0) // cannot fail: raft was started with these timeouts
+	g.resetTimeouts()
+}
+
+// resetTimeouts needs g.pacing. It cannot fail: raft was started with these timeouts.
+func (g *Group) resetTimeouts() {
+	if !g.stretched && g.held == g.shouldHold() {
+		return
 	}
+	_ = g.stretchTimeouts(1, 0)
+	if g.isCandidate() { // it looks at its election timeout only when the heartbeat timeout falls
+		_ = g.stretchTimeouts(1, 1)
+		_ = g.stretchTimeouts(1, 0)
+	}
+}
+
+// heldTimeout is added to the election timeout while the timer is held.
+const heldTimeout = time.Hour
+
+// HoldElectionTimer keeps a candidate from giving up its election. With false, its timer starts again.
+func (g *Group) HoldElectionTimer(hold bool) {
+	if g == nil {
+		return
+	}
+	g.pacing.Lock()
+	defer g.pacing.Unlock()
+	g.holdWanted = hold
+	if g.held != g.shouldHold() {
+		g.resetTimeouts()
+	}
+}
+
+// shouldHold is false for a leader, whose election timeout limits its transfers. The caller holds g.pacing.
+func (g *Group) shouldHold() bool { return g.holdWanted && g.isCandidate() }
+
+func (g *Group) isCandidate() bool {
+	r := g.raft.Load()
+	return r != nil && r.State() == raft.Candidate
 }
 
 // stretchTimeouts sets raft's heartbeat timeout to the original one times factor, plus "more". The
@@ -206,6 +240,10 @@ func (g *Group) stretchTimeouts(factor, more time.Duration) error {
 	c := g.timeouts
 	c.HeartbeatTimeout = c.HeartbeatTimeout*factor + more
 	c.ElectionTimeout = max(c.ElectionTimeout, c.HeartbeatTimeout)
+	g.held = g.shouldHold()
+	if g.held {
+		c.ElectionTimeout += heldTimeout
+	}
 	g.factor, g.stretched = factor, factor > 1
 	return g.raft.Load().ReloadConfig(c)
 }

@@ -283,11 +283,16 @@ func (l *Log) DeleteRange(low, high uint64) error {
 }
 
 // Set implements raft.StableStore.
-func (l *Log) Set(key, value []byte) error {
+func (l *Log) Set(key, value []byte) error { return l.SetAll(map[string][]byte{string(key): value}) }
+
+// SetAll stores several values with one write. A crash keeps all of them or none.
+func (l *Log) SetAll(changes map[string][]byte) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	values := maps.Clone(l.values)
-	values[string(key)] = slices.Clone(value)
+	for key, value := range changes {
+		values[key] = slices.Clone(value)
+	}
 	record := encodeValues(values)
 	if len(record) > journal.PlainRecordMax {
 		return fmt.Errorf("the values stored beside the log have %d bytes: there is room for %d", len(record), journal.PlainRecordMax)
@@ -295,7 +300,9 @@ func (l *Log) Set(key, value []byte) error {
 	if err := l.awaitDurable(l.submit([]vsr.Write{{Kind: vsr.WriteRecord, Data: record}})); err != nil {
 		return err
 	}
-	l.values[string(key)] = values[string(key)]
+	for key := range changes {
+		l.values[key] = values[key]
+	}
 	return nil
 }
 
@@ -312,8 +319,11 @@ func (l *Log) Get(key []byte) ([]byte, error) {
 
 // SetUint64 implements raft.StableStore.
 func (l *Log) SetUint64(key []byte, value uint64) error {
-	return l.Set(key, binary.LittleEndian.AppendUint64(nil, value))
+	return l.Set(key, Uint64(value))
 }
+
+// Uint64 returns a number in the form that GetUint64 reads.
+func Uint64(value uint64) []byte { return binary.LittleEndian.AppendUint64(nil, value) }
 
 // GetUint64 implements raft.StableStore.
 func (l *Log) GetUint64(key []byte) (uint64, error) {

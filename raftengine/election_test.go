@@ -1,0 +1,93 @@
+package raftengine
+
+import (
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage/memfs"
+)
+
+// startOnFaultyDisks returns the leader of a group that is idle.
+func (c *cluster) startOnFaultyDisks() *node {
+	for _, n := range c.Nodes {
+		n.Config.FS, n.Config.Dir, n.Config.DiskFaults = memfs.New(), "replica", engine.NewDiskFaults()
+		if err := n.Config.FS.Mkdir(n.Config.Dir, 0o700); err != nil {
+			c.T.Fatal(err)
+		}
+	}
+	c.Start()
+	l := c.Leader()
+	l.Write("a")
+	time.Sleep(10 * time.Second)
+	return l
+}
+
+func TestElectionEndsOnSlowDisks(t *testing.T) {
+	const ms, s = time.Millisecond, time.Second
+	for name, tc := range map[string]struct {
+		syncs []time.Duration // of the followers
+		terms engine.Term
+	}{
+		"300 ms":            {[]time.Duration{300 * ms, 300 * ms}, 1},
+		"1 s":               {[]time.Duration{s, s}, 1},
+		"five voters":       {[]time.Duration{300 * ms, 400 * ms, 500 * ms, 600 * ms}, 3},
+		"one is slow":       {[]time.Duration{0, s}, 3},
+		"longer than hangs": {[]time.Duration{3 * s, 3 * s}, 3},
+	} {
+		for how, fail := range map[string]func(*node){"killed": (*node).kill, "silent": (*node).Cut} {
+			t.Run(name+", "+how, func(t *testing.T) {
+				bubble(t, len(tc.syncs)+1, func(t *testing.T, c *cluster) {
+					l := c.startOnFaultyDisks()
+					term, others := l.E.Status().Term, c.inTurn(l)
+					for i, n := range others {
+						n.Config.DiskFaults.Set(engine.DiskFault{Slow: tc.syncs[i]})
+						defer n.Config.DiskFaults.Set(engine.DiskFault{})
+					}
+					fail(l)
+					time.Sleep(20 * slices.Max(tc.syncs))
+					next := c.Leader(others...)
+					for range 5 {
+						next.Write("b")
+					}
+					// Two replicas may ask for pre-votes at the same moment, which costs a term.
+					if used := next.E.Status().Term - term; used > tc.terms+1 || how == "killed" && used > tc.terms {
+						t.Errorf("it took %d terms:\n%s", used, c.Describe())
+					}
+				})
+			})
+		}
+	}
+}
+
+func TestLongPartitionLeavesTheElectionTimeout(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.startOnFaultyDisks()
+		for _, n := range c.Nodes {
+			n.Cut()
+		}
+		time.Sleep(2 * time.Minute)
+		for _, n := range c.Nodes {
+			if got := n.E.raft.Load().ReloadableConfig().ElectionTimeout; got != n.E.set.election {
+				t.Errorf("%s has an election timeout of %v", n.ID, got)
+			}
+			n.Heal()
+		}
+		c.Leader().Write("b")
+	})
+}
+
+func TestVoteOutlivesARestart(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.startOnFaultyDisks()
+		term := l.E.Status().Term
+		c.Close()
+		l.Start()
+		voted, _ := l.E.disk.GetUint64(keyLastVoteTerm)
+		candidate, _ := l.E.disk.Get(keyLastVoteCand)
+		if voted != uint64(term) || string(candidate) != string(l.ID) {
+			t.Errorf("the leader of term %d has voted for %q in term %d", term, candidate, voted)
+		}
+	})
+}
