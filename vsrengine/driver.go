@@ -34,6 +34,7 @@ func (e *replica) iterate() {
 		if e.pace.unsynced && durable >= e.pace.ticket {
 			e.pace.synced(time.Now())
 		}
+		e.observeWrite()
 		e.core.Persisted(durable)
 		if e.stalled > 0 {
 			e.checkDiskStall()
@@ -167,12 +168,18 @@ func (e *replica) checkPeriodically() {
 	}
 }
 
+// observeWrite adapts the timeouts to a write of whose end the core does not know yet.
+func (e *replica) observeWrite() {
+	e.writes.Observe(time.Duration(e.core.PendingTicks()) * tick)
+	e.core.SetDiskTicks(int(e.writes.Expected()/tick), int(e.writes.Limit(e.set.stallAfter)/tick))
+}
+
 // checkDiskStall sets e.stalled to the age of the oldest unfinished write, or to 0 if
-// that age is below stallAfter.
+// that age is below the limit.
 func (e *replica) checkDiskStall() {
 	_, oldest := e.journal.Queued()
 	e.stalled = 0
-	if age := e.now.Sub(oldest); !oldest.IsZero() && age >= e.set.stallAfter {
+	if age := e.now.Sub(oldest); !oldest.IsZero() && age >= e.writes.Limit(e.set.stallAfter) {
 		e.stalled = age
 	}
 }

@@ -15,6 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/internal/base/flow/stall"
 	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
@@ -85,6 +86,7 @@ type replica struct {
 	unanswered     int         // proposals that still had no outcome then; set only if several callers were answered
 	leading        bool
 	refusal        *engine.Error // why proposals and reads are refused; nil while they are accepted
+	writes         stall.Meter
 	stalled        time.Duration // age of the oldest unfinished write, if above the limit; else 0
 	full           bool
 	disputed       vsr.Op         // vsr.Status.Disputed at the last refreshStatus

@@ -282,6 +282,32 @@ func TestViewChangeEndsOnSlowDisks(t *testing.T) {
 	}
 }
 
+// A view change then takes longer than its timeout can double, and every write longer than stall_after.
+func TestGroupServesOnVerySlowDisks_extended(t *testing.T) {
+	for _, sync := range []time.Duration{time.Second, 3 * time.Second} {
+		t.Run(sync.String(), func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *cluster) {
+				for _, n := range c.Nodes {
+					n.setSync(0)
+				}
+				l := c.found()
+				l.load(20, time.Second)
+				for _, n := range c.Others(l) {
+					n.Config.DiskFaults.Set(engine.DiskFault{Slow: sync})
+					defer n.Config.DiskFaults.Set(engine.DiskFault{})
+				}
+				l.Stop()
+				l = c.Leader()
+				term := uint64(l.E.Status().Term)
+				for range 5 {
+					l.Write("a")
+				}
+				c.requireTerm(term)
+			})
+		})
+	}
+}
+
 // A follower ten times as far away, or with a disk ten times as slow, follows and costs at most 5 %.
 func TestSlowFollowerCostsLittle_extended(t *testing.T) {
 	onlyMeasures(t)

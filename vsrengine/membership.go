@@ -136,13 +136,15 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	}
 	defer release()
 	var view vsr.View
+	var timeout time.Duration
 	if err := e.runInLoop(func() (err error) {
+		timeout = e.transferTimeout()
 		view, err = e.handOver(to)
 		return err
 	}); err != nil {
 		return err
 	}
-	limit := time.NewTimer(e.transferTimeout())
+	limit := time.NewTimer(timeout)
 	defer limit.Stop()
 	for {
 		changed := e.Changed()
@@ -169,9 +171,9 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 
 // transferTimeout is how long a hand-over may take. It is several view change timeouts
 // long: the core first waits for up to one timeout until the chosen voter has the whole
-// log, and the view change itself may need a second attempt.
+// log, and the view change itself may need a second attempt. Both wait for writes. Only the loop may call it.
 func (e *replica) transferTimeout() time.Duration {
-	return time.Duration(6*e.set.core().ViewChangeTicks)*tick + 2*e.set.loss
+	return time.Duration(6*e.set.core().ViewChangeTicks)*tick + 2*e.set.loss + 10*e.writes.Expected()
 }
 
 // handOver makes the protocol core hand leadership over. Only the loop may call it.

@@ -49,7 +49,7 @@ func (r *Replica) tickTransfer() {
 		return
 	}
 	r.transferIfCaughtUp()
-	if p := r.peer(t.to); p == nil || r.now >= t.since+uint64(r.cfg.ViewChangeTicks)+2*p.roundTrip.ticks {
+	if p := r.peer(t.to); p == nil || r.now >= t.since+uint64(r.cfg.ViewChangeTicks)+2*p.roundTrip.ticks+r.diskTicks() {
 		*t = transfer{}
 	}
 }
@@ -124,7 +124,7 @@ func (r *Replica) handOverIfStuck() bool {
 		return true
 	}
 	hung := r.issued > r.durable && r.now >= r.backlogSince+uint64(r.cfg.SyncTicksMax)
-	stalled := r.started() && r.now >= r.prim.stalledSince+uint64(r.cfg.StallTicksMax)
+	stalled := r.started() && r.now >= r.prim.stalledSince+uint64(r.cfg.StallTicksMax)+r.diskTicks()
 	if len(r.voters) < 3 {
 		// The group cannot do without this replica. It still helps if the other voter is ahead:
 		// as a backup, this replica may install that voter's snapshot.

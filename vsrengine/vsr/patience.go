@@ -63,11 +63,30 @@ func (r *Replica) contactTicks(p *peer) uint64 {
 
 // candidateTicks returns how long this replica waits for the view to begin.
 func (r *Replica) candidateTicks() uint64 {
+	ticks := r.vc.timeoutTicks + r.diskTicks()
 	if p := r.peer(r.primary()); p != nil && p.doubted {
-		return r.vc.timeoutTicks
+		return ticks
 	}
-	return r.vc.timeoutTicks + r.patience(r.backup.roundTrip)
+	return ticks + r.patience(r.backup.roundTrip)
 }
 
 // SilentTicks returns for how long a node must be silent before that concerns a resting replica: see Rest.
 func (c *Config) SilentTicks() int { return max(c.SuspectTicksMin, c.LossTicks*3/4) }
+
+// PendingTicks returns for how long the disk has completed none of the pending writes.
+func (r *Replica) PendingTicks() int {
+	if r.issued == r.durable {
+		return 0
+	}
+	return int(r.now - r.backlogSince)
+}
+
+// SetDiskTicks adapts the timeouts to the disk: a write is expected to take writeTicks, and syncTicksMax replaces
+// Config.SyncTicksMax. Safety depends on neither.
+func (r *Replica) SetDiskTicks(writeTicks, syncTicksMax int) {
+	r.writeTicks, r.cfg.SyncTicksMax = uint64(max(writeTicks, 0)), max(syncTicksMax, 1)
+}
+
+// diskTicks is added to a timeout that includes writes. A view change has most: a voter's record, two of the candidate
+// and the entries that it lacks, one after the other.
+func (r *Replica) diskTicks() uint64 { return 4 * r.writeTicks }

@@ -143,7 +143,7 @@ func (r *Replica) tickProof() {
 	p := &r.prim.proof
 	switch {
 	case p.id == 0:
-	case r.now >= p.since+uint64(4*r.cfg.ViewChangeTicks)+2*r.patience(0):
+	case r.now >= p.since+uint64(4*r.cfg.ViewChangeTicks)+2*r.patience(0)+r.diskTicks():
 		*p = proof{}
 	case r.now >= p.sentAt+uint64(r.cfg.ResendTicks):
 		r.askProof()

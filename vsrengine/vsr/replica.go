@@ -66,6 +66,7 @@ type Replica struct {
 	recordTicket    Ticket // ticket of the last view record
 	recordEpoch     uint64 // epoch of the last view record; noEpoch if it names no group
 	backlogSince    uint64 // while writes are pending: tick at which the disk last completed a write, or had none pending
+	writeTicks      uint64 // how long a write is expected to take: see SetDiskTicks
 
 	answerTicks uint64 // least time to wait for entries or a chunk: see answerWait
 

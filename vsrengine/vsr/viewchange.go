@@ -332,7 +332,8 @@ func (r *Replica) tickViewChange() {
 		r.backup.askedAt = r.now
 		r.sendHandOver()
 	}
-	if r.now >= r.vc.since+r.candidateTicks() {
+	// The record of another view would only queue behind one that is not durable yet.
+	if r.recordTicket <= r.durable && r.now >= r.vc.since+r.candidateTicks() {
 		r.suspect()
 	}
 	r.tickFetch()
