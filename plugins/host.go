@@ -9,6 +9,7 @@ import (
 	"maps"
 	"os"
 	"path/filepath"
+	"runtime"
 	"slices"
 	"strconv"
 	"sync"
@@ -29,7 +30,7 @@ type Options struct {
 	// them.
 	Logger *slog.Logger
 	// StartTimeout is the time limit for a start, from exec to the first connection; 0
-	// means 30 s.
+	// means 30 s. It does not include the wait for other starts, and doubles after a timeout, up to eight times as long.
 	StartTimeout time.Duration
 	// GRPCOnly sends batches over gRPC even if the plugin supports the lane, a faster
 	// connection for batches. It is meant for measurements that compare gRPC with the lane.
@@ -48,6 +49,7 @@ type Host struct {
 	dir     *runDir // nil while no plugin is configured
 	linger  time.Duration
 	oom     oom.Killer
+	starts  *startQueue
 
 	staging sync.Mutex // held while a program is being copied
 
@@ -70,6 +72,7 @@ func New(o Options) (*Host, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.StartTimeout = cmp.Or(o.StartTimeout, startTimeout)
 	h := &Host{options: o, log: o.Logger, index: x, staged: map[string]staged{}, given: map[string]int{}, linger: copyLinger, running: map[*process]struct{}{}}
+	h.starts = newStartQueue(runtime.GOMAXPROCS(0), o.StartTimeout)
 	if err := h.admit(x.specs); err != nil {
 		return nil, errors.Join(err, h.dir.close())
 	}
@@ -351,6 +354,7 @@ func (h *Host) Close() error {
 		return nil
 	}
 	h.closed = true
+	h.starts.close()
 	running := slices.Collect(maps.Keys(h.running))
 	h.mu.Unlock()
 	var all sync.WaitGroup

@@ -84,7 +84,7 @@ func newProcess(h *Host, s Spec, group string, program staged, dir string) *proc
 		// both processes anyway.
 		AutoMTLS:         runtime.GOOS == "windows",
 		SkipHostEnv:      true,
-		StartTimeout:     h.options.StartTimeout + time.Minute, // p.start times out first
+		StartTimeout:     timeoutFactorMax*h.options.StartTimeout + time.Minute, // p.start times out first
 		UnixSocketConfig: &plugin.UnixSocketConfig{TempDir: dir},
 		GRPCDialOptions:  wire.DialOptions(s.Limits.AnswerBytes),
 		SyncStdout:       &lineWriter{take: out.stdout},
@@ -110,9 +110,18 @@ func (dispenser) GRPCClient(_ context.Context, _ *plugin.GRPCBroker, conn *grpc.
 	return conn, nil
 }
 
-// start starts the process and connects to it. After an error nothing is left running.
-func (p *process) start(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, p.host.options.StartTimeout)
+// start waits for its turn, starts the process and connects to it. After an error nothing is left running.
+func (p *process) start(ctx context.Context) (err error) {
+	cancelled := p.host.starts.run(ctx, p.spec.ID()+" "+p.sha256, func(timeout time.Duration) { err = p.startWithin(ctx, timeout) })
+	if cancelled != nil {
+		p.stop(false)
+		return &Error{Plugin: p.spec.ID(), Path: p.spec.Path, Err: fmt.Errorf("the start was cancelled before its turn: %w", cancelled)}
+	}
+	return err
+}
+
+func (p *process) startWithin(ctx context.Context, timeout time.Duration) error {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	stop := context.AfterFunc(ctx, p.child.kill)
 	defer stop()
@@ -134,7 +143,7 @@ func (p *process) start(ctx context.Context) error {
 		err = errHostClosed
 	}
 	p.child.end()
-	err = p.startError(ctx, err)
+	err = p.startError(ctx, err, timeout)
 	p.stop(false)
 	return &Error{Plugin: p.spec.ID(), Path: p.spec.Path, Err: err}
 }
@@ -165,7 +174,7 @@ func (p *process) dialLane(ctx context.Context) (net.Conn, error) {
 
 // startError explains in one line why a start failed. It uses the error of exec, the
 // first line of output, and how the process ended.
-func (p *process) startError(ctx context.Context, err error) error {
+func (p *process) startError(ctx context.Context, err error, timeout time.Duration) error {
 	c := p.child
 	c.mu.Lock()
 	failed, first := c.failed, c.first
@@ -176,7 +185,7 @@ func (p *process) startError(ctx context.Context, err error) error {
 	case errors.Is(err, errHostClosed):
 		return fmt.Errorf("the start was cancelled: %w", err)
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
-		return fmt.Errorf("no handshake within the start timeout of %s; it was killed%s", p.host.options.StartTimeout, p.quoted())
+		return fmt.Errorf("no handshake within the start timeout of %s; it was killed%s", timeout, p.quoted())
 	case ctx.Err() != nil || errors.Is(failed, errNotStarted):
 		return fmt.Errorf("the start was cancelled: %w", errors.Join(context.Cause(ctx), failed))
 	case failed != nil:
