@@ -22,14 +22,16 @@ type commandBacklog struct {
 	meter       meter
 	replication replication
 	throttle    throttle
+	costs       *clientCosts
 
 	commits   []commit // above appliedTo, oldest first
 	committed int      // the commands in commits
 	executed  int      // those of them that the machine has executed
 	appliedTo engine.Position
 
-	running int // commands in the machine's present batch
-	began   instant
+	finished uint64 // commands in all batches that have ended
+	running  int    // commands in the machine's present batch
+	began    instant
 }
 
 // A commit is some commands that were announced together.
@@ -53,8 +55,10 @@ func (b *commandBacklog) commit(c commit) {
 func (b *commandBacklog) beginBatch(now instant, commands int) { b.running, b.began = commands, now }
 
 func (b *commandBacklog) endBatch(now instant, through engine.Position, ok bool) {
+	b.finished += uint64(b.running)
+	b.costs.observe(now, b.finished, b.running, now-b.began)
 	if ok {
-		b.meter.observe(b.running, now-b.began)
+		b.meter.observe(now, b.running, now-b.began)
 		b.throttle.observe(b.began, now)
 		if through > b.appliedTo { // otherwise it is a replay
 			b.executed = min(b.executed+b.running, b.committed)
@@ -93,6 +97,10 @@ func (b *commandBacklog) forecast(now instant) forecast {
 		latency: trip + withReserve(max(0, work-trip)+cost),
 		each:    b.meter.leastCost(),
 		overrun: b.meter.overrun,
+		holdUp:  b.meter.holdUp.length,
+		spare:   b.meter.spare(atWorst),
+		average: cost,
+		next:    b.finished + uint64(count) + 1,
 	})
 }
 
@@ -134,6 +142,7 @@ type Commands struct {
 // NewCommands returns the valve of a replica that has executed nothing yet.
 func NewCommands(cfg Config) *Commands {
 	c := &Commands{}
+	c.backlog.costs = &c.queue.costs
 	c.init(cfg, "commands", c.backlog.forecast)
 	return c
 }

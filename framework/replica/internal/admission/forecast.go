@@ -1,6 +1,7 @@
 package admission
 
 import (
+	"cmp"
 	"math"
 	"time"
 )
@@ -21,6 +22,10 @@ type forecast struct {
 	latency time.Duration // from the start of the first to its result, with a reserve
 	each    time.Duration // what each adds to the wait of those behind it; rather too little
 	overrun time.Duration // by how much the machine has lately exceeded its forecasts
+	average time.Duration // the cost of a request, by which room is counted
+	next    uint64        // the number of the first, in the order in which the machine gets requests; 0 if it will not get them
+	holdUp  time.Duration // see that type
+	spare   int           // how many may start beyond room, if only the hold-up has delayed them
 }
 
 // unlimited lets everything start.
@@ -43,8 +48,10 @@ func fitting(d, cost time.Duration) int { return int(min(max(d, 0)/max(cost, 1),
 type meter struct {
 	took, count float64       // sums in which older samples weigh less
 	newest      time.Duration // the cost in the newest sample
-	shortest    time.Duration // the shortest sample since the last that had a single request
+	shortest    time.Duration // the shortest sample since the last that had a single request, or the previous such one
+	single      time.Duration // the last sample that had a single request
 	overrun     time.Duration // the most by which a sample has exceeded its estimate; it fades
+	holdUp      holdUp
 }
 
 // A meter remembers enough requests that a few cheap ones do not hide the expensive ones among them, and at least as
@@ -55,15 +62,17 @@ const (
 	rememberedTime     = time.Second
 )
 
-func (m *meter) observe(n int, took time.Duration) {
+func (m *meter) observe(now instant, n int, took time.Duration) {
 	if m.count > 0 {
+		m.holdUp.observe(now, took, time.Duration(n)*m.cost())
 		m.overrun = max(m.overrun-m.overrun/32, took-time.Duration(n)*m.cost())
 	}
 	if n > 1 && (took-m.shortest).Abs() < m.shortest/8 && took < time.Duration(n)*m.cost() {
 		m.took, m.count = 0, 0 // the time does not depend on the number, so the smaller samples mislead
 	}
-	if n == 1 || took < m.shortest {
-		m.shortest = took
+	m.shortest = min(m.shortest, took)
+	if n == 1 { // one alone may just have been a slow request
+		m.shortest, m.single = min(took, cmp.Or(m.single, took)), took
 	}
 	m.newest = took / time.Duration(n)
 	weight := min(1, float64(max(rememberedRequests, rememberedSamples*n))/max(m.count, 1))
@@ -86,3 +95,32 @@ func (m *meter) leastCost() time.Duration { return min(m.cost(), m.newest) }
 // budget is how much work the machine may have ahead of it. A machine may need as long for many requests as for one,
 // because it syncs once for a batch or runs queries in parallel. That shows only if it gets more than last time.
 func (m *meter) budget() time.Duration { return max(backlogTarget, 2*m.shortest) }
+
+// spare returns the value of forecast.spare.
+func (m *meter) spare(cost time.Duration) int { return fitting(2*m.holdUp.length-m.budget(), cost) }
+
+// A holdUp is a delay that the number of requests does not explain: one slow request among cheap ones, or a slow query
+// in front of commands. The average spreads it over all requests. With the usual budget, fewer would then start, each
+// would look more expensive, and still fewer would start.
+type holdUp struct {
+	length time.Duration // 0 if there is none
+	seenAt instant
+}
+
+const (
+	holdUpMax     = time.Second
+	holdUpKeptFor = 3 * time.Second
+)
+
+func (h *holdUp) observe(now instant, took, expected time.Duration) {
+	switch {
+	case took > backlogTarget && took > similar*expected:
+		h.length, h.seenAt = min(took, holdUpMax), now
+	case took > h.length*3/2: // more requests have taken more time after all
+		h.length = 0
+	case took > h.length/2:
+		h.seenAt = now
+	case now-h.seenAt > holdUpKeptFor:
+		h.length = 0
+	}
+}

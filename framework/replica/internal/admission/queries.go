@@ -14,6 +14,7 @@ const (
 // holds nobody up. A query whose caller has gone counts until it is overtaken, because the machine may still run it.
 type queryBacklog struct {
 	meter             meter
+	costs             *clientCosts
 	started, answered uint64 // the highest numbers
 	startedAt         instant
 	answeredAt        instant // or when the backlog began, if that is later
@@ -40,10 +41,11 @@ func (b *queryBacklog) answer(now instant, number uint64) {
 	if number <= b.answered {
 		return
 	}
+	b.costs.observe(now, number, int(number-b.answered), now-b.answeredAt)
 	b.answered, b.answeredAt = number, now
 	switch n, took := int(number-b.round.answered), now-b.round.began; {
 	case number > b.round.started:
-		b.meter.observe(n, took)
+		b.meter.observe(now, n, took)
 		b.round = round{now, b.started, b.answered}
 	case number == b.started: // the backlog has ended before the round
 		b.meter.extend(n, took)
@@ -62,6 +64,10 @@ func (b *queryBacklog) forecast(now instant) forecast {
 		latency: withReserve(time.Duration(count+1) * cost),
 		each:    b.meter.leastCost(),
 		overrun: b.meter.overrun,
+		holdUp:  b.meter.holdUp.length,
+		spare:   b.meter.spare(atWorst),
+		average: cost,
+		next:    b.started + 1,
 	}
 	// While the machine is silent, a probe now and then finds out whether a query can overtake the others.
 	pause := max(backlogTarget, 2*f.each, min((now-b.answeredAt)/2, probePauseMax))
@@ -80,6 +86,7 @@ type Queries struct {
 // NewQueries returns the valve of a machine that has answered nothing yet.
 func NewQueries(cfg Config) *Queries {
 	q := &Queries{}
+	q.backlog.costs = &q.queue.costs
 	q.init(cfg, "queries", q.backlog.forecast)
 	return q
 }

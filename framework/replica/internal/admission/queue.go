@@ -44,10 +44,12 @@ type line struct {
 	tickets    []ticket
 	bytes      int
 	ackedBelow uint64
+	credit     float64 // in average requests; each turn adds sizeMin, and a request starts when its size is covered
 }
 
-// A queue decides which requests start, wait or are rejected. Clients take turns, and the requests of one client, or of
-// one call, start in their order. A request waits for as long as it can still finish in time.
+// A queue decides which requests start, wait or are rejected. Clients get equal shares of the machine's time, by
+// deficit round robin. The requests of one client, or of one call,
+// start in their order. A request waits for as long as it can still finish in time.
 //
 // Invariants:
 //   - turns and byClient have the same lines, and none is empty.
@@ -62,6 +64,7 @@ type queue struct {
 	fed       int     // see trustAfter
 	pressedAt instant // when a request last waited or was rejected
 	patience  patience
+	costs     clientCosts
 }
 
 func (q *queue) trusts(now instant) bool { return q.fed >= trustAfter && now-q.pressedAt < calmAfter }
@@ -105,7 +108,7 @@ func (q *queue) add(now instant, f forecast, t ticket) bool {
 		l = &line{client: t.Client}
 	}
 	l.ackedBelow = max(l.ackedBelow, t.AckedBelow)
-	if !q.hasSpace(l, t.Bytes) || !q.mayStart(now, f.after(q.ahead(l)), &t) {
+	if !q.hasSpace(l, t.Bytes) || !q.mayStart(now, f.after(q.ahead(l, f.average)), &t) {
 		return false
 	}
 	if len(l.tickets) == 0 {
@@ -135,23 +138,43 @@ func (q *queue) hasSpace(l *line, bytes int) bool {
 	return q.count < countMax && q.bytes+bytes <= bytesMax
 }
 
-// ahead estimates how many requests would start before a new one in a line.
-func (q *queue) ahead(l *line) (n int) {
+// ahead estimates how much work would start before a new request in a line, in average requests.
+func (q *queue) ahead(l *line, average time.Duration) int {
+	own := float64(len(l.tickets)+1) * q.costs.size(l.client, average)
+	var work float64
+	var waiting int
 	sample := q.turns[:min(len(q.turns), linesSampled)]
 	for _, other := range sample {
-		n += min(len(other.tickets), len(l.tickets)+1)
+		work += min(float64(len(other.tickets))*q.costs.size(other.client, average), own)
+		waiting += min(len(other.tickets), len(l.tickets)+1)
 	}
-	return min(q.count, n*len(q.turns)/max(len(sample), 1))
+	return int(work * min(float64(len(q.turns))/float64(max(len(sample), 1)), float64(q.count)/float64(max(waiting, 1))))
 }
 
 // take removes the requests that start now, and those whose turn has come too late.
 func (q *queue) take(now instant, f forecast) (start, late []ticket) {
-	for q.count > 0 && f.room > 0 {
-		if t := q.pop(); q.mayStart(now, f, &t) {
-			start, f = append(start, t), f.after(1)
-		} else {
-			late = append(late, t)
+	for q.count > 0 && f.room+f.spare > 0 {
+		l := q.nextLine(f.average)
+		t := l.tickets[0]
+		extra := q.costs.extra(t.Client, f.average)
+		if f.room <= 0 && (extra > 0 || !q.isOnlyHeldUp(now, f, &t)) {
+			break
 		}
+		own := f
+		own.latency += min(time.Duration(extra)*f.average, q.timeout(now, &t)/4) // a wrong estimate must get a chance to be corrected
+		if !q.mayStart(now, own, &t) {
+			if f.room <= 0 {
+				break // it can wait for a better forecast
+			}
+			late = append(late, t)
+			q.pop() // the line keeps its credit
+			continue
+		}
+		if f.next != 0 {
+			q.costs.start(started{f.next + uint64(len(start)), t.Client, extra})
+		}
+		start, f, l.credit = append(start, t), f.after(1+extra), 0
+		q.pop()
 	}
 	if len(start) > 0 {
 		q.fed = min(q.fed+1, trustAfter)
@@ -159,10 +182,26 @@ func (q *queue) take(now instant, f forecast) (start, late []ticket) {
 	return start, late
 }
 
-func (q *queue) pop() ticket {
-	for !q.turns[0].tickets[0].isNextOfCall() { // it ends, because the oldest request is first in its line and in its call
-		q.turns = append(q.turns[1:], q.turns[0])
+// isOnlyHeldUp is false in an overload, where requests wait longer. A long backlog would then gain nothing, and
+// make them miss their deadlines.
+func (q *queue) isOnlyHeldUp(now instant, f forecast, t *ticket) bool {
+	return now-t.arrived <= 4*f.holdUp
+}
+
+// nextLine gives the lines their turns until the first one may start a request. That ends, because the oldest request
+// is first in its line and in its call.
+func (q *queue) nextLine(average time.Duration) *line {
+	for ; ; q.turns = append(q.turns[1:], q.turns[0]) {
+		l := q.turns[0]
+		l.credit += sizeMin
+		if len(q.turns) == 1 || l.tickets[0].isNextOfCall() && l.credit >= q.costs.size(l.client, average) {
+			return l
+		}
 	}
+}
+
+// pop removes the first request of the first line.
+func (q *queue) pop() {
 	l := q.turns[0]
 	t := l.tickets[0]
 	q.turns[0], l.tickets[0] = nil, ticket{}
@@ -173,7 +212,6 @@ func (q *queue) pop() ticket {
 	} else {
 		delete(q.byClient, l.client)
 	}
-	return t
 }
 
 // sweep removes the requests whose callers have hung up, and those that cannot wait for the next sweep.

@@ -29,7 +29,7 @@ func (t *throttle) limit(now instant, f forecast) forecast {
 		f.idle, f.latency = false, f.latency+backlogTarget
 	}
 	if rest > backlogTarget {
-		f.room = 0
+		f.room, f.spare = 0, 0
 	}
 	return f
 }

@@ -60,9 +60,11 @@ type Valve struct {
 }
 
 func (v *Valve) init(cfg Config, what string, f func(instant) forecast) {
-	v.exempt, v.forecast, v.since, v.progress = cfg.Exempt, f, time.Now(), make(chan struct{}, 1)
+	v.exempt, v.since, v.progress = cfg.Exempt, time.Now(), make(chan struct{}, 1)
+	v.forecast = func(now instant) forecast { return v.queue.costs.correct(f(now)) }
 	v.busy = engine.ErrBusy.Because("group %q has more %s than it can execute in time, and did not start this one: retry after a pause", cfg.Group, what)
 	v.queue = queue{countMax: cfg.WaitingMax, bytesMax: cfg.WaitingBytesMax, byClient: map[uint64]*line{}}
+	v.queue.costs.byClient = map[uint64]clientCost{}
 }
 
 func (v *Valve) now() instant { return time.Since(v.since) }
@@ -120,7 +122,16 @@ func (v *Valve) forecastLocked(now instant, futile bool) forecast {
 	if futile {
 		return unlimited
 	}
-	return v.forecast(now)
+	f := v.forecast(now)
+	if f.holdUp == 0 {
+		return f
+	}
+	if r := v.rates.overload(now); r.Offered > r.Served*3/2 { // then there are many slow requests, and not one
+		f.spare = 0
+	} else { // the estimates include the hold-up many times, so they must reject nothing that can outlast it
+		f.latency, f.each, f.overrun = min(f.latency, f.holdUp*3/2), 0, 0
+	}
+	return f
 }
 
 // Wake has Batch.IsFutile asked now, and not at the next sweep.
@@ -161,6 +172,7 @@ func (v *Valve) pump(isFutile func() bool) {
 func (v *Valve) step(futile, sweep bool) {
 	v.mu.Lock()
 	now := v.now()
+	v.queue.costs.dropFrom(v.forecast(now).next)
 	f := v.forecastLocked(now, futile)
 	var removed []ticket
 	if sweep {

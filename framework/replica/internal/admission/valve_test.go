@@ -22,7 +22,15 @@ var testConfig = Config{WaitingMax: 16 << 10, WaitingBytesMax: 64 << 20}
 // A model is a valve in front of a machine whose time is that of a synctest bubble.
 type model struct {
 	*Valve
-	start func(*job)
+	start   func(*job)
+	machine chan struct{} // held while the machine works; nil for queries
+}
+
+// occupy keeps the machine busy.
+func (m *model) occupy(d time.Duration) {
+	m.machine <- struct{}{}
+	time.Sleep(d)
+	<-m.machine
 }
 
 // A job is a Batch of one request.
@@ -67,13 +75,14 @@ func commandModel(t *testing.T, roundTrip, perBatch time.Duration) *model {
 func modelBehind(t *testing.T, v *Commands, roundTrip, perBatch time.Duration) *model {
 	var mu sync.Mutex
 	var committed, applied engine.Position
+	m := &model{Valve: &v.Valve, machine: make(chan struct{}, 1)}
 	log := worker(t, func(batch []*job) {
 		v.BeginBatch(len(batch))
 		took := perBatch
 		for _, j := range batch {
 			took += j.cost
 		}
-		time.Sleep(took)
+		m.occupy(took)
 		applied += engine.Position(len(batch))
 		v.EndBatch(applied, true)
 		v.Applied(applied)
@@ -81,7 +90,7 @@ func modelBehind(t *testing.T, v *Commands, roundTrip, perBatch time.Duration) *
 			close(j.answered)
 		}
 	})
-	return &model{&v.Valve, func(j *job) {
+	m.start = func(j *job) {
 		v.Proposed(1)
 		time.AfterFunc(roundTrip, func() {
 			mu.Lock()
@@ -91,7 +100,8 @@ func modelBehind(t *testing.T, v *Commands, roundTrip, perBatch time.Duration) *
 			v.Resolved(1, true)
 			log <- j
 		})
-	}}
+	}
+	return m
 }
 
 // queryModel runs every query that it gets, as the plugins of earlier releases do.
@@ -109,7 +119,7 @@ func queryModel(t *testing.T, parallel bool) *model {
 		}
 	})
 	var mu sync.Mutex
-	return &model{&v.Valve, func(j *job) {
+	return &model{Valve: &v.Valve, start: func(j *job) {
 		mu.Lock()
 		defer mu.Unlock()
 		if j.number = v.Started(1); parallel {
@@ -126,10 +136,10 @@ func serial(t *testing.T) *model { return queryModel(t, false) }
 
 // A load is requests of one client.
 type load struct {
-	client        uint64
-	cost, timeout time.Duration
-	uneven        bool // every tenth request has nearly all of the cost
-	hangsUp       bool // the valve is not told the timeout
+	client, others uint64 // the requests are spread over so many other clients too
+	cost, timeout  time.Duration
+	uneven         bool // every tenth request has nearly all of the cost
+	hangsUp        bool // the valve is not told the timeout
 }
 
 type outcomes struct {
@@ -143,9 +153,9 @@ func (m *model) offer(l load, n int, over time.Duration) func() outcomes {
 	var all sync.WaitGroup
 	var o outcomes
 	random := rand.New(rand.NewPCG(1, 2))
-	for range n {
+	for i := range uint64(n) {
 		ctx, cancel := context.WithTimeout(context.Background(), l.timeout)
-		j := &job{Request: Request{Client: l.client}, m: m, ctx: ctx, cost: l.cost,
+		j := &job{Request: Request{Client: l.client + i%(l.others+1)<<32}, m: m, ctx: ctx, cost: l.cost,
 			started: make(chan struct{}), answered: make(chan struct{}), rejected: make(chan error, 1)}
 		if l.hangsUp {
 			var hangUp context.CancelFunc
