@@ -16,6 +16,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
+	"github.com/diarchy/diarchy/framework/replica/internal/slowdisk"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
@@ -139,10 +140,13 @@ type GroupConfig struct {
 }
 
 // Neighbours is what the replicas of one node know of each other's load.
-type Neighbours = turns.Neighbours
+type Neighbours struct {
+	turns    *turns.Neighbours
+	slowDisk slowdisk.Pacer
+}
 
 // NewNeighbours returns the value of GroupConfig.Neighbours for all replicas of a node.
-func NewNeighbours() *Neighbours { return turns.NewNeighbours() }
+func NewNeighbours() *Neighbours { return &Neighbours{turns: turns.NewNeighbours()} }
 
 // SnapshotPolicy says when a replica takes snapshots by itself. A field that is zero gets
 // the default value, which is at the end of the field's comment. The defaults of Entries and Bytes are only the least
@@ -212,6 +216,7 @@ func (c *GroupConfig) WithDefaults() {
 	c.Queues.ProposalBytes = cmp.Or(c.Queues.ProposalBytes, 64<<20)
 	c.Queues.RingBytes = cmp.Or(c.Queues.RingBytes, 32<<20)
 	c.Queues.TailBytes = cmp.Or(c.Queues.TailBytes, 8<<20)
+	c.Neighbours = cmp.Or(c.Neighbours, NewNeighbours())
 	c.MachineStallAfter = cmp.Or(c.MachineStallAfter, time.Second)
 	if c.Now == nil {
 		c.Now = time.Now

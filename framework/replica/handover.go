@@ -19,6 +19,7 @@ import (
 type handOvers struct {
 	after time.Time
 	pause time.Duration
+	waits bool // for the handovers of other groups
 }
 
 const (
@@ -29,6 +30,7 @@ const (
 // consider hands leadership over if this replica should not lead, and another can.
 func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
 	why, accepts := l.whyNotLead(s)
+	h.waits = false
 	if why == "" {
 		if time.Since(h.after) > handOverPauseMax {
 			h.pause = 0
@@ -38,16 +40,24 @@ func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
 	if time.Now().Before(h.after) {
 		return
 	}
-	to, ok := l.group.survey().betterLeader(accepts)
-	if ok { // the status of a quiet group's replica is seconds old
-		l.group.AskPeers(ctx)
-		to, ok = l.group.survey().betterLeader(accepts)
+	if _, ok := l.group.survey().betterLeader(accepts); !ok {
+		return
 	}
+	failed := false
+	if pacer := &l.cfg.Neighbours.slowDisk; why == reasonSlowDisk {
+		h.waits = !pacer.Begin(time.Now())
+		if h.waits {
+			return
+		}
+		defer func() { pacer.End(time.Now(), !failed) }()
+	}
+	l.group.AskPeers(ctx) // the status of a quiet group's replica is seconds old
+	to, ok := l.group.survey().betterLeader(accepts)
 	if !ok {
 		return
 	}
 	h.pause = min(max(2*h.pause, handOverPauseMin), handOverPauseMax)
-	l.group.HandOver(ctx, to, why)
+	failed = !l.group.handOver(ctx, to, string(why))
 	h.after = time.Now().Add(h.pause)
 }
 
@@ -77,12 +87,18 @@ func (g *Group) KeepsLeading() bool { return g.keepers.Load() > 0 }
 // keptStallFactor multiplies the time after which a leader's machine counts as slow, during KeepLeading. It may also hang.
 const keptStallFactor = 10
 
+// A reason says why a replica should not lead.
+type reason string
+
+// reasonSlowDisk is the only reason for which the node paces its handovers.
+const reasonSlowDisk reason = "its disk is slow"
+
 // whyNotLead returns why this replica should not lead, "" if it may. The function "accepts"
 // reports whether another replica may lead in its place. If "accepts" is nil, every replica
 // that is fit may lead.
-func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.ReplicaStatus) bool) {
+func (l *leader) whyNotLead(s *engine.Status) (why reason, accepts func(service.ReplicaStatus) bool) {
 	if h := l.life().Halt(); h != nil {
-		return "its machine is halted at " + h.What(), h.PassedBy
+		return reason("its machine is halted at " + h.What()), h.PassedBy
 	}
 	stays, stallAfter := l.group.keepers.Load() > 0, l.cfg.MachineStallAfter
 	if stays {
@@ -95,7 +111,7 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 				return still == call && l.race.Outruns(call, time.Now(), r.Node)
 			}
 		}
-		return "its machine is " + l.state.status(l.cfg.MachineStallAfter).State, accepts
+		return reason("its machine is " + l.state.status(l.cfg.MachineStallAfter).State), accepts
 	}
 	c, majority := l.cfg.clockAmongPeers(s)
 	l.clockWarning.Store(c.warning)
@@ -108,15 +124,17 @@ func (l *leader) whyNotLead(s *engine.Status) (why string, accepts func(service.
 	case disk.Hangs > 0:
 		return "its disk hangs", nil
 	case c.accepts != nil:
-		return c.warning, c.accepts
+		return reason(c.warning), c.accepts
 	case l.group.office.shouldMakeWay():
 		return "its node is short of memory or disk", func(r service.ReplicaStatus) bool { return !l.cfg.isShort(r.Node) && clockAgrees(r) }
 	case stays:
 		return "", nil
 	case l.hasLongBacklog():
 		return "its machine has a long backlog", l.isFarAhead
-	case disk.Sync >= health.SlowSync: // between similar disks, leadership would move to and fro
-		return "its disk is slow", func(r service.ReplicaStatus) bool { return r.Disk.Sync <= disk.Sync/2 && clockAgrees(r) }
+	case l.cfg.Neighbours.slowDisk.IsSlow(disk.Sync):
+		return reasonSlowDisk, func(r service.ReplicaStatus) bool {
+			return l.cfg.Neighbours.slowDisk.Compare(time.Now(), disk.Sync, r.Node, r.Disk.Sync) && clockAgrees(r)
+		}
 	case may == nil || may(l.cfg.Self):
 		return "", nil
 	default:
@@ -216,13 +234,19 @@ func (l *leader) awaitSuccessor(ctx context.Context, to engine.NodeID) (engine.N
 
 // HandOver hands leadership to another node. The given reason appears in the log and in
 // the group's status.
-func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
+func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) { g.handOver(ctx, to, why) }
+
+// syncsPerHandOver is how many syncs a handover may need one after the other, on either engine.
+const syncsPerHandOver = 10
+
+// handOver is HandOver, and reports whether it has succeeded.
+func (g *Group) handOver(ctx context.Context, to engine.NodeID, why string) bool {
 	g.cfg.Logger.Warn("handing leadership over", "to", to, "because", why)
-	ctx, cancel := context.WithTimeout(ctx, closeDrain)
+	ctx, cancel := context.WithTimeout(ctx, closeDrain+syncsPerHandOver*g.disk().Sync)
 	defer cancel()
 	if err := g.leaders.handOver(g.consensus.status().Term, why, func() error { return g.consensus.transfer(ctx, to) }); err != nil {
 		g.cfg.Logger.Warn("leadership was not handed over", "err", err)
-		return
+		return false
 	}
 	if g.a.state.failing(g.cfg.MachineStallAfter) && g.consensus.status().Role != engine.RoleLeader {
 		// This machine may never answer the callers, so they get an error now. The new
@@ -231,6 +255,7 @@ func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) {
 		moved := engine.ErrMaybe.Because("leadership moved to another replica (%s): the command may have happened, or may yet", why)
 		g.a.pending.failUnless(moved, func(c *call) bool { return c.control.Restores() })
 	}
+	return true
 }
 
 // Transfer hands leadership over to a voter that is fit; with "", to any.

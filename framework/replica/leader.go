@@ -82,7 +82,7 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	switch {
 	case upgrading:
 		return upgradePollEvery
-	case time.Since(l.busyAt) > quietAfter && !l.renumbering.Load() && l.state.healthy(patienceOfLeader):
+	case time.Since(l.busyAt) > quietAfter && !l.renumbering.Load() && !l.timers.handOvers.waits && l.state.healthy(patienceOfLeader):
 		return quietEvery
 	}
 	return leadEvery
