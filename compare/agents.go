@@ -113,7 +113,7 @@ func (c *agentCluster) setLinks(slow bool) error {
 
 // setDisk makes a node's syncs take the work's time and some more. It ends other faults of the disk.
 func (c *agentCluster) setDisk(n *dev.Node, more time.Duration) error {
-	return c.nodes.SlowDisk(n, micros(c.work.SyncUS)+more)
+	return c.nodes.SetDisk(n, dev.DiskFault{Slow: micros(c.work.SyncUS) + more, IOPS: c.work.IOPS})
 }
 
 // group returns the configuration block of the group under test.

@@ -20,6 +20,7 @@ const (
 const (
 	delayMax       = 500 * time.Millisecond
 	lossPercentMax = 20
+	iopsMin        = 10
 	// writesPerRoundMin is how many writes, one after the other, must fit into a round.
 	writesPerRoundMin = 10
 )
@@ -31,7 +32,17 @@ func micros(us float64) time.Duration { return time.Duration(us * 1e3) }
 
 // Modelled reports whether the work asks for a slower network or disk than this computer has.
 func (w Work) Modelled() bool {
-	return w.RTTus > 0 || w.LossPercent > 0 || w.SyncUS > 0 || w.Layout != nil
+	return w.RTTus > 0 || w.LossPercent > 0 || w.modelsDisk() || w.Layout != nil
+}
+
+func (w Work) modelsDisk() bool { return w.SyncUS > 0 || w.IOPS > 0 }
+
+// busySyncUS is what the model adds to a sync that directly follows another.
+func (w Work) busySyncUS() float64 {
+	if w.IOPS > 0 {
+		return max(w.SyncUS, 1e6/float64(w.IOPS))
+	}
+	return w.SyncUS
 }
 
 // injects reports whether the nodes need support for network and disk faults.
@@ -54,9 +65,9 @@ func (w Work) leeway() time.Duration { return 3 * w.slowestWrite() }
 // slowestWrite is what the model of network and disk adds to a write, from the site that is worst off.
 func (w Work) slowestWrite() time.Duration {
 	if w.Layout != nil {
-		return micros(w.Layout.longestWriteUS() + w.SyncUS)
+		return micros(w.Layout.longestWriteUS() + w.busySyncUS())
 	}
-	return micros(w.RTTus + w.SyncUS)
+	return micros(w.RTTus + w.busySyncUS())
 }
 
 // leewayWithLoss adds the stall of a lost packet to leeway.
@@ -76,6 +87,8 @@ func (w Work) checkConditions() error {
 		return fmt.Errorf("a round trip of %s: expected 0 to %s", micros(w.RTTus), delayMax)
 	case !(w.SyncUS >= 0 && w.SyncUS <= most):
 		return fmt.Errorf("a sync of %s: expected 0 to %s", micros(w.SyncUS), delayMax)
+	case w.IOPS != 0 && w.IOPS < iopsMin:
+		return fmt.Errorf("%d IOPS: expected at least %d, or 0 for no limit", w.IOPS, iopsMin)
 	case !(w.LossPercent >= 0 && w.LossPercent <= lossPercentMax):
 		return fmt.Errorf("a loss of %g %%: expected 0 to %d %% of the packets", w.LossPercent, lossPercentMax)
 	case w.Arrivals != "" && w.Arrivals != Random:
@@ -136,6 +149,9 @@ func (w Work) Conditions() []string {
 	}
 	if w.SyncUS > 0 {
 		out = append(out, number(w.SyncUS/1e3)+" ms added to each sync")
+	}
+	if w.IOPS > 0 {
+		out = append(out, "disks limited to "+strconv.Itoa(w.IOPS)+" syncs a second")
 	}
 	if w.TLS {
 		out = append(out, "TLS")

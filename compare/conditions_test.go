@@ -11,7 +11,7 @@ import (
 // A contestant that ignored the conditions would seem much faster than the others.
 func TestContestantsMustApplyTheConditions(t *testing.T) {
 	other := Contestant{Engine: Engine{Name: "other"}, Start: func(context.Context, string, Work) (Cluster, error) { return nil, nil }}
-	for _, w := range []Work{{RTTus: 1000}, {LossPercent: 1}, {SyncUS: 1000}, {TLS: true}} {
+	for _, w := range []Work{{RTTus: 1000}, {LossPercent: 1}, {SyncUS: 1000}, {IOPS: 100}, {TLS: true}} {
 		for _, x := range []Contestant{other, Etcd{Name: "etcd"}.Contestant()} {
 			c := Config{Contestants: []Contestant{x}, Work: w}
 			if err := c.fill(); err == nil || !strings.Contains(err.Error(), "unfair") {
@@ -37,7 +37,7 @@ func TestBaselineNeedsTheSameConditions(t *testing.T) {
 	if _, err := Baseline(old, result(Work{Arrivals: Steady})); err != nil {
 		t.Errorf("a result from before there were conditions: %v", err)
 	}
-	for _, w := range []Work{{RTTus: 1000}, {LossPercent: 1}, {SyncUS: 1000}, {TLS: true}, {Arrivals: Random}} {
+	for _, w := range []Work{{RTTus: 1000}, {LossPercent: 1}, {SyncUS: 1000}, {IOPS: 100}, {TLS: true}, {Arrivals: Random}} {
 		if _, err := Baseline(old, result(w)); err == nil {
 			t.Errorf("%q was compared with loopback", w.Conditions())
 		}

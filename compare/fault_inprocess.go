@@ -70,7 +70,7 @@ func (c *localCluster) Break(ctx context.Context, fault string, onFault func()) 
 			c.links(n, link)
 		}
 	case "slow-disk":
-		leader.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS) + slowSync})
+		leader.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS) + slowSync, IOPS: c.work.IOPS})
 	case "forget-connections":
 		for _, n := range c.nodes {
 			for _, o := range c.others(n) {
@@ -108,7 +108,7 @@ func (c *localCluster) heal() {
 	for _, n := range c.nodes {
 		n.Faults.Clear()
 		c.links(n, c.work.link(false))
-		n.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS)})
+		n.disk.Set(engine.DiskFault{Slow: micros(c.work.SyncUS), IOPS: c.work.IOPS})
 	}
 }
 

@@ -55,7 +55,7 @@ func (p InProcess) Contestant() Contestant {
 }
 
 func (p InProcess) applies(w Work) string {
-	if w.SyncUS > 0 && !p.Driver.Features.DiskFaults {
+	if w.modelsDisk() && !p.Driver.Features.DiskFaults {
 		return "its syncs cannot be made slower, because it does not support engine.DiskFaults"
 	}
 	return ""

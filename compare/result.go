@@ -78,6 +78,8 @@ type Work struct {
 	RTTus       float64 `json:"rtt_us,omitempty"`
 	LossPercent float64 `json:"loss_percent,omitempty"`
 	SyncUS      float64 `json:"sync_us,omitempty"`
+	// IOPS limits the syncs a second of each node's disk; 0 is no limit. It is a model too.
+	IOPS int `json:"iops,omitempty"`
 	// Layout puts nodes and clients into sites. It replaces RTTus, and decides Nodes.
 	Layout *Layout `json:"layout,omitempty"`
 	// TLS secures the connections between nodes, and those of clients.

@@ -113,7 +113,7 @@ func hostProblems(h Host, w Work) []string {
 	if h.Busy > busyMax {
 		out = append(out, fmt.Sprintf("this machine is too busy to measure on: other programs use %s of its processors, so throughput is lower and varies more than usual", figure.Percent(h.Busy)))
 	}
-	if (h.Filesystem == "tmpfs" || h.Filesystem == "ramfs") && w.SyncUS == 0 {
+	if (h.Filesystem == "tmpfs" || h.Filesystem == "ramfs") && !w.modelsDisk() {
 		out = append(out, "the nodes keep their data in memory ("+h.Filesystem+"), where a sync costs nothing: choose a disk")
 	}
 	return out

@@ -70,7 +70,7 @@ func (h *parentFaults) inject(f dev.Faults) {
 	h.forgotten = f.Forgotten
 	h.gossip.Store(&gossip)
 	h.clock.Store(int64(f.Clock))
-	h.disk.Set(engine.DiskFault{Slow: f.Disk.Slow, Full: f.Disk.Full})
+	h.disk.Set(engine.DiskFault{Slow: f.Disk.Slow, Full: f.Disk.Full, IOPS: f.Disk.IOPS})
 }
 
 // cutOff is the function for agent.Faults.Gossip. It returns the direction in which the gossip

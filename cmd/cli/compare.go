@@ -21,7 +21,7 @@ Each engine runs as in production: three node processes, real sockets, and every
 synced to disk by a majority. After every round the clients' history is checked for
 lost or wrong answers.
 
---rtt, --loss, --sync and --tls put the nodes on a model of your network and disks,
+--rtt, --loss, --sync, --iops and --tls put the nodes on a model of your network and disks,
 without root. The report then shows latency against the least that is possible there.
 --sites gives your own layout: the report has the latency from each site for each place
 of the leader, and what the loss of each site costs.
@@ -103,7 +103,7 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 		return usagef("--sites needs node processes: leave --in-process out")
 	}
 	if len(f.etcd) > 0 && (sites || f.Work.Modelled() || f.Work.TLS) {
-		return usagef("--sites, --rtt, --loss, --sync and --tls do not reach a running etcd, so the comparison would be unfair: leave them or --etcd out")
+		return usagef("--sites, --rtt, --loss, --sync, --iops and --tls do not reach a running etcd, so the comparison would be unfair: leave them or --etcd out")
 	}
 	f.Work.Processes = !f.inProcess
 	if err := f.Fill(); err != nil {

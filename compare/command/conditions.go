@@ -16,6 +16,7 @@ func addConditions(fs *pflag.FlagSet, w *compare.Work, layout *layoutFlags) {
 	fs.Var(roundTrips{(*micros)(&w.RTTus), layout}, "rtt", "round trip between any two nodes, such as 20ms; clients are beside the nodes")
 	fs.Var((*percent)(&w.LossPercent), "loss", "share of the packets between nodes that are lost and sent again, such as 0.5%")
 	fs.Var((*micros)(&w.SyncUS), "sync", "time to add to each sync of a node's disk, such as 1ms")
+	fs.IntVar(&w.IOPS, "iops", 0, "most syncs a second on a node's disk, as on a throttled volume, such as 100")
 	fs.BoolVar(&w.TLS, "tls", false, "use TLS between nodes and for clients, with certificates made for this comparison")
 	fs.StringVar(&w.Arrivals, "arrivals", compare.Steady, "how the operations of --rate arrive: steady (at equal intervals) or random")
 }

@@ -37,6 +37,8 @@ func TestWrongCommandLines(t *testing.T) {
 		"--rtt -5ms":                  "a round trip of -5ms: expected 0 to 500ms",
 		"--rtt 20s":                   "expected 0 to 500ms",
 		"--sync 1":                    "with its unit",
+		"--iops -1":                   "expected at least 10",
+		"--iops 100":                  "does not support engine.DiskFaults",
 		"--sync -1ms":                 "a sync of -1ms",
 		"--sync 1ms":                  "does not support engine.DiskFaults",
 		"--loss 0.01":                 "with its sign, such as 1%",

@@ -422,10 +422,10 @@ func (p *page) network() string {
 
 // addedSync continues the description of the disk, if its syncs were made slower.
 func (p *page) addedSync() string {
-	if p.Work.SyncUS == 0 {
+	if p.Work.SyncUS == 0 && p.Work.IOPS == 0 {
 		return ""
 	}
-	return "; " + figure.List(compare.Work{SyncUS: p.Work.SyncUS}.Conditions())
+	return "; " + figure.List(compare.Work{SyncUS: p.Work.SyncUS, IOPS: p.Work.IOPS}.Conditions())
 }
 
 // rounds describes the number of rounds, which an interruption may have reduced.

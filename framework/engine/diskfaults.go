@@ -14,8 +14,9 @@ import (
 // before a write and Sync before an fsync. If Config.DiskFaults is nil, the engine calls
 // neither. DiskFaults is safe for concurrent use; create one with NewDiskFaults.
 type DiskFaults struct {
-	mu    sync.Mutex
-	state atomic.Pointer[diskState]
+	mu     sync.Mutex
+	state  atomic.Pointer[diskState]
+	freeAt time.Time // when the fsyncs so far have used up their share of DiskFault.IOPS; guarded by mu
 }
 
 // DiskFault describes the state of a disk; the zero value is a healthy disk.
@@ -28,6 +29,9 @@ type DiskFault struct {
 	Full bool
 	// Broken: writes and fsyncs fail with an input/output error.
 	Broken bool
+	// IOPS limits the fsyncs a second, as a throttled volume does; 0 is no limit. The fsyncs of all
+	// groups wait in one queue, and then for Slow.
+	IOPS int
 }
 
 // diskState is immutable. Its channel "changed" is closed when a newer state has replaced
@@ -50,6 +54,21 @@ func (f *DiskFaults) Set(now DiskFault) {
 	defer f.mu.Unlock()
 	old := f.state.Swap(&diskState{DiskFault: now, changed: make(chan struct{})})
 	close(old.changed)
+	if now.IOPS <= 0 {
+		f.freeAt = time.Time{}
+	}
+}
+
+// enqueue returns how long a new fsync waits for those before it.
+func (f *DiskFaults) enqueue(now time.Time, iops int) time.Duration {
+	if iops <= 0 {
+		return 0
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	wait := max(0, f.freeAt.Sub(now))
+	f.freeAt = now.Add(wait + time.Second/time.Duration(iops))
+	return wait
 }
 
 var errBrokenDisk = errors.New("injected: input/output error")
@@ -66,12 +85,16 @@ func (f *DiskFaults) Store() error {
 	return nil
 }
 
-// Sync must be called before each fsync. It waits for DiskFault.Slow, or until the disk
+// Sync must be called before each fsync. It waits for DiskFault.IOPS and Slow, or until the disk
 // recovers. The fsync must fail with the error returned, if any.
 func (f *DiskFaults) Sync() error {
 	s := f.state.Load()
-	for began := time.Now(); s.Slow > 0; s = f.state.Load() {
+	began := time.Now()
+	for queued := f.enqueue(began, s.IOPS); ; s = f.state.Load() {
 		left := s.Slow - time.Since(began)
+		if s.IOPS > 0 {
+			left += queued
+		}
 		if left <= 0 {
 			break
 		}

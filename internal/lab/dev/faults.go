@@ -128,13 +128,18 @@ func (cl *Cluster) BlockGossip(a *Node) error {
 // SlowDisk makes each disk sync of the node's engines take longer by d. It replaces the
 // disk's other faults.
 func (cl *Cluster) SlowDisk(a *Node, d time.Duration) error {
-	return cl.changeFaults(func(h *faultState) { h.disks[a] = DiskFault{Slow: d} })
+	return cl.SetDisk(a, DiskFault{Slow: d})
+}
+
+// SetDisk replaces the faults of a node's disk.
+func (cl *Cluster) SetDisk(a *Node, f DiskFault) error {
+	return cl.changeFaults(func(h *faultState) { h.disks[a] = f })
 }
 
 // FullDisk makes the node's engines fail to write anything new, as on a full disk. A slow
 // disk stays slow.
 func (cl *Cluster) FullDisk(a *Node) error {
-	return cl.changeFaults(func(h *faultState) { h.disks[a] = DiskFault{Slow: h.disks[a].Slow, Full: true} })
+	return cl.changeFaults(func(h *faultState) { h.disks[a] = DiskFault{Slow: h.disks[a].Slow, IOPS: h.disks[a].IOPS, Full: true} })
 }
 
 // HealDisk removes the faults of a node's disk. If a fault has stopped an engine, the

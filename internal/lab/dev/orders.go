@@ -43,10 +43,11 @@ type LinkFault struct {
 }
 
 // DiskFault is the fault of a node's disk. Slow is added to the duration of each sync. Full
-// means that nothing new can be written.
+// means that nothing new can be written. IOPS limits the syncs a second.
 type DiskFault struct {
 	Slow time.Duration
 	Full bool
+	IOPS int
 }
 
 // order is a message with new faults from the parent to the child. It comes through the child's
