@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/base/flow/stall"
 )
 
 // aside is the part of a node that lets its followers stand aside while it is short, and brings them back.
@@ -61,6 +62,7 @@ type asideNotes struct {
 	// permitAt is when to decide again how far its log may go into the disk's reserve.
 	permitAt time.Time
 	returns  health.Returns
+	copyTime stall.Timeout
 	// The pause after a copy that failed, and its end. While aside.busy is set, they belong to that goroutine.
 	retryPause time.Duration
 	retryAt    time.Time
@@ -234,7 +236,7 @@ func (a *aside) ask(ctx context.Context, replicas []*asideReplica) health.Survey
 // copyState makes the leader's state this replica's snapshot. If that fails, the replica still has its log.
 // It may use a part of the disk's reserve, because nothing else shortens that log.
 func (r *asideReplica) copyState(ctx context.Context, leader engine.NodeID) {
-	ctx, cancel := context.WithTimeout(ctx, copyTimeout)
+	ctx, cancel := r.copyTime.Begin(ctx, copyTimeout)
 	defer cancel()
 	pointless := func() bool {
 		s := r.g.EngineStatus()

@@ -417,9 +417,11 @@ func (d *depot) sources(group string) (ids []engine.NodeID) {
 // with is Store.With for another node's store.
 func (d *depot) with(ctx context.Context, id engine.NodeID, ref programs.Ref, use func(programs.Bundle) error) error {
 	return d.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) error {
-		ctx, cancel := context.WithTimeout(ctx, transferTimeout)
+		ctx, cancel := context.WithCancel(ctx) // only a stall ends the transfer, because the next one would start from the beginning
 		defer cancel()
+		opening := time.AfterFunc(transferStall, cancel)
 		stream, err := p.Bulk.Program(ctx, &peerpb.ProgramRequest{Group: ref.Group, Machine: ref.Machine})
+		opening.Stop()
 		if err != nil {
 			return p.CallError(err, false, false)
 		}

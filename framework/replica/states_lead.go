@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/stall"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -23,6 +24,7 @@ type stateChecks struct {
 
 	rebuilding   atomic.Bool // the goroutine of a rebuild runs; only that one uses the next two fields meanwhile
 	rebuildAfter time.Time
+	rebuildTime  stall.Timeout
 	rebuildPause time.Duration
 }
 
@@ -95,7 +97,7 @@ func (g *Group) panel(s *engine.Status) *digests.Panel {
 func (c *stateChecks) rebuild(ctx context.Context, g *Group, id engine.NodeID, within time.Duration) {
 	defer g.changes.Raise()
 	defer c.rebuilding.Store(false)
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := c.rebuildTime.Begin(ctx, within)
 	defer cancel()
 	log := g.cfg.Logger.With("replica", g.cfg.NameOf(id))
 	log.Warn("a replica is given the majority's state")

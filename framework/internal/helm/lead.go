@@ -54,11 +54,19 @@ func (c *course) leadDecision(ctx context.Context, info *service.GroupInfo, begu
 			return err
 		}
 		return c.decide(ctx, info, s.Term)
-	case hopeless || c.waited(w.To.ID, "prepare") > prepareWithin:
+	case hopeless || c.waited(w.To.ID, "prepare") > c.prepareLimit():
 		c.cfg.Log.Warn("the switch of engines is called off", "group", info.Name, "because", lacks)
 		return c.tell(ctx, catalogue.Command{Stage: catalogue.CalledOff, Eras: &service.Eras{Switch: w, CalledOff: fmt.Sprintf("%.500s", lacks)}})
 	}
 	return nil
+}
+
+// syncsToPrepare allows for the files and the first election of a new engine.
+const syncsToPrepare = 100
+
+// prepareLimit is prepareWithin, and more on a slow disk.
+func (c *course) prepareLimit() time.Duration {
+	return prepareWithin + syncsToPrepare*c.hosted.Report().Status.Disk.Sync
 }
 
 // leadSeal ends a decided switch: with the seal, or by calling it off if the next era does not work any more.
@@ -75,7 +83,7 @@ func (c *course) leadSeal(ctx context.Context, info *service.GroupInfo, term eng
 		ctx, cancel := context.WithTimeout(ctx, c.cfg.CallTimeout)
 		defer cancel()
 		return c.g.SealEra(ctx)
-	case !begun && c.waited(era, "prepare") > prepareWithin:
+	case !begun && c.waited(era, "prepare") > c.prepareLimit():
 		return c.revoke(ctx, info)
 	}
 	return nil

@@ -1,5 +1,5 @@
-// Package stall tells a disk that hangs from one that is only slow. With a fixed limit, every write to a slow disk
-// would count as a hang, and a cluster of such disks would keep no leader. The package has no clock and no lock.
+// Package stall tells work that hangs from work that is only slow. With a fixed limit, slow hardware would start the
+// same work again and again. A Meter is for the writes of a disk, and a Timeout for long tasks. Neither has a lock.
 package stall
 
 import (
