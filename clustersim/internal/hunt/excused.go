@@ -30,6 +30,7 @@ var excuses = map[string]string{
 	"no client waits for a long capture":                              slow,
 	"a leader with a narrow link gives way":                           slow,
 	"a node that keeps failing is offered no leadership":              slow,
+	"groups on throttled disks replace their leader":                  slow,
 	"a restart repeats little work":                                   slow,
 	"early snapshots leave the history":                               accounting,
 	"a healthy group can switch":                                      slow,

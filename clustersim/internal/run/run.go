@@ -36,7 +36,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
-		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(),
+		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(), operator.ThrottleKinds(o),
 		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), operator.UnfitKinds(o), planted)
 }
 
@@ -50,7 +50,7 @@ func Counters() []string {
 	names = append(names, faults.Counters()...)
 	names = append(names, operator.Counters()...)
 	names = append(names, operator.DivergenceTried, operator.FormerBuildTried, operator.AcceptTried, operator.CapturesTried)
-	names = append(names, operator.LoanTried, operator.RotTried, operator.AgeTried)
+	names = append(names, operator.LoanTried, operator.RotTried, operator.AgeTried, operator.ThrottleTried)
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
@@ -127,6 +127,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.ChangeBuilds,
 		users.Stop,
 		op.Age,
+		op.Throttle,
 		op.Fork,
 		func() { bounds.Check(w) },
 		func() { bounds.Stop(w) },

@@ -75,6 +75,28 @@ func (d *Disk) Slow(by time.Duration) (release func()) {
 	})
 }
 
+// Throttle serves the syncs one after the other, so many a second, until the result is called.
+func (d *Disk) Throttle(iops int) (release func()) {
+	over := make(chan struct{})
+	var freeAt time.Time // guarded by d.mu
+	remove := d.Add(func(op memfs.Op, gone <-chan struct{}) error {
+		if op.Kind != memfs.Sync && op.Kind != memfs.SyncDir {
+			return nil
+		}
+		d.mu.Lock()
+		takes := max(0, time.Until(freeAt)) + time.Second/time.Duration(iops)
+		freeAt = time.Now().Add(takes)
+		d.mu.Unlock()
+		select {
+		case <-time.After(takes):
+		case <-over:
+		case <-gone:
+		}
+		return nil
+	})
+	return sync.OnceFunc(func() { remove(); close(over) })
+}
+
 // Hang makes all operations but reading and opening wait until the result is called.
 func (d *Disk) Hang() (release func()) {
 	over := make(chan struct{})
