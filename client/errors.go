@@ -98,8 +98,8 @@ type NotLeaderError struct {
 
 func (e *NotLeaderError) Error() string { return e.err.Error() }
 
-// ResultGoneError: an earlier attempt executed the command, whose number is Index. The group no
-// longer has the command's result.
+// ResultGoneError: the command was executed, as number Index. Its result is too large, cannot be
+// encoded, or is no longer kept.
 type ResultGoneError struct {
 	Index uint64
 	err   *Error

@@ -43,6 +43,8 @@ func snapshotSaveCommand() *cobra.Command {
 			take := (*client.Group).SaveSnapshot
 			if stale {
 				take = (*client.Group).SaveStaleSnapshot
+				fmt.Fprintln(cmd.ErrOrStderr(), "warning: a stale backup may lack acknowledged writes. A replica that has restarted without a quorum "+
+					"has only its last snapshot: keep its data directory, from which 'diarchy group recover' also gets the rest")
 			}
 			return download{what: "backup", take: take, explain: explainNoBackup}.run(cmd, args[0], args[1], func(r *pb.SnapshotReport) error {
 				return done(cmd, r, "group %s up to command %d (%s of machine %s) is in %s", args[0], r.GetNumber(), bytesText(r.GetBytes()), orDash(r.GetMachineName()), args[1])
