@@ -19,12 +19,15 @@ var errUnknownControl = errors.New("unknown or malformed control entry")
 // applyControl carries out one of the framework's own entries. It answers the proposer at
 // once, because the machine may fail at the next entry.
 func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position) error {
-	if a.st.level >= level.NewTickTimes && len(data) > 0 && codec.Control(data[0]) == codec.ControlTick {
-		a.st.time++ // a tick's random numbers follow from its time, which stands still while the leader's clock is behind
+	isNewTime := a.st.level >= level.NewTickTimes && len(data) > 0 && codec.Control(data[0]) == codec.ControlTick
+	if !isNewTime {
+		a.st.time = max(a.st.time, h.Time)
 	}
-	a.st.time = max(a.st.time, h.Time)
 	var refusal error
 	execute := func(skip bool) (err error) {
+		if isNewTime { // only now: a halted replica comes to this entry more often than the others
+			a.st.time = newTickTime(a.st.time, h)
+		}
 		a.skipTick = skip
 		refusal, err = a.executeControl(h, data, at)
 		return err
@@ -43,6 +46,9 @@ func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position)
 	a.answerControl(h, refusal)
 	return nil
 }
+
+// newTickTime is later than the group's time even while the leader's clock is behind, because a tick's random numbers follow from it.
+func newTickTime(before int64, h *codec.Header) int64 { return max(before+1, h.Time) }
 
 // answerControl answers a control entry that this replica proposed, unless the entry was
 // answered before.

@@ -263,6 +263,9 @@ func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, can fsm.
 	late := 0
 	if kind, d := codec.ControlOf(&entries[i]); kind == codec.ControlTick {
 		late = d.Tick()
+		if s.level.Load() >= level.NewTickTimes {
+			b.Time = newTickTime(w.Info.Time, &h)
+		}
 	}
 	if b.Late = lateFor(can, int(s.level.Load()), late); len(b.Notices) > 0 {
 		b.Time++ // see the method "tell"

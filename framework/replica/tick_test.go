@@ -11,14 +11,18 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // newHaltedAtTick returns a replica that is halted at a tick after two commands.
-func newHaltedAtTick(t *testing.T, durable bool) *twoVersions {
+func newHaltedAtTick(t *testing.T, durable bool, edits ...func(*rig)) *twoVersions {
 	t.Helper()
 	inAMinute := func(e fsm.Entry) int64 { return e.Time + int64(time.Minute) }
 	v := newTwoVersions(t, func(r *rig) {
 		r.shared.ticks, r.shared.due, r.shared.durable = true, inAMinute, durable
+		for _, edit := range edits {
+			edit(r)
+		}
 	})
 	v.second.ticks, v.second.due = true, inAMinute
 	time.Sleep(time.Second) // the first tick comes when the machine has started
@@ -59,8 +63,14 @@ func (v *twoVersions) expectHaltedAtTick(when string, sum uint64) {
 // If every machine dies on a tick, an upgrade lets the group continue. The newer version
 // must then execute the tick, although the tick comes before the upgrade in the log.
 func TestResolveHaltAtATickByUpgrade(t *testing.T) {
+	for _, created := range []int{level.Min, level.NewTickTimes} {
+		resolveHaltAtATickByUpgrade(t, created)
+	}
+}
+
+func resolveHaltAtATickByUpgrade(t *testing.T, created int) {
 	synctest.Test(t, func(t *testing.T) {
-		v := newHaltedAtTick(t, false)
+		v := newHaltedAtTick(t, false, func(r *rig) { r.cfg.CreatedLevel = created })
 		v.close()
 		v.open()
 		v.expectHaltedAtTick("after a restart", 11)

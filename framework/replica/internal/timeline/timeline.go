@@ -4,7 +4,7 @@
 // its leader in nanoseconds, and the group's time at a position is the highest of these so far. So the time at a
 // position stands for the whole past up to there, as a hash would. Unlike a hash, every release has recorded it.
 //
-// The applier departs from that rule in two ways, which Add allows for: a notice adds a nanosecond, and a restore may
+// The applier departs from that rule in two ways, which Add allows for: a notice or a tick may add a nanosecond, and a restore may
 // set the time back to its entry's, or forward to its backup's. And a snapshot may have the time of
 // the entry after it: see RunsAhead.
 package timeline
