@@ -156,3 +156,24 @@ func TestSnapshotKeepsStringsAndDecodedTimes(t *testing.T) {
 		}
 	}
 }
+
+func TestTimesAsKeysSurviveGob(t *testing.T) {
+	type slot struct{ At time.Time }
+	for _, offset := range []string{"Z", "+00:00", "+01:00", "+05:30"} {
+		key, err := fsm.StrictJSON[slot]([]byte(`{"At":"2027-01-05T10:00:00` + offset + `"}`))
+		if err != nil {
+			t.Fatal(err)
+		}
+		var saved bytes.Buffer
+		snapshot, err := fsm.SnapshotGob(map[slot]bool{key: true})
+		if err == nil {
+			_, err = snapshot.WriteTo(&saved)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		if sold, err := fsm.RestoreGob[map[slot]bool](&saved); err != nil || !sold[key] || len(sold) != 1 {
+			t.Errorf("%s: %v, %v", offset, sold, err)
+		}
+	}
+}

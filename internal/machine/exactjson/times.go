@@ -7,7 +7,7 @@ import (
 )
 
 // CanonicalizeTimes gives each time.Time in a value that was just decoded the location for its offset. It skips named
-// zones, which only a type's own decoder can have chosen, and also unexported fields and map keys.
+// zones, which only a type's own decoder can have chosen, and also unexported fields.
 func CanonicalizeTimes(pointer any) { new(timeWalk).visit(reflect.ValueOf(pointer).Elem(), 0) }
 
 // zones has a location for each offset in use. RFC 3339 has about 3,000.
@@ -68,6 +68,7 @@ func (w *timeWalk) visit(v reflect.Value, depth int) (changed bool) {
 			changed = w.visit(v.Index(i), depth+1) || changed
 		}
 	case reflect.Map:
+		changed = w.visitKeys(v, depth)
 		value := reflect.New(v.Type().Elem()).Elem()
 		for each := v.MapRange(); each.Next(); {
 			value.SetIterValue(each)
@@ -82,6 +83,29 @@ func (w *timeWalk) visit(v reflect.Value, depth int) (changed bool) {
 		}
 		if value := addressable(v.Elem()); w.visit(value, depth+1) {
 			v.Set(value)
+			changed = true
+		}
+	}
+	return changed
+}
+
+// visitKeys leaves keys as they are if they would become equal: the surviving value would depend on the map's order.
+func (w *timeWalk) visitKeys(m reflect.Value, depth int) (changed bool) {
+	if !infoOf(m.Type().Key()).hasTimes {
+		return false
+	}
+	spellings := map[any][]reflect.Value{}
+	for _, old := range m.MapKeys() {
+		key := reflect.New(old.Type()).Elem()
+		key.Set(old)
+		if w.visit(key, depth+1) {
+			spellings[key.Interface()] = append(spellings[key.Interface()], old)
+		}
+	}
+	for each, old := range spellings {
+		if key := reflect.ValueOf(each); len(old) == 1 && !m.MapIndex(key).IsValid() {
+			m.SetMapIndex(key, m.MapIndex(old[0]))
+			m.SetMapIndex(old[0], reflect.Value{})
 			changed = true
 		}
 	}
@@ -107,7 +131,9 @@ func isTime(t reflect.Type) bool {
 	return t.Kind() == reflect.Struct && t.ConvertibleTo(reflect.TypeFor[time.Time]())
 }
 
-func mayBeTime(t reflect.Type) bool   { return isTime(t) || t.Kind() == reflect.Interface }
+func mayBeTime(t reflect.Type) bool {
+	return isTime(t) || t.Kind() == reflect.Interface || isMapByTime(t)
+}
 func isMapByTime(t reflect.Type) bool { return t.Kind() == reflect.Map && contains(t.Key(), isTime) }
 
 // contains reports whether a type matches, or one of its elements or exported fields does, at any depth.
