@@ -45,6 +45,7 @@ type processes struct {
 	disk, dirs string
 	opened     atomic.Int64
 	dropped    dropListener
+	guard      atomic.Pointer[memoryGuard] // nil outside guardMemory
 
 	// aspects lists what differs between processes at placeA and processes at placeB. The field
 	// "alike" describes what could not be made different.
@@ -110,7 +111,11 @@ func (p *processes) launch(cmd *exec.Cmd) error {
 	if p.language == inPython && s.clock != (clock{}) {
 		cmd.Env, s.clock = append(slices.Clip(cmd.Env), pythonClockKey+"="+s.clock.String()), clock{}
 	}
-	return s.launch(cmd)
+	err := s.launch(cmd)
+	if g := p.guard.Load(); g != nil && err == nil {
+		go g.watch(cmd.Process)
+	}
+	return err
 }
 
 func (p *processes) close() { _ = p.host.Close() } // the caller removes RunDir

@@ -21,18 +21,22 @@ import (
 
 const unusualValues = "unusual-values"
 
-// checkUnusualValues sends the list three times. The snapshot comes after the first, so the restored machine must
-// recognize every value that it has stored.
 func checkUnusualValues(ctx context.Context, v *verifier, list [][]byte) (string, error) {
+	return "", v.processes.guardMemory(ctx, guardedBytesMax, func() error { return sendThrice(ctx, v, list) })
+}
+
+// sendThrice sends the list three times. The snapshot comes after the first, so the restored machine must
+// recognize every value that it has stored.
+func sendThrice(ctx context.Context, v *verifier, list [][]byte) error {
 	o := v.options(slices.Repeat(list, 3))
 	err := contract("snapshot-beside-apply").Run(ctx, v.processes.alternating(), o)
 	if errors.Is(err, fsmtest.ErrNotApplicable) {
 		err = contract(deterministic).Run(ctx, v.processes.alternating(), o)
 	}
 	if err != nil || v.opened.Invariant == nil {
-		return "", err
+		return err
 	}
-	return "", checkInvariantAfterEach(ctx, v, list)
+	return checkInvariantAfterEach(ctx, v, list)
 }
 
 func checkInvariantAfterEach(ctx context.Context, v *verifier, list [][]byte) error {
