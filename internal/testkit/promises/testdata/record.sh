@@ -13,7 +13,7 @@ node=
 trap 'if [ "$node" ]; then kill "$node" || true; fi; git -C "$here" worktree remove --force "$work/source"; rm -rf "$work"' EXIT
 git -C "$here" worktree add --detach "$work/source" "$release"
 cd "$work/source"
-sdk='(fsm|internal/(base/flow/pipeline|machine/portion)|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.go'
+sdk='(fsm|internal/(base/flow/pipeline|machine/(exactjson|outcome|portion))|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.go'
 programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|plugins/scaffold/project(/machine)?)/[^/]*\.go'
 git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-files | grep -E "^$sdk$" | grep -v _test) |
   zstd -19 -qfo "$here/source-$release.tar.zst"
