@@ -34,7 +34,7 @@ type consensus struct {
 func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 	c, cfg := &consensus{shared: s, ring: s.ring, pending: s.pending}, s.cfg
 	c.turns = turns.New(s.ctx, turns.Config{
-		Node: cmp.Or(cfg.Neighbours.turns, turns.NewNeighbours()), Engine: func(batch []engine.Proposal) { c.log.Propose(batch) },
+		Node: cfg.Neighbours, Engine: func(batch []engine.Proposal) { c.log.Propose(batch) },
 		KeepAwaited: c.keepAwaited, AwaitedMax: cfg.Queues.Proposals, AwaitedBytesMax: cfg.Queues.ProposalBytes,
 	})
 	var err error

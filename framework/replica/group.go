@@ -16,7 +16,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
-	"github.com/diarchy/diarchy/framework/replica/internal/slowdisk"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
@@ -140,13 +139,10 @@ type GroupConfig struct {
 }
 
 // Neighbours is what the replicas of one node know of each other's load.
-type Neighbours struct {
-	turns    *turns.Neighbours
-	slowDisk slowdisk.Pacer
-}
+type Neighbours = turns.Neighbours
 
 // NewNeighbours returns the value of GroupConfig.Neighbours for all replicas of a node.
-func NewNeighbours() *Neighbours { return &Neighbours{turns: turns.NewNeighbours()} }
+func NewNeighbours() *Neighbours { return turns.NewNeighbours() }
 
 // SnapshotPolicy says when a replica takes snapshots by itself. A field that is zero gets
 // the default value, which is at the end of the field's comment. The defaults of Entries and Bytes are only the least

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -44,7 +45,7 @@ func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
 		return
 	}
 	failed := false
-	if pacer := &l.cfg.Neighbours.slowDisk; why == reasonSlowDisk {
+	if pacer := turns.SlowDisk(l.cfg.Neighbours); why == reasonSlowDisk {
 		h.waits = !pacer.Begin(time.Now())
 		if h.waits {
 			return
@@ -131,9 +132,9 @@ func (l *leader) whyNotLead(s *engine.Status) (why reason, accepts func(service.
 		return "", nil
 	case l.hasLongBacklog():
 		return "its machine has a long backlog", l.isFarAhead
-	case l.cfg.Neighbours.slowDisk.IsSlow(disk.Sync):
+	case turns.SlowDisk(l.cfg.Neighbours).IsSlow(disk.Sync, health.SlowSync):
 		return reasonSlowDisk, func(r service.ReplicaStatus) bool {
-			return l.cfg.Neighbours.slowDisk.Compare(time.Now(), disk.Sync, r.Node, r.Disk.Sync) && clockAgrees(r)
+			return turns.SlowDisk(l.cfg.Neighbours).Compare(time.Now(), disk.Sync, r.Node, r.Disk.Sync) && clockAgrees(r)
 		}
 	case may == nil || may(l.cfg.Self):
 		return "", nil

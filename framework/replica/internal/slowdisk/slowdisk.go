@@ -11,7 +11,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 )
 
 const (
@@ -59,8 +58,8 @@ func (p *Pacer) Compare(now time.Time, own time.Duration, node engine.NodeID, ot
 }
 
 // IsSlow reports whether a sync time of this node is slow. One that is not ends all streaks.
-func (p *Pacer) IsSlow(own time.Duration) bool {
-	if own >= health.SlowSync {
+func (p *Pacer) IsSlow(own, slowFrom time.Duration) bool {
+	if own >= slowFrom {
 		return true
 	}
 	p.mu.Lock()

@@ -15,7 +15,7 @@ func TestDifferenceMustLast(t *testing.T) {
 		"steady":           {func(*Pacer) {}, 15},
 		"the other slows":  {func(p *Pacer) { p.Compare(at(10), time.Second, "b", 600*time.Millisecond) }, 25},
 		"a third one does": {func(p *Pacer) { p.Compare(at(10), time.Second, "c", time.Second) }, 15},
-		"this one is fast": {func(p *Pacer) { p.IsSlow(time.Millisecond) }, 25},
+		"this one is fast": {func(p *Pacer) { p.IsSlow(time.Millisecond, time.Second) }, 25},
 	} {
 		var p Pacer
 		for second := range 30 {

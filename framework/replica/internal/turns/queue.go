@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/slowdisk"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
@@ -37,7 +38,16 @@ type Neighbours struct {
 	// group. Both are results of the method "now".
 	busyAt, heavyAt atomic.Int64
 	// delay is how long a recent proposal of a heavy group has taken. The others wait about as long.
-	delay atomic.Int64
+	delay    atomic.Int64
+	slowDisk atomic.Pointer[slowdisk.Pacer] // made at its first use
+}
+
+// SlowDisk returns the node's pacer of handovers. It is no method, because Neighbours is public.
+func SlowDisk(n *Neighbours) *slowdisk.Pacer {
+	if n.slowDisk.Load() == nil {
+		n.slowDisk.CompareAndSwap(nil, new(slowdisk.Pacer))
+	}
+	return n.slowDisk.Load()
 }
 
 // NewNeighbours returns the value for all replicas of a node.
