@@ -6,22 +6,34 @@ import math
 import os
 import time
 from collections.abc import Callable, Coroutine
-from typing import TYPE_CHECKING, Any, Self, TypeVar
+from typing import Any, Protocol, Self, TypeVar
 
 from .. import _background
 from .._errors import LATER, Error, Happened, Refused
-from .._forks import this_process
+from .._forks import Process, this_process
 from .._pb import diarchy_pb2 as pb
 from .._values import Result, Token, to_bytes
-from ._retry import Attempts
-
-if TYPE_CHECKING:
-    from ._scope import Scope, Scopes
+from ._retry import Attempts, Route
 
 T = TypeVar("T")
 
 _WINDOW = 256
 _POLL_SECONDS = 20
+
+
+class Scope(Protocol):
+    """What a session needs of _scope.Scope."""
+
+    process: Process
+    loop: asyncio.AbstractEventLoop
+    is_background: bool
+    unclosed: set["Session"]
+
+    def route(self, group: str) -> Route: ...
+
+
+class Scopes(Protocol):
+    def current(self) -> Scope | None: ...
 
 
 class Window:
@@ -55,7 +67,7 @@ class Session:
     From then on it belongs to that process. In a forked child it has ended, and closing it there does nothing.
     """
 
-    def __init__(self, group: str, ttl: float | None, scopes: "Scopes | None") -> None:
+    def __init__(self, group: str, ttl: float | None, scopes: Scopes | None) -> None:
         if ttl is not None and not 1 <= ttl <= 86400:
             raise ValueError(f"ttl is {ttl}: expected 1 to 86400 seconds")
         self.ttl = ttl
@@ -119,7 +131,7 @@ class Session:
             raise RuntimeError("nothing was sent: this session or lock belongs to another event loop; open one in each loop")
         return await _background.run(lambda: self._run(work), undo)
 
-    def _bind(self, scope: "Scope") -> None:
+    def _bind(self, scope: Scope) -> None:
         """The id is drawn only now, so that processes which were forked before do not share it."""
         if self._scope is None:
             self._names = {"group": self._group, "session": os.urandom(16)}
