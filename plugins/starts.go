@@ -54,8 +54,10 @@ func (q *startQueue) run(ctx context.Context, plugin string, start func(timeout 
 		<-p.slots
 		return err
 	}
+	releaseShared := sync.OnceFunc(func() { <-q.slots })
+	defer time.AfterFunc(q.timeout/slotShare, releaseShared).Stop() // other plugins never wait for a grown timeout
 	release := sync.OnceFunc(func() {
-		<-q.slots
+		releaseShared()
 		<-p.slots
 	})
 	defer release()
