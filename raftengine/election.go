@@ -22,6 +22,8 @@ const (
 	answerWaitMax = time.Minute
 	// preVoteGrace is how long raft may take from a granted pre-vote to storing its term.
 	preVoteGrace = 20 * time.Millisecond
+	// reloadTime is how long raft gets to notice that its timer is held. If it takes longer, that can cost one more election.
+	reloadTime = 2 * time.Millisecond
 )
 
 // election tracks this replica's part in elections. With option stock, it has no effect.
@@ -34,9 +36,12 @@ type election struct {
 	preVotes   int // granted within preVoteGrace
 	lastWrite  time.Duration
 	lastAnswer map[raft.ServerID]time.Duration
+	silentIn   map[raft.ServerID]uint64 // the term whose pre-vote a voter has not answered
 }
 
-func newElection() *election { return &election{lastAnswer: map[raft.ServerID]time.Duration{}} }
+func newElection() *election {
+	return &election{lastAnswer: map[raft.ServerID]time.Duration{}, silentIn: map[raft.ServerID]uint64{}}
+}
 
 // count adds one to a counter of el, until the result is called.
 func (el *election) count(counter *int) (end func()) {
@@ -61,7 +66,24 @@ func (el *election) isUnderWay(state raft.RaftState) bool {
 
 // onPreVote must be called before raft learns of a granted pre-vote. raft sets its timer before it stores the term, and
 // takes no new timeout until it has stored its vote too.
-func (el *election) onPreVote() { time.AfterFunc(preVoteGrace, el.count(&el.preVotes)) }
+func (el *election) onPreVote() {
+	time.AfterFunc(preVoteGrace, el.count(&el.preVotes))
+	time.Sleep(reloadTime) // with both ready, raft would choose at random between the new timeout and the pre-vote
+}
+
+// askPreVote runs a request for a pre-vote. An election does not wait for a voter that has left it unanswered.
+func (el *election) askPreVote(voter raft.ServerID, term uint64, request func() error) error {
+	el.mu.Lock()
+	el.silentIn[voter] = term
+	el.mu.Unlock()
+	err := request()
+	if err == nil {
+		el.mu.Lock()
+		delete(el.silentIn, voter)
+		el.mu.Unlock()
+	}
+	return err
+}
 
 // beginWrite is called before a term or a vote is stored.
 func (el *election) beginWrite() (end func()) {
@@ -76,9 +98,12 @@ func (el *election) beginWrite() (end func()) {
 
 // ask runs a request for a vote. It expects the voter to be as slow as this replica's disk, or as its own last answer.
 // Within that time it repeats a request that has timed out, while isOpen is true: the voter will have stored its vote.
-func (el *election) ask(voter raft.ServerID, isOpen func() bool, request func() error) error {
+func (el *election) ask(voter raft.ServerID, term uint64, isOpen func() bool, request func() error) error {
 	el.mu.Lock()
 	patience := min(max(writesPerAnswer*el.lastWrite, 2*el.lastAnswer[voter]), answerWaitMax)
+	if el.silentIn[voter] == term {
+		patience = 0
+	}
 	delete(el.lastAnswer, voter)
 	el.mu.Unlock()
 	began, end := time.Now(), el.count(&el.requests)

@@ -3,7 +3,10 @@ package raftengine
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
+
+	"github.com/hashicorp/raft"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/storage/memfs"
@@ -58,6 +61,23 @@ func TestElectionEndsOnSlowDisks(t *testing.T) {
 				})
 			})
 		}
+	}
+}
+
+func TestElectionWaitsOnlyForVotersThatAnsweredThePreVote(t *testing.T) {
+	for _, preVote := range []error{nil, errSilent} {
+		synctest.Test(t, func(t *testing.T) {
+			el := newElection()
+			el.lastWrite = time.Second
+			_ = el.askPreVote("b", 2, func() error { return preVote })
+			_ = el.ask("b", 2, func() bool { return true }, func() error {
+				time.Sleep(time.Second)
+				if got := el.isUnderWay(raft.Candidate); got != (preVote == nil) {
+					t.Errorf("after a pre-vote with the error %v, the election is held: %t", preVote, got)
+				}
+				return nil
+			})
+		})
 	}
 }
 

@@ -220,7 +220,7 @@ func (t *transport) RequestVote(id raft.ServerID, to raft.ServerAddress, req *ra
 		r := t.raft.Load()
 		return r.State() == raft.Candidate && r.CurrentTerm() == req.Term
 	}
-	return t.election.ask(id, isOpen, func() error { return t.askForVote(request) })
+	return t.election.ask(id, req.Term, isOpen, func() error { return t.askForVote(request) })
 }
 
 // askForVote repeats a request that has met a closed connection. raft keeps idle connections, and notices only
@@ -249,8 +249,9 @@ func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req 
 	if t.silent.Load() {
 		return errSilent
 	}
-	err := t.askForVote(func() error { return t.net.RequestPreVote(id, to, req, resp) })
-	if err == nil && resp.Granted {
+	request := func() error { return t.net.RequestPreVote(id, to, req, resp) }
+	err := t.election.askPreVote(id, req.Term, func() error { return t.askForVote(request) })
+	if err == nil && resp.Granted && !t.stock {
 		t.election.onPreVote()
 	}
 	return err
