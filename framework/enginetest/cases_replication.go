@@ -35,7 +35,14 @@ func (c *cluster) query(n *node, key string, q service.ReadQuery) (service.Answe
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
 	q.Data = getQuery(key)
-	return query(ctx, n.g, q)
+	for {
+		a, err := query(ctx, n.g, q)
+		isCatchingUp := q.Consistency == service.Stale && errors.Is(err, engine.ErrNotLeader)
+		if !isCatchingUp || ctx.Err() != nil {
+			return a, err
+		}
+		time.Sleep(5 * time.Millisecond)
+	}
 }
 
 func caseElect(c *cluster) {

@@ -187,18 +187,21 @@ func (x *Trio) Propose(c service.Command) service.Receipt {
 	}
 }
 
-// Level waits until all running replicas have executed the same commands.
+// Level waits until all running replicas have executed the same commands. If there is a leader, they then serve stale reads.
 func (x *Trio) Level() {
 	x.t.Helper()
 	x.Until("all replicas have caught up", func() bool {
 		var most, least uint64 = 0, ^uint64(0)
+		hasLeader, isBehind := false, false
 		for _, g := range x.Running() {
 			s := g.Status()
 			if s.Machine.State != "running" {
 				return false
 			}
 			most, least = max(most, s.Number), min(least, s.Number)
+			hasLeader = hasLeader || s.Role == engine.RoleLeader.String()
+			isBehind = isBehind || s.Leader == "" || s.Applied < s.Last
 		}
-		return most == least
+		return most == least && (!hasLeader || !isBehind)
 	})
 }
