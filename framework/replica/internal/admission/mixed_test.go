@@ -29,7 +29,7 @@ func repeat(pause time.Duration, f func()) (stop func()) {
 	return func() { close(stopped); running.Wait() }
 }
 
-func TestCheapRequestsPassBesideOneSlowCaller_extended(t *testing.T) {
+func TestCheapRequestsPassBesideOneSlowCaller_long(t *testing.T) {
 	as := func(client uint64) func(*model, time.Duration) int {
 		return func(m *model, cost time.Duration) int {
 			return m.offer(load{client: client, cost: cost, timeout: 10 * time.Second}, 1, 0)().ok
