@@ -333,7 +333,8 @@ func (r *Replica) tickViewChange() {
 		r.sendHandOver()
 	}
 	// The record of another view would only queue behind one that is not durable yet.
-	if r.recordTicket <= r.durable && r.now >= r.vc.since+r.candidateTicks() {
+	isStoring := !r.cfg.Memory && r.recordTicket > r.durable
+	if !isStoring && r.now >= r.vc.since+r.candidateTicks() {
 		r.suspect()
 	}
 	r.tickFetch()
