@@ -33,7 +33,7 @@ func (e *replica) updateStatus() {
 	if w.Phase == vsr.Halted && !e.HasStopped() {
 		e.Stop(haltCause(e.core.Status()))
 	}
-	leading := w.Serving && e.stalled == 0
+	leading := w.Serving && e.mayLead()
 	switch {
 	case w.Phase != old.Phase, w.View != old.View, w.Serving != old.Serving, w.Role != old.Role, leading != e.leading:
 		e.refreshStatus()
@@ -44,6 +44,9 @@ func (e *replica) updateStatus() {
 	}
 	e.failPendingIfViewEnded()
 }
+
+// mayLead reports whether a serving primary counts as the leader. The framework trusts a leader's log to be complete.
+func (e *replica) mayLead() bool { return e.stalled == 0 && e.core.IsAccepted() }
 
 // haltCause returns why the core has halted.
 func haltCause(st vsr.Status) error {
@@ -82,7 +85,7 @@ func (e *replica) refreshStatus() {
 		e.log.Warn("this replica does not follow a leader whose log lacks a committed entry", "op", st.Disputed)
 	}
 	e.disputed = st.Disputed
-	e.leading = st.Serving && e.stalled == 0 && !e.HasStopped()
+	e.leading = st.Serving && e.mayLead() && !e.HasStopped()
 	s := engine.Status{Role: e.roleOf(&st), Term: termOf(st.View), Membership: e.members, Warning: e.warning(&st)}
 	switch {
 	case s.Role == engine.RoleLeader:

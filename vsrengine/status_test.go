@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"sync/atomic"
 	"testing"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
@@ -39,4 +40,28 @@ func TestNewLeaderAcceptsProposalsWhenItsStatusShowsIt(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+}
+
+// The first primary's log is empty. If it starts late, it must not pass for a leader's log.
+func TestFirstPrimaryLeadsOnlyWithAQuorum(t *testing.T) {
+	for late := range 3 {
+		bubble(t, 3, func(t *testing.T, c *cluster) {
+			n := c.Nodes[late]
+			others := c.Others(n)
+			for _, o := range others {
+				o.Start()
+			}
+			last := c.Leader(others...).Write("a")
+			n.Cut()
+			n.Start()
+			for range 1000 {
+				time.Sleep(time.Millisecond)
+				if s := n.E.Status(); s.Role == engine.RoleLeader {
+					t.Fatalf("%s leads with a log that ends at %d, but %d is committed", n.Config.Self, s.Last, last)
+				}
+			}
+			n.Heal()
+			c.Until("the late replica has caught up", func() bool { return n.E.Status().Commit >= last })
+		})
+	}
 }

@@ -70,6 +70,12 @@ func (r *Replica) Where() Where {
 	}
 }
 
+// IsAccepted reports whether enough voters have accepted this primary. Only the first view begins without
+// a view change, so its primary waits for answers: the others may have left that view before it started.
+func (r *Replica) IsAccepted() bool {
+	return r.view > 0 || r.commit > 0 || r.isConfirmed(1)
+}
+
 // PeerState is what a primary knows of another member.
 type PeerState struct {
 	ID     ID
