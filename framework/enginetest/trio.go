@@ -2,6 +2,7 @@ package enginetest
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"net"
 	"path/filepath"
@@ -200,7 +201,8 @@ func (x *Trio) Level() {
 			}
 			most, least = max(most, s.Number), min(least, s.Number)
 			hasLeader = hasLeader || s.Role == engine.RoleLeader.String()
-			isBehind = isBehind || s.Leader == "" || s.Applied < s.Last
+			err := g.View(x.t.Context(), service.Answer{}, func(fsm.Machine) {})
+			isBehind = isBehind || errors.Is(err, engine.ErrNotLeader)
 		}
 		return most == least && (!hasLeader || !isBehind)
 	})
