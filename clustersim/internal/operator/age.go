@@ -36,7 +36,7 @@ func AgeKinds() []world.Kind {
 // Age takes the plan's step of that kind when the clients have gone, if snapshots have their default interval. A group
 // executes slow commands, and then all its nodes lose their power.
 func (o *Operator) Age() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == AgeKind })
+	i := o.stepOf(AgeKind)
 	if i < 0 || o.w.Plan.Setup.Snapshots.Entries != 0 {
 		return
 	}

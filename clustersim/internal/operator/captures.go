@@ -39,7 +39,7 @@ func CaptureKinds(o *Operator) []world.Kind {
 // Capture takes the plan's step of that kind once more, in a cluster that has come back. The captures of one group take
 // long, while its leader takes a snapshot and gives a backup. Writes must go on.
 func (o *Operator) Capture() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == CaptureKind })
+	i := o.stepOf(CaptureKind)
 	if i < 0 {
 		return
 	}

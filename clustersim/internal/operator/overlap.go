@@ -44,7 +44,7 @@ func OverlapCounters() []string { return []string{overlapRestores, overlapUpgrad
 // Overlap takes the plan's step of that kind once more, in a cluster that has come back. If the upgrade begins first, its
 // version cannot load the backup, although it can load the group's state. Whichever command wins, the group must go on.
 func (o *Operator) Overlap() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == OverlapKind })
+	i := o.stepOf(OverlapKind)
 	if i < 0 {
 		return
 	}

@@ -57,7 +57,7 @@ func (o *Operator) upgradeAndRevert(ctx context.Context, r *rand.Rand, s *pb.Gro
 
 // Revert takes the plan's step of that kind once more, in a cluster that has come back.
 func (o *Operator) Revert() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == RevertKind })
+	i := o.stepOf(RevertKind)
 	if i < 0 {
 		return
 	}

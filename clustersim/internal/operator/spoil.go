@@ -51,7 +51,7 @@ func SpoilCounters() []string { return []string{spoiledHealed, spoiledHandedOver
 // state while its clients go on, and a node may crash. Then that ends by itself, or the operator upgrades the group.
 // Among the faults, many tasks and much of the advice would need a snapshot.
 func (o *Operator) Spoil() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == SpoilKind })
+	i := o.stepOf(SpoilKind)
 	if i < 0 {
 		return
 	}

@@ -49,7 +49,7 @@ func (o *Operator) throttleDisks(iops int) (release func()) {
 // Throttle takes the plan's step of that kind once more, when the clients have gone. Each group gets so few syncs a
 // second as it would among dozens on a small volume, and then a leader's node is lost.
 func (o *Operator) Throttle() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == ThrottleKind })
+	i := o.stepOf(ThrottleKind)
 	if i < 0 {
 		return
 	}

@@ -62,7 +62,7 @@ func (o *Operator) makeUnfit(c *world.Computer, s *pb.GroupStatusResponse) (undo
 // Displace takes a voter from its node, in a cluster that has come back, if the plan has a step of UnfitKind. Only one
 // other node can run the group, and must get the vote. If there is none, the group shrinks, and must grow again.
 func (o *Operator) Displace() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == UnfitKind })
+	i := o.stepOf(UnfitKind)
 	if i < 0 || slices.ContainsFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == SiteKind }) { // a standby gets no vote
 		return
 	}

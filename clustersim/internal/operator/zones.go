@@ -117,7 +117,7 @@ func asksForRebalance(problem string) bool {
 // LoseZones switches each zone off in turn, in a cluster that has come back, if the plan has a zone fail.
 // The groups that had neither a problem nor a note must go on, and so must those that did not say that they need it.
 func (o *Operator) LoseZones() {
-	i := slices.IndexFunc(o.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == ZoneKind })
+	i := o.stepOf(ZoneKind)
 	if i < 0 {
 		return
 	}

@@ -179,13 +179,18 @@ func (e forgetfulLog) Entries(from engine.Position, maxBytes int) ([]engine.Entr
 }
 
 func growWithoutAsking(w *world.World) {
-	driver := w.Drivers["vsr"]
+	changeConfig(w, "vsr", func(c *engine.Config) { c.MayGrow = nil })
+}
+
+// changeConfig edits the configuration of each replica that an engine starts.
+func changeConfig(w *world.World, name string, edit func(*engine.Config)) {
+	driver := w.Drivers[name]
 	sound := driver.New
 	driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
-		c.MayGrow = nil
+		edit(&c)
 		return sound(ctx, c)
 	}
-	w.Drivers["vsr"] = driver
+	w.Drivers[name] = driver
 }
 
 // seeminglyWhole does not tell that it has dropped entries, so a follower that stands aside expects no snapshot.

@@ -15,12 +15,6 @@ const FixedElections = "raft's election timeout is fixed"
 // Throttle returns a fault that the check of throttled disks must notice. It begins at plan.BeforeStart.
 func Throttle() []world.Kind {
 	return []world.Kind{{Kind: plan.Kind{Name: FixedElections}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
-		driver := w.Drivers["raft"]
-		sound := driver.New
-		driver.New = func(ctx context.Context, c engine.Config) (engine.Engine, error) {
-			c.Options = map[string]string{"stock": "true"}
-			return sound(ctx, c)
-		}
-		w.Drivers["raft"] = driver
+		changeConfig(w, "raft", func(c *engine.Config) { c.Options = map[string]string{"stock": "true"} })
 	}}}
 }
