@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
@@ -89,6 +90,6 @@ func (r *replier) flush() error {
 // text must not change between releases.
 func limitResult(r *fsm.Result) {
 	if n := len(r.Value) + len(r.Err); n > fsmpb.ResultBytesMax {
-		r.Value, r.Err = nil, fmt.Sprintf("result too large (%d > %d)", n, fsmpb.ResultBytesMax)
+		r.Value, r.Err = nil, fmt.Sprintf(outcome.TooLarge, n, fsmpb.ResultBytesMax)
 	}
 }
