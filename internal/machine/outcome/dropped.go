@@ -88,6 +88,9 @@ func (s *search) findInElements(v reflect.Value, isHidden bool) (path string, fo
 		if path, found := s.find(element, isHidden); found {
 			return "[]" + path, true
 		}
+		if s.visited > valuesMax {
+			break
+		}
 	}
 	return "", false
 }
