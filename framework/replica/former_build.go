@@ -91,12 +91,6 @@ func (f *formerBuild) prepare(l *leader, node engine.NodeID) *preparation {
 	return p
 }
 
-// hasEnded reports whether the leader's term is over.
-func (l *leader) hasEnded() bool {
-	_, now := l.group.office.look()
-	return now != l
-}
-
 // bringsOtherBuild reports whether a new member might compute another state from the log than this leader has.
 func bringsOtherBuild(l *leader, node engine.NodeID) bool {
 	if l.cfg.FreshPeerState == nil {

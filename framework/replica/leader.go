@@ -58,6 +58,12 @@ type timers struct {
 	noteClosed uint64 // the position of the newest handover note that closeNote has dealt with
 }
 
+// hasEnded reports whether the leader's term is over.
+func (l *leader) hasEnded() bool {
+	_, now := l.group.office.look()
+	return now != l
+}
+
 // round does each duty once, and returns how soon they are due again. Ticks and the timeouts of sessions must
 // not wait for a round, so they have their own goroutine (ticks.go).
 func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {

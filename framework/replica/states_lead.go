@@ -22,7 +22,7 @@ type stateChecks struct {
 	openedAt time.Time       // when it was first seen
 	dueAt    time.Time       // since when the next is due; zero while it is not
 
-	rebuilding   atomic.Bool // the goroutine of a rebuild runs; only that one uses the next two fields meanwhile
+	rebuilding   atomic.Bool // the goroutine of a rebuild runs; only that one uses the next three fields meanwhile
 	rebuildAfter time.Time
 	rebuildTime  stall.Timeout
 	rebuildPause time.Duration

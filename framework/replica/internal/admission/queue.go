@@ -157,7 +157,7 @@ func (q *queue) take(now instant, f forecast) (start, late []ticket) {
 		l := q.nextLine(f.average)
 		t := l.tickets[0]
 		extra := q.costs.extra(t.Client, f.average)
-		if f.room <= 0 && (extra > 0 || !q.isOnlyHeldUp(now, f, &t)) {
+		if f.room <= 0 && (extra > 0 || !isOnlyHeldUp(now, f, &t)) {
 			break
 		}
 		own := f
@@ -184,7 +184,7 @@ func (q *queue) take(now instant, f forecast) (start, late []ticket) {
 
 // isOnlyHeldUp is false in an overload, where requests wait longer. A long backlog would then gain nothing, and
 // make them miss their deadlines.
-func (q *queue) isOnlyHeldUp(now instant, f forecast, t *ticket) bool {
+func isOnlyHeldUp(now instant, f forecast, t *ticket) bool {
 	return now-t.arrived <= 4*f.holdUp
 }
 
