@@ -51,6 +51,7 @@ type meter struct {
 	shortest    time.Duration // the shortest sample since the last that had a single request, or the previous such one
 	single      time.Duration // the last sample that had a single request
 	overrun     time.Duration // the most by which a sample has exceeded its estimate; it fades
+	plateau     plateau
 	holdUp      holdUp
 }
 
@@ -67,14 +68,16 @@ func (m *meter) observe(now instant, n int, took time.Duration) {
 		m.holdUp.observe(now, took, time.Duration(n)*m.cost())
 		m.overrun = max(m.overrun-m.overrun/32, took-time.Duration(n)*m.cost())
 	}
-	if n > 1 && (took-m.shortest).Abs() < m.shortest/8 && took < time.Duration(n)*m.cost() {
-		m.took, m.count = 0, 0 // the time does not depend on the number, so the smaller samples mislead
-	}
 	m.shortest = min(m.shortest, took)
 	if n == 1 { // one alone may just have been a slow request
 		m.shortest, m.single = min(took, cmp.Or(m.single, took)), took
 	}
 	m.newest = took / time.Duration(n)
+	m.plateau.observe(n, took)
+	if m.plateau.isFixedCost() { // the smaller samples mislead
+		m.took, m.count, m.shortest = float64(took), float64(m.plateau.most), took
+		return
+	}
 	weight := min(1, float64(max(rememberedRequests, rememberedSamples*n))/max(m.count, 1))
 	weight /= 1 + min(float64(took)/float64(rememberedTime), 0.5)
 	// The limit lets it get over one long pause soon.
@@ -98,6 +101,29 @@ func (m *meter) budget() time.Duration { return max(backlogTarget, 2*m.shortest)
 
 // spare returns the value of forecast.spare.
 func (m *meter) spare(cost time.Duration) int { return fitting(2*m.holdUp.length-m.budget(), cost) }
+
+// A plateau is the newest samples that have taken about the same time.
+type plateau struct {
+	took         time.Duration // of the first
+	samples      int
+	fewest, most int // requests in a sample
+}
+
+// plateauSamplesMin samples with uneven costs seldom agree by chance.
+const plateauSamplesMin = 3
+
+func (p *plateau) observe(n int, took time.Duration) {
+	if (took - p.took).Abs() >= p.took/8 {
+		*p = plateau{took: took, fewest: n}
+	}
+	p.samples, p.fewest, p.most = p.samples+1, min(p.fewest, n), max(p.most, n)
+}
+
+// isFixedCost reports whether the time does not depend on the number of requests. Each batch may wait for a sync, or
+// for a slow query.
+func (p *plateau) isFixedCost() bool {
+	return p.samples >= plateauSamplesMin && p.most >= similar*p.fewest
+}
 
 // A holdUp is a delay that the number of requests does not explain: one slow request among cheap ones, or a slow query
 // in front of commands. The average spreads it over all requests. With the usual budget, fewer would then start, each

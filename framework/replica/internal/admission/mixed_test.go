@@ -29,7 +29,7 @@ func repeat(pause time.Duration, f func()) (stop func()) {
 	return func() { close(stopped); running.Wait() }
 }
 
-func TestCheapRequestsPassBesideOneSlowCaller_long(t *testing.T) {
+func TestCheapRequestsPassBesideOneSlowCaller_extended(t *testing.T) {
 	as := func(client uint64) func(*model, time.Duration) int {
 		return func(m *model, cost time.Duration) int {
 			return m.offer(load{client: client, cost: cost, timeout: 10 * time.Second}, 1, 0)().ok
@@ -68,6 +68,20 @@ func TestCheapRequestsPassBesideOneSlowCaller_long(t *testing.T) {
 				})
 			}
 		}
+	}
+}
+
+func TestCheapCommandsPassBesideSlowQueriesAfterAnOverload(t *testing.T) {
+	for _, cost := range []time.Duration{200 * ms, 500 * ms} {
+		synctest.Test(t, func(t *testing.T) {
+			m := busy(t)
+			defer repeat(3*ms, func() { m.occupy(cost) })()
+			m.offer(load{client: 2, cost: 20 * ms, timeout: 2 * time.Second}, 1500, 10*time.Second)
+			m.offer(cheap, 1000, 10*time.Second)
+			if o := m.offer(cheap, 1000, 10*time.Second)(); o.ok < 980 {
+				t.Errorf("%v: %+v", cost, o)
+			}
+		})
 	}
 }
 
