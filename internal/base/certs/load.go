@@ -216,11 +216,12 @@ func (s *Source) verifyServer(cs tls.ConnectionState) error {
 // are verified if presented.
 func (s *Source) Server() *tls.Config {
 	return s.reloading(func(m *material) *tls.Config {
-		return &tls.Config{
-			MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{*m.cert},
-			ClientAuth: tls.VerifyClientCertIfGiven, ClientCAs: m.roots, SessionTicketsDisabled: true,
-			NextProtos: []string{"h2", "http/1.1"},
-		}
+		c := ClientPortConfig()
+		c.Certificates = []tls.Certificate{*m.cert}
+		c.ClientAuth, c.ClientCAs = tls.VerifyClientCertIfGiven, m.roots
+		c.SessionTicketsDisabled = true
+		c.NextProtos = []string{"h2", "http/1.1"}
+		return c
 	})
 }
 
@@ -228,15 +229,15 @@ func (s *Source) Server() *tls.Config {
 // be from this cluster's authority, and valid for the host that was dialed. Client reads
 // the authority's file once, when it is called.
 func (s *Source) Client() *tls.Config {
-	return &tls.Config{
-		MinVersion: tls.VersionTLS13, RootCAs: s.current().roots,
-		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
-			if m := s.current(); m.cert != nil {
-				return m.cert, nil
-			}
-			return &tls.Certificate{}, nil // no client certificate
-		},
+	c := ClientPortConfig()
+	c.RootCAs = s.current().roots
+	c.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
+		if m := s.current(); m.cert != nil {
+			return m.cert, nil
+		}
+		return &tls.Certificate{}, nil // no client certificate
 	}
+	return c
 }
 
 // reloading returns server settings that use the newest valid files for each connection.

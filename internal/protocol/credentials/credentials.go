@@ -50,7 +50,7 @@ var ErrNoAuthority = errors.New("TLS needs DIARCHY_CA_FILE, the authority that s
 func (s Sources) TLS(https bool) (*tls.Config, error) {
 	switch none := s.Certs == (certs.Files{}); {
 	case none && https:
-		return &tls.Config{MinVersion: tls.VersionTLS13}, nil
+		return certs.ClientPortConfig(), nil
 	case none:
 		return nil, nil
 	case s.Certs.CA == "":
