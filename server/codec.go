@@ -25,6 +25,8 @@ func (s *Server) messageBytesOf(procedure string) int {
 	switch procedure {
 	case pb.DiarchyProposeProcedure, pb.DiarchyQueryProcedure, pb.DiarchyStreamProcedure, pb.DiarchyRestoreSnapshotProcedure:
 		return s.messageBytesMax()
+	case healthCheck:
+		return healthCheckBytesMax
 	}
 	return plainMessageBytesMax
 }

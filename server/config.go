@@ -100,7 +100,8 @@ type Config struct {
 	StreamCallsMax, StreamBytesMax int
 
 	// HeaderTimeout limits the TLS handshake and the arrival of a request's headers;
-	// default 10 s. IdleTimeout closes idle connections; default 30 s. StallTimeout
+	// default 10 s. IdleTimeout closes idle connections; default 150 s, so that a
+	// load balancer closes them first and sends no request into a closing one. StallTimeout
 	// limits one read of a request body and one write of a response; default 30 s.
 	// RequestTimeout applies to requests without a timeout; default 10 s.
 	HeaderTimeout, IdleTimeout, StallTimeout, RequestTimeout time.Duration
@@ -129,7 +130,7 @@ func (c Config) withDefaults() (Config, error) {
 	setDefault(&c.StreamCallsMax, 16<<10)
 	setDefault(&c.StreamBytesMax, 64<<20)
 	setDefault(&c.HeaderTimeout, 10*time.Second)
-	setDefault(&c.IdleTimeout, 30*time.Second)
+	setDefault(&c.IdleTimeout, 150*time.Second)
 	setDefault(&c.StallTimeout, 30*time.Second)
 	setDefault(&c.RequestTimeout, 10*time.Second)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))

@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// silenceMin is the shortest time after which a silent client is disconnected. Clients send
+	// silenceMax is the time after which a silent client is disconnected. Clients send
 	// something every 20 s.
-	silenceMin = time.Minute
+	silenceMax = time.Minute
 	// lingerFor is how long the server waits for the client to close the connection, after it
 	// has told the client why the stream ends. If the server closed the connection first, the
 	// client could lose answers that it has not read yet.
@@ -80,7 +80,7 @@ type framesPipe struct {
 }
 
 func newFramesPipe(s *Server, conn net.Conn) *framesPipe {
-	w := &watchedConn{Conn: conn, limit: max(s.cfg.IdleTimeout, silenceMin)}
+	w := &watchedConn{Conn: conn, limit: silenceMax}
 	return &framesPipe{Pipe: frames.New(w, s.messageBytesMax()), conn: w, count: s.metrics.cut.Inc}
 }
 

@@ -120,6 +120,8 @@ const (
 	healthWatch  = healthPrefix + "Watch"
 	// healthEvery is how often the method Watch checks the status.
 	healthEvery = time.Second
+	// healthCheckBytesMax limits the request of Check, which anybody may send.
+	healthCheckBytesMax = 1 << 10
 )
 
 // healthServices are the service names of grpc.health.v1. SERVING means that the node answers

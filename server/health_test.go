@@ -126,3 +126,27 @@ func TestClusterHealthOverHTTP(t *testing.T) {
 	p = serve(t, nil)
 	p.want(p.do("GET", "/v1/health", ""), pb.RowOf(pb.CodeUnsupported).HTTP, pb.CodeUnsupported)
 }
+
+func TestGRPCHealthCheckNeedsNoToken(t *testing.T) {
+	p := serve(t, withTokens)
+	type request = healthpb.HealthCheckRequest
+	method := func(name string) *connect.Client[request, healthpb.HealthCheckResponse] {
+		return connect.NewClient[request, healthpb.HealthCheckResponse](p.http, p.base+"/grpc.health.v1.Health/"+name)
+	}
+	a, err := method("Check").CallUnary(t.Context(), connect.NewRequest(&request{Service: "clients"}))
+	if err != nil || a.Msg.Status != healthpb.HealthCheckResponse_SERVING {
+		t.Errorf("Check: %v, %v", a, err)
+	}
+	_, err = method("Check").CallUnary(t.Context(), connect.NewRequest(&request{Service: strings.Repeat("x", 2<<10)}))
+	if connect.CodeOf(err) != connect.CodeResourceExhausted {
+		t.Errorf("a long request: %v", err)
+	}
+	w, err := method("Watch").CallServerStream(t.Context(), connect.NewRequest(&request{}))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer w.Close()
+	if w.Receive() || connect.CodeOf(w.Err()) != connect.CodeUnauthenticated {
+		t.Errorf("Watch: %v", w.Err())
+	}
+}

@@ -10,6 +10,7 @@ import (
 	"strings"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	"github.com/diarchy/diarchy/server/servertest"
@@ -150,6 +151,20 @@ func TestWithoutTokensOneHostDoesNotHoldAllPlaces(t *testing.T) {
 		l.hold(8, "")
 		if status := get(l.dial("10.0.0.99"), "/v1/groups", ""); status != 200 {
 			t.Errorf("another host gets %d", status)
+		}
+	})
+}
+
+func TestIdleConnectionOutlastsALoadBalancers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		held, _ := newLobby(t).hold(1, "reader")
+		time.Sleep(2 * time.Minute)
+		if got := answers(held, "reader"); got != "200" {
+			t.Errorf("after two minutes: %s", got)
+		}
+		time.Sleep(3 * time.Minute)
+		if got := answers(held, "reader"); got != "0" {
+			t.Errorf("after three minutes: %s", got)
 		}
 	})
 }

@@ -79,7 +79,7 @@ var procedures = map[string]need{
 	pb.DiarchySetAccessProcedure:    {admin, clusterData},
 	pb.DiarchyRemoveAccessProcedure: {admin, clusterData},
 
-	healthCheck:                             {reader, noData},
+	healthCheck:                             public,
 	healthWatch:                             {reader, noData},
 	reflectV1 + "ServerReflectionInfo":      {reader, noData},
 	reflectV1Alpha + "ServerReflectionInfo": {reader, noData},

@@ -98,6 +98,9 @@ func New(c Config) (*Server, error) {
 	return s, nil
 }
 
+// pingAfter is how long an HTTP/2 client may be silent before the server checks that it is alive.
+const pingAfter = 30 * time.Second
+
 func (s *Server) httpServer() *http.Server {
 	p := new(http.Protocols)
 	p.SetHTTP1(true)
@@ -114,7 +117,7 @@ func (s *Server) httpServer() *http.Server {
 			MaxReceiveBufferPerConnection: connWindow,
 			MaxReceiveBufferPerStream:     streamWindow,
 			WriteByteTimeout:              s.cfg.StallTimeout,
-			SendPingTimeout:               s.cfg.IdleTimeout,
+			SendPingTimeout:               min(s.cfg.IdleTimeout, pingAfter),
 			PingTimeout:                   s.cfg.HeaderTimeout,
 		},
 		BaseContext: func(net.Listener) context.Context { return s.ctx },
@@ -311,6 +314,8 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string, who s
 		return
 	case !known:
 		err = engine.ErrUnsupported.Because("no method %s; see docs/reference/http-api.md", quote(r.URL.Path))
+	case need == public: // like the HTTP probes, for any host name
+		err = s.checkCluster(r)
 	default:
 		if err = cmp.Or(s.checkCluster(r), s.guard.check(r)); err == nil {
 			err = who.known(need)
