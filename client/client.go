@@ -17,13 +17,15 @@ import (
 	"sync/atomic"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/protocol/address"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 )
 
 // Config configures a client. Zero fields take the defaults named below.
 type Config struct {
 	// Addresses are the client ports of some nodes, "host:port". One address is enough: the
-	// client discovers the other nodes. "https://host:port" also works, if TLS is set.
+	// client discovers the other nodes. It may be a load balancer's. If TLS is set,
+	// "https://host:port" also works, and "https://host" for port 443.
 	// The client trusts these addresses to lead to its cluster, and checks all others.
 	Addresses []string
 	// Token is sent with every request.
@@ -105,12 +107,12 @@ func hostPort(a string, hasTLS bool) (string, error) {
 			return "", fmt.Errorf("client: address %q: %w", a, err)
 		}
 		if scheme != "http" && scheme != "https" || u.Path != "" && u.Path != "/" {
-			return "", fmt.Errorf("client: address %q: expected host:port or http(s)://host:port", a)
+			return "", fmt.Errorf("client: address %q: expected host:port or http(s)://host[:port]", a)
 		}
 		if (scheme == "https") != hasTLS {
 			return "", fmt.Errorf("client: address %q: use https:// with Config.TLS, and http:// without it", a)
 		}
-		a = u.Host
+		a = address.WithPort(scheme, u.Host)
 	}
 	if _, port, err := net.SplitHostPort(a); err != nil || port == "" {
 		return "", fmt.Errorf("client: address %q: expected host:port", a)
@@ -198,8 +200,7 @@ func (c *Client) Close() error {
 }
 
 // Connect connects to the node at Config.Addresses[0]. Unlike every other call it does
-// not retry: it returns the reason of a failure at once. Behind a proxy that passes only
-// gRPC, Connect succeeds, but commands and queries will fail.
+// not retry: it returns the reason of a failure at once.
 func (c *Client) Connect(ctx context.Context) error {
 	n, err := c.firstNode()
 	if err != nil {
@@ -243,38 +244,6 @@ func (c *Client) Group(name string) *Group {
 		c.groups[name] = g
 	}
 	return g
-}
-
-// nodeAt returns the i-th known node, or the next one that is not silent. Clients start
-// at a random index, so that many clients spread over the nodes.
-func (c *Client) nodeAt(i uint32) (*node, *Error) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	known := c.nodeCountLocked()
-	at := int(i) % known
-	for k := range known {
-		if n := c.nodes[c.addrLocked((at+k)%known)]; n == nil || n.silence() == 0 {
-			at = (at + k) % known
-			break
-		}
-	}
-	return c.nodeLocked(c.addrLocked(at))
-}
-
-// probeSilent tests in the background whether the silent nodes answer again. Calls avoid them, so
-// nothing else would find out, although they may be the only nodes that can serve.
-func (c *Client) probeSilent() {
-	var silent []*node
-	c.mu.Lock()
-	for _, n := range c.nodes {
-		if n.silence() > 0 {
-			silent = append(silent, n)
-		}
-	}
-	c.mu.Unlock()
-	for _, n := range silent {
-		n.probe()
-	}
 }
 
 // firstNode is the node at Config.Addresses[0].

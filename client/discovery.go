@@ -50,8 +50,9 @@ func (c *Client) refreshNodes() {
 		if n, e := c.node(c.cfg.Addresses[turn%len(c.cfg.Addresses)]); e != nil || c.refreshAt(n) {
 			continue
 		}
+		c.probeAvoided()
 		for left := min(c.nodeCount(), refreshTriesMax); left > 0; left, other = left-1, other+1 {
-			if n, e := c.nodeAt(other); e != nil || c.refreshAt(n) {
+			if n, e := c.nodeAt(other, true); e != nil || c.refreshAt(n) {
 				break
 			}
 		}

@@ -74,16 +74,18 @@ func (g *Group) eventsOnce(ctx context.Context, t *try, req *pb.EventsRequest, y
 	if e != nil {
 		return e
 	}
-	ctx, cancel := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
+	beat := g.c.expectHeartbeat(cancel)
+	defer beat.stop()
 	asked := g.c.incarnation()
 	s, err := n.rpc.Events(ctx, req)
 	if err != nil {
-		cancel()
+		cancel(nil)
 		return fromConnect(err)
 	}
 	defer s.Close()
-	defer cancel()
-	for s.Receive() {
+	defer cancel(nil)
+	for beat.await(s.Receive) {
 		page := s.Msg()
 		if !g.c.noteIncarnation(asked, page.Incarnation) {
 			return lost(errFailover)

@@ -130,6 +130,12 @@ const forwardFor = 5 * time.Second
 func (g *Group) forwarding() bool { return time.Now().UnixNano() < g.forwardUntil.Load() }
 func (g *Group) setForwarding()   { g.forwardUntil.Store(time.Now().Add(forwardFor).UnixNano()) }
 
+func (g *Group) endForwarding() {
+	if g.forwardUntil.Load() != 0 {
+		g.forwardUntil.Store(0)
+	}
+}
+
 // Propose makes the group execute a command exactly once, with retries in a session that the
 // client manages. It retries until ctx ends.
 //

@@ -75,21 +75,21 @@ type remote struct{ *Session }
 // try begins at the leader, which has every answer first.
 func (r remote) try() *try {
 	t := r.g.c.newTry(nil, false, true)
-	t.readOnly, t.prefer = true, r.g.leaderAddr()
+	t.readOnly, t.polls, t.prefer = true, true, r.g.leaderAddr()
 	return t
 }
 
 func (r remote) KeepAlive(ctx context.Context, earlier int) *lifeline.Failure {
 	t := r.try()
 	if earlier > 0 {
-		t.prefer, t.nodeIndex = "", t.nodeIndex+uint32(earlier)
+		t.prefer, t.nodeIndex, t.explore = "", t.nodeIndex+uint32(earlier), true
 	}
 	_, err := unaryWith(ctx, r.g.c, t, &pb.KeepAliveRequest{Group: r.g.name, Session: r.id[:]}, pb.DiarchyClient.KeepAlive)
 	return failureOf(err)
 }
 
 func (r remote) Await(ctx context.Context, history [16]byte, numbers []uint64) ([]lifeline.End, *lifeline.Failure) {
-	req := &pb.AwaitCallsRequest{Group: r.g.name, Session: r.id[:], History: history[:], Numbers: numbers, TimeoutMs: milliseconds(waitStep)}
+	req := &pb.AwaitCallsRequest{Group: r.g.name, Session: r.id[:], History: history[:], Numbers: numbers, TimeoutMs: milliseconds(heartbeatEvery)}
 	res, err := unaryWith(ctx, r.g.c, r.try(), req, pb.DiarchyClient.AwaitCalls)
 	var ends []lifeline.End
 	for _, m := range res.GetEnds() {

@@ -30,6 +30,11 @@ type node struct {
 
 	configured bool        // addr is in Config.Addresses
 	forming    atomic.Bool // it is configured, and has last said that it has no cluster yet
+	proxied    atomic.Bool // a stream has needed proxy.go
+
+	// See choice.go.
+	worked, failed atomic.Bool  // an attempt to connect has; a wrong setting clears "worked"
+	probeDue       atomic.Int64 // Unix ns
 
 	mu         sync.Mutex
 	cur        *stream
@@ -109,6 +114,9 @@ func (n *node) stream(ctx context.Context, patient bool) (*stream, *Error) {
 		case <-connecting:
 		case <-late:
 			n.markSilent()
+			if !n.isProven() {
+				n.c.avoidUnproven()
+			}
 			return nil, stillConnecting(n.addr)
 		case <-ctx.Done():
 			return nil, noAnswer(n.addr, ctx.Err())
@@ -118,7 +126,7 @@ func (n *node) stream(ctx context.Context, patient bool) (*stream, *Error) {
 
 // reach returns once the node can serve calls outside the data path. It opens the
 // stream first, because the stream detects a silent node and explains a failed
-// connection. The stream is nil if a proxy on the way passes only gRPC.
+// connection. The stream is nil if a proxy on the way passes gRPC, but no bidirectional streams.
 func (n *node) reach(ctx context.Context, patient bool) (*stream, *Error) {
 	s, e := n.stream(ctx, patient)
 	if e == nil || !e.answered || !n.speaksGRPC(ctx) {
@@ -171,7 +179,7 @@ func (n *node) connectLocked() bool {
 	return true
 }
 
-// probe tests in the background whether a silent node answers again.
+// probe tests in the background whether the node answers.
 func (n *node) probe() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
@@ -216,6 +224,10 @@ func (n *node) connect() {
 		case !err.unreachable:
 			n.markAnswering()
 		}
+		n.failed.Store(true)
+		if err.permanent {
+			n.worked.Store(false)
+		}
 		n.failure = err
 		n.failures++
 		n.notBefore = time.Now().Add(backoff(n.c.cfg.PauseMin, n.c.cfg.PauseMax, n.failures))
@@ -227,11 +239,12 @@ func (n *node) connect() {
 	if n.cur != nil && n.cur.isOutdated() {
 		n.transport.CloseIdleConnections()
 		if n.previous != nil {
-			n.previous.end(lost(errSuspended))
+			n.previous.end(lost(errReplaced))
 		}
 		n.previous = n.cur
 	}
 	n.cur, n.failure, n.failures = s, nil, 0
+	n.worked.Store(true)
 	n.markAnswering()
 	if n.closed != nil {
 		s.end(n.closed)

@@ -2,7 +2,6 @@ package client_test
 
 import (
 	"crypto/tls"
-	"errors"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -19,8 +18,7 @@ import (
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
-// gRPCProxy is a proxy in front of a node. It passes gRPC calls only. The client needs an
-// HTTP/1.1 upgrade for commands and queries, and the proxy refuses it.
+// gRPCProxy is a proxy in front of a node. It passes gRPC calls only.
 func gRPCProxy(t *testing.T, node string, speaks func(*http.Protocols), security *tls.Config) string {
 	t.Helper()
 	h2 := new(http.Protocols)
@@ -47,23 +45,22 @@ func gRPCProxy(t *testing.T, node string, speaks func(*http.Protocols), security
 	return s.Listener.Addr().String()
 }
 
-// Behind a proxy that passes only gRPC, everything but commands and queries works.
 func TestThroughAProxyForGRPC(t *testing.T) {
 	a := newAuthority(t)
 	onlyHTTP2 := a.settings("proxy", certs.LeafOptions{}).Server()
 	onlyHTTP2.NextProtos = []string{"h2"}
 	for name, c := range map[string]struct {
-		answers bool // whether the proxy answers HTTP/1.1 requests
-		speaks  func(*http.Protocols)
-		server  *tls.Config
-		client  *tls.Config
+		speaks func(*http.Protocols)
+		server *tls.Config
+		client *tls.Config
 	}{
-		"404 for everything else": {true, func(p *http.Protocols) { p.SetHTTP1(true); p.SetUnencryptedHTTP2(true) }, nil, nil},
-		"HTTP/2 only":             {false, func(p *http.Protocols) { p.SetUnencryptedHTTP2(true) }, nil, nil},
-		"over TLS":                {false, func(p *http.Protocols) { p.SetHTTP2(true) }, onlyHTTP2, a.settings("", certs.LeafOptions{}).Client()},
+		"404 for everything else": {func(p *http.Protocols) { p.SetHTTP1(true); p.SetUnencryptedHTTP2(true) }, nil, nil},
+		"HTTP/2 only":             {func(p *http.Protocols) { p.SetUnencryptedHTTP2(true) }, nil, nil},
+		"over TLS":                {func(p *http.Protocols) { p.SetHTTP2(true) }, onlyHTTP2, a.settings("", certs.LeafOptions{}).Client()},
 	} {
 		t.Run(name, func(t *testing.T) {
 			cluster := start(t, 1, nil)
+			cluster.Node(0).SetClientAddr("")
 			cl := cluster.client(func(cfg *client.Config) {
 				cfg.Addresses, cfg.TLS = []string{gRPCProxy(t, cluster.addrs()[0], c.speaks, c.server)}, c.client
 			})
@@ -78,10 +75,7 @@ func TestThroughAProxyForGRPC(t *testing.T) {
 			if _, err := g.SaveSnapshot(ctx, io.Discard); err != nil {
 				t.Errorf("save a snapshot: %v", err)
 			}
-			if !c.answers { // such a proxy looks like a node that is stopping, so the client keeps retrying
-				return
-			}
-			if _, err := g.Propose(ctx, nil); !errors.Is(err, client.ErrNotANode) || client.HappenedOf(err) != client.No {
+			if _, err := g.Propose(ctx, kv.Put("k", nil, 0)); err != nil {
 				t.Errorf("propose: %v", err)
 			}
 		})

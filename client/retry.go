@@ -30,7 +30,9 @@ type try struct {
 	// follows: the call is part of a tail, watch or wait. These seldom have a deadline, so the
 	// call ends by itself when no node with a leader is found for leaderlessMax.
 	follows bool
-	// prefer is the address for the first attempt, unless that node is silent; may be empty.
+	// polls: the node answers each attempt within heartbeatEvery, and the caller may have no deadline.
+	polls bool
+	// prefer is the address for the first attempt, unless that is silent or unproven; may be empty.
 	prefer string
 
 	nodeIndex uint32
@@ -40,6 +42,7 @@ type try struct {
 	unreached int  // successive attempts that found no node to use
 	maybe     bool // an earlier attempt may have taken effect
 	forward   bool // let another node forward: the client cannot reach the leader
+	explore   bool // a node has failed, so addresses that were never tried are worth an attempt
 	last      *Error
 	obstacle  *Error // the last error in which a node has said what is wrong
 	// leaderless is when a node first said that it has no leader, in the present series of failures.
@@ -74,20 +77,22 @@ func (t *try) pick(c *Client) (n *node, noForward bool, e *Error) {
 		return n, false, e
 	}
 	if t.prefer != "" && t.tries == 0 {
-		if n, e = c.node(t.prefer); e != nil || n.silence() == 0 {
+		if n, e = c.node(t.prefer); e != nil || n.isPreferred() {
 			return n, false, e
 		}
 	}
 	if t.toLeader && !t.forward {
 		if addr := t.g.leaderAddr(); addr != "" {
-			if n, e = c.node(addr); e != nil || n.silence() == 0 || !c.hasOthers() {
+			if n, e = c.node(addr); e != nil || n.isPreferred() || !c.hasOthers() {
 				return n, true, e
 			}
-			t.g.dropLeader(addr)
+			if n.isProven() || !t.g.forwarding() { // an unproven one is used as soon as its probe succeeds
+				t.g.dropLeader(addr)
+			}
 		}
 		noForward = !t.g.forwarding()
 	}
-	n, e = c.nodeAt(t.nodeIndex)
+	n, e = c.nodeAt(t.nodeIndex, t.explore)
 	return n, noForward, e
 }
 
@@ -107,6 +112,7 @@ func (t *try) succeeded(c *Client, n *node, noForward bool) {
 		c.nextNode.Store(t.nodeIndex)
 	case noForward:
 		t.g.setLeader(n.addr)
+		t.g.endForwarding()
 	case t.forward:
 		t.g.setForwarding()
 	}
@@ -140,13 +146,17 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	case t.follows && t.noteLeaderless(e, time.Now()) > leaderlessMax:
 		return t.finalError(&Error{Code: pb.CodeNoQuorum, Message: "no node that answers reaches a leader: " + e.Error()})
 	case e.permanent:
-		if t.misfits++; t.firstNodeOnly || t.misfits >= c.nodeCount() {
+		if t.explore { // the attempt before that may be at the leader or a substitute, out of turn
+			t.misfits++
+		}
+		if t.firstNodeOnly || t.misfits >= c.nodeCount() {
 			return t.finalError(e)
 		}
 		t.tryAnother(n)
 		return nil
 	case e.slow:
 		t.tryAnother(n)
+		c.probeAvoided()
 		return nil // no further pause: this node has taken long enough
 	case e.Code == pb.CodeNotLeader:
 		if t.followLeader(c, n, e) {
@@ -155,7 +165,10 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	case rule == pb.Elsewhere, rule == pb.InSession:
 		t.tryAnother(n)
 	}
-	c.probeSilent()
+	if rule == pb.Elsewhere && e.Code != pb.CodeUnavailable {
+		c.redialSole()
+	}
+	c.probeAvoided()
 	pause := backoff(c.cfg.PauseMin, c.cfg.PauseMax, min(t.tries, 16))
 	if e.RetryAfter > 0 {
 		deadline, _ := ctx.Deadline()
@@ -231,10 +244,17 @@ func (t *try) followLeader(c *Client, n *node, e *Error) bool {
 			return true // the client is closed: pick returns the error
 		}
 		switch silence := leader.silence(); {
+		case !leader.isProven():
+			t.g.setForwarding()
+			t.g.setLeader(e.LeaderAddr)
+			leader.probe()
+			if t.hops > 0 { // this node may be unable to forward
+				t.tryAnother(n)
+			}
 		case silence == 0:
 			t.g.setLeader(e.LeaderAddr)
 		case silence < t.leaderSilenceMax():
-			t.nodeIndex++
+			t.nodeIndex, t.explore = t.nodeIndex+1, true
 			return false // wait until a new leader is elected or the old one answers again
 		default:
 			// The other nodes still follow this leader: only this client gets no answer
@@ -271,6 +291,7 @@ func (t *try) leaderSilenceMax() time.Duration {
 // with an error, other nodes are asked to forward, because they may reach the leader. If the
 // leader's answer is overdue, they are asked who leads now.
 func (t *try) tryAnother(n *node) {
+	t.explore = true
 	if t.toLeader && t.g.dropLeader(n.addr) {
 		t.forward = n.silence() == 0
 		return
@@ -404,6 +425,12 @@ func unaryWith[Req, Res any](ctx context.Context, c *Client, t *try, req *Req,
 		}
 		var res *Res
 		e = n.callUnary(ctx, t.firstNodeOnly || !c.hasOthers(), func(ctx context.Context) (err error) {
+			if t.polls {
+				var end context.CancelCauseFunc
+				ctx, end = context.WithCancelCause(ctx)
+				defer end(nil)
+				defer c.expectHeartbeat(end).stop()
+			}
 			res, err = call(n.rpc, ctx, req)
 			return err
 		})

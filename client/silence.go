@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-var errSuspended = errors.New("the connection was replaced, because this process was suspended")
+var errReplaced = errors.New("the connection was replaced, because this process was suspended or the node could not serve")
 
 // pingAfter is how long a connection is silent before the client sends a ping. Nodes, and some
 // proxies, close connections that are silent for a minute.
@@ -36,7 +36,7 @@ func (s *stream) watch() {
 		}
 		inFlight, _ := s.calls.Len()
 		if inFlight == 0 && s.isOutdated() {
-			s.end(lost(errSuspended))
+			s.end(lost(errReplaced))
 			return
 		}
 		due := inFlight > 0 || s.n.silence() > 0 || idle >= pingAfter

@@ -169,16 +169,18 @@ func (g *Group) Restore(ctx context.Context, r io.Reader, o RestoreOptions) (*pb
 	return rep, nil
 }
 
-// reachAny returns a node for a call that cannot be repeated. It tries each known node once.
+// reachAny returns a node for a call that cannot be repeated. It goes round the known nodes once, and
+// ends at the first index, for which it may have used a substitute.
 func (c *Client) reachAny(ctx context.Context) (*node, error) {
-	for i, left := c.nextNode.Load(), c.nodeCount(); ; i, left = i+1, left-1 {
-		n, err := c.nodeAt(i)
+	first := c.nextNode.Load()
+	for i, left := first, c.nodeCount(); ; i, left = i+1, left-1 {
+		n, err := c.nodeAt(i, i != first)
 		if err != nil {
 			return nil, err
 		}
-		if _, e := n.reach(ctx, true); e == nil {
+		if _, e := n.reach(ctx, n.isProven()); e == nil {
 			return n, nil
-		} else if left == 1 || ctx.Err() != nil {
+		} else if left == 0 || ctx.Err() != nil {
 			return nil, e
 		}
 	}

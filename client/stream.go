@@ -32,6 +32,8 @@ type stream struct {
 	// incarnation is the one that the node has named or accepted at the start. After a failover, another stream is opened.
 	incarnation string
 	epoch       epoch // in which it was opened
+	openedAt    time.Time
+	retired     atomic.Bool // see Client.redialSole
 
 	// These belong to the method send.
 	batch  []request
@@ -80,30 +82,43 @@ const (
 func openStream(ctx context.Context, n *node) (*stream, *Error) {
 	header, opened := http.Header{}, n.c.activity.note()
 	asked := n.introduce(header)
-	conn, e := dialDirect(ctx, &n.c.cfg, n.addr, header)
+	life, cancel := context.WithCancel(n.c.ctx)
+	s := &stream{n: n, cancel: cancel, dead: make(chan struct{}), epoch: opened, openedAt: time.Now()}
+	path, e := s.dial(ctx, life, header)
 	if e != nil {
+		cancel()
 		return nil, e
 	}
-	n.noteCluster(conn.cluster)
-	n.c.noteIncarnation(asked, conn.incarnation)
-	life, cancel := context.WithCancel(n.c.ctx)
-	s := &stream{n: n, cancel: cancel, dead: make(chan struct{}), incarnation: cmp.Or(conn.incarnation, asked), epoch: opened}
-	heard := &heardConn{conn, &s.heard}
-	if conn.frames {
-		s.start(framesTransport{frames.New(heard, messageBytesMax), conn}, bufferBytes)
-	} else {
-		t, err := openGRPC(life, heard)
-		if err != nil {
-			cancel()
-			return nil, unavailable(err)
-		}
-		s.start(t, 0)
-	}
+	n.noteCluster(path.cluster)
+	n.c.noteIncarnation(asked, path.incarnation)
+	s.incarnation = cmp.Or(path.incarnation, asked)
+	s.start(path.transport, path.buffered)
 	s.wg.Go(s.watch)
-	if conn.cluster == pb.NoCluster {
+	if path.cluster == pb.NoCluster {
 		s.wg.Go(func() { n.awaitCluster(life) })
 	}
 	return s, nil
+}
+
+// dial opens the cheapest transport that works. ctx limits the attempt, and "life" the transport.
+func (s *stream) dial(ctx, life context.Context, header http.Header) (dataPath, *Error) {
+	conn, e := dialDirect(ctx, &s.n.c.cfg, s.n.addr, header)
+	if e != nil {
+		if mayBeProxy(e) {
+			return s.dialProxy(ctx, life, header, e)
+		}
+		return dataPath{}, e
+	}
+	path, heard := dataPath{cluster: conn.cluster, incarnation: conn.incarnation}, &heardConn{conn, &s.heard}
+	if conn.frames {
+		path.transport, path.buffered = framesTransport{frames.New(heard, messageBytesMax), conn}, bufferBytes
+		return path, nil
+	}
+	var err error
+	if path.transport, err = openGRPC(life, heard); err != nil {
+		return dataPath{}, unavailable(err)
+	}
+	return path, nil
 }
 
 // start begins to send and receive. The transport takes "buffered" bytes without blocking.
@@ -120,8 +135,8 @@ func (s *stream) start(t transport, buffered int) {
 	s.wg.Go(s.receive)
 }
 
-// isOutdated reports whether the process was suspended after the stream was opened. It then takes no new calls.
-func (s *stream) isOutdated() bool { return s.epoch < s.n.c.activity.note() }
+// isOutdated reports whether the stream was retired, or the process suspended after it was opened. It then takes no new calls.
+func (s *stream) isOutdated() bool { return s.retired.Load() || s.epoch < s.n.c.activity.note() }
 
 func (s *stream) alive() bool {
 	select {

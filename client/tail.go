@@ -61,26 +61,28 @@ func (g *Group) TailFrom(ctx context.Context, from Token) iter.Seq2[Entry, error
 
 func (g *Group) followTry() *try {
 	t := g.c.newTry(nil, false, true)
-	t.readOnly, t.follows = true, true
+	t.readOnly, t.follows, t.polls = true, true, true
 	return t
 }
 
 // tailOnce reads from one node until the stream ends. The result "more" is false if the caller
 // stopped the iteration.
 func (g *Group) tailOnce(ctx context.Context, t *try, next *Token, yield func(Entry, error) bool) (e *Error, more bool) {
-	ctx, cancel := context.WithCancel(ctx)
-	defer cancel()
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
 	n, e := t.reach(ctx, g.c)
 	if e != nil {
 		return e, true
 	}
+	beat := g.c.expectHeartbeat(cancel)
+	defer beat.stop()
 	asked := g.c.incarnation()
 	s, err := n.rpc.Tail(ctx, &pb.TailRequest{Group: g.name, From: next.Number, History: next.History[:]})
 	if err != nil {
 		return fromConnect(err), true
 	}
 	defer s.Close()
-	for s.Receive() {
+	for beat.await(s.Receive) {
 		if !g.c.noteIncarnation(asked, s.Msg().Incarnation) {
 			return lost(errFailover), true
 		}
@@ -130,11 +132,11 @@ func (g *Group) WaitIndex(ctx context.Context, after uint64) (uint64, error) {
 // its own last result. If that token's history has ended, also before the call, the error is
 // ErrOtherHistory. A zero history stands for the present one.
 func (g *Group) WaitAfter(ctx context.Context, after Token) (Token, error) {
-	wait := waitStep
+	wait := heartbeatEvery
 	if after.History == [16]byte{} {
 		wait = 0 // first learn the history, so that a retry cannot wait in another one
 	}
-	for ; ; wait = waitStep {
+	for ; ; wait = heartbeatEvery {
 		now, err := g.waitOnce(ctx, after, wait)
 		if err != nil || now.Number > after.Number {
 			return now, err
@@ -145,9 +147,6 @@ func (g *Group) WaitAfter(ctx context.Context, after Token) (Token, error) {
 		after.History = now.History
 	}
 }
-
-// waitStep is how long one WaitIndex request may take on the server.
-const waitStep = 30 * time.Second
 
 // waitOnce returns the state of any node, which first waits a while for a command after the given
 // state.

@@ -27,6 +27,13 @@ type transport interface {
 	io.Closer
 }
 
+// dataPath is an open transport, and what the node has said of itself.
+type dataPath struct {
+	transport
+	buffered             int    // the bytes that it takes without blocking
+	cluster, incarnation string // "" from an earlier release
+}
+
 type framesTransport struct {
 	pipe *frames.Pipe
 	io.Closer
@@ -43,7 +50,7 @@ func (t framesTransport) Receive() (*pb.StreamResponse, error) {
 	return m, err
 }
 
-// grpcTransport is for the nodes of release 1c9bfe5, which know no frames.
+// grpcTransport is for proxies, and for the nodes of release 1c9bfe5, which know no frames.
 type grpcTransport struct {
 	*connect.BidiStreamForClientSimple[pb.StreamRequest, pb.StreamResponse]
 	io.Closer

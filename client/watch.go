@@ -113,11 +113,14 @@ func (w *watcher) receiveOnce(ctx context.Context, t *try) (failure *Error, end 
 	}
 	in := n.watches.join(n)
 	defer in.leave()
+	beat := w.g.c.expectHeartbeat(in.call.end) // the whole call, or the watch would join it again
 	in.send(ctx, &pb.WatchKeysRequest{
 		Group: w.g.name, Data: w.watch.Query(), Position: w.watch.Position().String(), History: w.last.History[:], Credit: watchCredit,
 	})
 	for {
+		beat.expect()
 		m, e := in.next(ctx)
+		beat.stop()
 		if e != nil {
 			return e, nil
 		}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/protocol/address"
 	"github.com/spf13/cobra"
 )
 
@@ -24,6 +25,9 @@ func addressesOf(cmd *cobra.Command) (addrs []string, scheme string, err error) 
 			s, hostPort = scheme, a
 		}
 		hostPort = strings.TrimSuffix(hostPort, "/")
+		if isURL {
+			hostPort = address.WithPort(s, hostPort)
+		}
 		if _, port, err := net.SplitHostPort(hostPort); err != nil || port == "" || strings.ContainsAny(hostPort, "/@") || isURL && s != "http" && s != "https" {
 			return nil, "", usagef("address %q: expected HOST:PORT, or the https://HOST:PORT that the agent prints; separate several by commas (flag --addr or DIARCHY_ADDR)", a)
 		}
