@@ -40,6 +40,10 @@ var lanes = [][]struct {
 		{"crowd loses answers", crowdLosesAnswers}, {"impatient in a crowd", impatientInCrowd}, {"slow group beside a crowd", slowGroupBesideCrowd},
 		{"odd commands in a crowd", oddCommandsInCrowd}, {"crowd behind a proxy", crowdBehindProxy},
 	},
+	{
+		{"frozen behind a proxy", frozenBehindProxy}, {"hidden nodes", hiddenNodes}, {"slow forwarded query", slowForwardedQuery},
+		{"cut off behind a balancer", cutOffBehindBalancer},
+	},
 }
 
 func run(t *testing.T, command []string, engines ...string) {
@@ -135,7 +139,7 @@ func otherCluster(t *testing.T, c *cluster) {
 	d.do(request{Op: "put", Key: "home", Value: "ours"})
 	equal(t, mark.Unsafe+"the key in the other cluster", theirs.value(t, "home"), "")
 	equal(t, mark.Unsafe+"the key", c.value(t, "home"), "ours")
-	equal(t, "the client has tried the leader's address", c.relays[leader].used(), true)
+	eventually.True(t, "the client has tried the leader's address", c.relays[leader].used)
 
 	// A configured address is trusted, as after a restore into a new cluster.
 	for _, r := range c.relays {

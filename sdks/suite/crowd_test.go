@@ -173,22 +173,21 @@ func oddCommandsInCrowd(t *testing.T, c *cluster) {
 
 func crowdBehindProxy(t *testing.T, c *cluster) {
 	for n, r := range c.relays {
-		r.lead(startProxy(t, n.ClientAddr()))
+		r.lead(startProxy(t, n.ClientAddr(), nil))
 	}
 	d := c.connect(t)
-	if slices.Equal(c.command, goCommand()) { // it needs an upgrade of HTTP/1.1, and must say that nothing has happened
-		d.fails(request{Op: "put", Key: "k", Timeout: 1}, "", "no")
-		return
-	}
 	c.startCrowd(t, d).finish()
 }
 
-// startProxy returns the address of a proxy that forwards only gRPC.
-func startProxy(t *testing.T, node string) string {
+// startProxy returns the address of a proxy that forwards only gRPC. "wrap" may be nil.
+func startProxy(t *testing.T, node string, wrap func(http.RoundTripper) http.RoundTripper) string {
 	transport := &http.Transport{Protocols: new(http.Protocols)}
 	transport.Protocols.SetUnencryptedHTTP2(true)
 	pass := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: node})
 	pass.Transport, pass.FlushInterval, pass.ErrorLog = transport, -1, log.New(io.Discard, "", 0)
+	if wrap != nil {
+		pass.Transport = wrap(transport)
+	}
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if kind := r.Header.Get("Content-Type"); r.ProtoMajor != 2 || kind != "application/grpc" && kind != "application/grpc+proto" {
 			http.NotFound(w, r)

@@ -54,7 +54,7 @@ func (s *instance) hasExited() bool {
 // patience is the --timeout of a command that waits.
 var patience = eventually.Patience.String()
 
-func newFleet(t *testing.T, cli, engine string) *fleet {
+func newFleet(t *testing.T, cli, engine string, initFlags ...string) *fleet {
 	dir, err := shorttemp.Mkdir("fleet")
 	check(t, err)
 	f := &fleet{t: t, cli: cli, dir: dir, network: fmt.Sprintf("127.%d.%d.", 1+rand.IntN(254), rand.IntN(256)), tree: dev.NewTree()}
@@ -73,7 +73,7 @@ func newFleet(t *testing.T, cli, engine string) *fleet {
 			os.RemoveAll(dir)
 		}
 	})
-	f.must("init", "--join", "exec://cat instances", ".")
+	f.must(append([]string{"init", "--join", "exec://cat instances", "."}, initFlags...)...)
 	f.write("node/groups.hcl", fmt.Sprintf("group \"kv\" {\n engine = %q\n machine = \"builtin:kv\"\n}\n", engine))
 	return f
 }

@@ -14,7 +14,14 @@ def read_environment(token: str | None, tls: TLS | None) -> tuple[list[str], str
     tls = tls or _tls() or (TLS() if any(address.startswith("https://") for address in given) else None)
     if tls and any(address.startswith("http://") for address in given):
         raise ValueError("DIARCHY_ADDR has http://, but https:// or DIARCHY_CA_FILE turns TLS on: leave one of them out")
-    return [re.sub(r"^https?://|/$", "", address) for address in given], _token() if token is None else token, tls
+    return [_host_port(address) for address in given], _token() if token is None else token, tls
+
+
+def _host_port(address: str) -> str:
+    bare = re.sub(r"^https?://|/$", "", address)
+    if "://" not in address or re.search(r":\d+$", bare):
+        return bare
+    return f"{bare}:{443 if address.startswith('https:') else 80}"
 
 
 def _token() -> str | None:

@@ -62,6 +62,11 @@ export class Batches {
     });
   }
 
+  /** See Stream.checkNode. */
+  checkNodes(elapsed: number): void {
+    for (const stream of this.#streams) stream.checkNode(elapsed);
+  }
+
   /** Fails all requests. `unsent` must not have happened. */
   end(unsent: DiarchyError, sent: DiarchyError): void {
     for (const queue of this.#queues.values()) for (const pending of queue) pending.reject(unsent);

@@ -14,6 +14,7 @@ const NO_CLUSTER = "00000000-0000-0000-0000-000000000000";
 const LEARNED_MAX = 64;
 const CONNECT_TIMEOUT_MS = 5000;
 const RECONNECT_AFTER_MS = 250;
+const REDIAL_AFTER_MS = 2000; // the least age of a link that is replaced because its node cannot serve
 const REFRESH_EVERY_MS = 10_000;
 const REFRESH_IDLE_MAX_MS = 600_000; // so that a client which nobody closes does not keep its connection for ever
 const SILENCE_MS = 30_000; // without a request or a renewal of the node list
@@ -23,6 +24,9 @@ const REPORT_EVERY_MS = 60_000;
  * A learned address may belong to another cluster by now, so requests to it name the client's cluster.
  * Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
  * All requests name its latest incarnation, so that the old site of a failover refuses them.
+ *
+ * Behind a load balancer, learned addresses may be unreachable. A request waits for an unproven one only after
+ * it has failed elsewhere. If that takes long, all unproven ones count as down, and are tested in the background.
  */
 export class Cluster {
   readonly timeoutMs: number;
@@ -41,6 +45,7 @@ export class Cluster {
   readonly #links = new Map<string, Link>(); // for new requests
   readonly #open = new Set<Link>(); // also the spent ones
   readonly #down = new Set<string>(); // until a new link works
+  readonly #unproven = new Set<string>(); // learned, and no link has worked yet
   readonly #headers: Record<string, string>;
   readonly #secureContext: SecureContext | undefined;
 
@@ -91,23 +96,42 @@ export class Cluster {
     return new Limit(milliseconds("timeoutMs", timeoutMs), signal);
   }
 
-  /** The next node in turn; one that is down only if all are. */
+  /** The next node in turn; one that is down only if all are, and then no unproven one. */
   after(address: string): string {
     const known = [...this.#configured, ...this.#learned];
     const start = known.indexOf(address) + 1;
     const turn = [...known.slice(start), ...known.slice(0, start)];
-    return turn.find((each) => this.isUsable(each)) ?? turn[0]!;
+    return turn.find((each) => this.isUsable(each)) ?? turn.find((each) => !this.#unproven.has(each))!;
+  }
+
+  /** Whether a request should leave a node that answers for this one. */
+  works(address: string): boolean {
+    return this.#knows(address) && !this.#down.has(address) && !this.#unproven.has(address);
+  }
+
+  /** For a node that cannot serve. If no learned address works, a load balancer may pass a new link to another. */
+  redial(address: string): void {
+    const link = this.#links.get(address);
+    const isBalanced = this.#learned.length > 0 && this.#learned.length === this.#unproven.size;
+    if (isBalanced && link?.isWorking && performance.now() - link.openedAt >= REDIAL_AFTER_MS) link.retire();
+  }
+
+  /** Connects in the background. */
+  probe(address: string): void {
+    if (this.#knows(address) && !this.closed.aborted) this.#link(address);
   }
 
   /** Whether a node is worth an attempt. If it is down, this finds out in the background when it is back. */
   isUsable(address: string): boolean {
     if (!this.#down.has(address)) return this.#knows(address);
-    if (!this.closed.aborted) this.#link(address);
+    this.probe(address);
     return false;
   }
 
   learn(address: string): void {
-    if (!this.#knows(address) && isAddress(address) && this.#learned.push(address) > LEARNED_MAX) this.#forget(this.#learned[0]!);
+    if (this.#knows(address) || !isAddress(address)) return;
+    this.#unproven.add(address);
+    if (this.#learned.push(address) > LEARNED_MAX) this.#forget(this.#learned[0]!);
   }
 
   /** Returns a link that has worked or knows its failure. Nothing is sent to a node before it has answered. */
@@ -118,9 +142,13 @@ export class Cluster {
     if (!this.#isRefreshing) void this.#refresh();
     const link = this.#link(address);
     if (link.isSettled) return link;
-    await within(link.settled, Math.min(limit.leftMs, this.deadAfterMs), limit.signal);
+    // While the request waits for a node that is down, an unproven one may turn out to work.
+    const isDoubtful = this.#unproven.has(address) || (this.#down.has(address) && this.#unproven.size > 0);
+    await within(link.settled, Math.min(limit.leftMs, this.deadAfterMs / (isDoubtful ? 4 : 1)), limit.signal);
     if (link.isSettled) return link;
-    if (!limit.signal?.aborted && this.#knows(address)) this.#down.add(address);
+    if (!limit.signal?.aborted && this.#knows(address)) {
+      for (const each of this.#unproven.has(address) ? this.#unproven : [address]) this.#down.add(each);
+    }
     throw new DiarchyError(`no answer from ${address} yet`, "unavailable");
   }
 
@@ -200,6 +228,7 @@ export class Cluster {
   #forget(address: string): void {
     this.#learned.splice(this.#learned.indexOf(address), 1);
     this.#down.delete(address);
+    this.#unproven.delete(address);
     this.#links.delete(address);
     for (const link of this.#open) {
       if (link.address === address) link.fail(new DiarchyError(`the client no longer uses ${address}`, "unavailable"));
@@ -232,6 +261,7 @@ export class Cluster {
       this.#noteIncarnation(link);
       await this.#listNodes(link);
       this.#down.delete(address);
+      this.#unproven.delete(address);
       link.settle();
       await link.attend(this.deadAfterMs);
       link.fail(new DiarchyError(`the connection to ${address} was closed`, "unavailable"));

@@ -12,8 +12,13 @@ export function readEnvironment(env: NodeJS.ProcessEnv, own: ClientOptions): { a
   if (tls && hasScheme("http://")) {
     throw new TypeError("DIARCHY_ADDR has http://, but https:// or DIARCHY_CA_FILE turns TLS on: leave one of them out");
   }
-  const addresses = given.map((address) => address.replace(/^https?:\/\/|\/$/g, ""));
-  return { addresses, options: { token: own.token ?? tokenOf(env), tls } };
+  return { addresses: given.map(hostPort), options: { token: own.token ?? tokenOf(env), tls } };
+}
+
+function hostPort(address: string): string {
+  const bare = address.replace(/^https?:\/\/|\/$/g, "");
+  if (!address.includes("://") || /:\d+$/.test(bare)) return bare;
+  return `${bare}:${address.startsWith("https:") ? 443 : 80}`;
 }
 
 function tokenOf({ DIARCHY_TOKEN: token, DIARCHY_TOKEN_FILE: file }: NodeJS.ProcessEnv): string | undefined {

@@ -103,7 +103,7 @@ export class Group {
       throw new TypeError(`consistency is ${inspect(options.consistency)}: expected "linearizable", "leader" or "stale"`);
     }
     const [group, data, after] = [this.route.group, toBytes(query), checkToken(options.after)];
-    const attempts = new Attempts(this.route, this.route.cluster.limit(options), { direct: true });
+    const attempts = new Attempts(this.route, this.route.cluster.limit(options), { query: true });
     try {
       const answer = await attempts.send((noForward) => ({ group, data, noForward, consistency, after }));
       return new Result(answer.value, answer.token);

@@ -20,6 +20,7 @@ const CALLS_MAX = 1000; // a node takes 1,024 on a connection, and a ping must n
 const STREAM_ID_MAX = 2 ** 30; // at 2 ** 31 Node fails every call, and leaves the connection open
 const WINDOW_BYTES = 1 << 20;
 const TICKS = 4; // of the clock that counts silence, in deadAfterMs
+const HEARTBEAT_MAX_MS = 20_000; // a node sends a page every 15 s, for which it may have to read
 const GRPC = { "content-type": "application/grpc", te: "trailers" };
 const STREAM_PATH = "/diarchy.v1.Diarchy/Stream";
 // The one call that no rate limit counts, for the probe that asks no other node.
@@ -64,6 +65,7 @@ export class NodeError extends DiarchyError {
  */
 export class Link {
   readonly address: string;
+  readonly openedAt = performance.now();
   /** Resolves when the node has answered the greeting, or there is a failure. */
   readonly settled: Promise<void>;
   /** The cluster's incarnation, as the node has last named it. */
@@ -77,6 +79,7 @@ export class Link {
   readonly #rpc: Client<typeof pb.Diarchy>;
   #headers: Record<string, string>;
   readonly #calls = new Set<AbortController>(); // through Connect
+  readonly #silentMs = new Map<AbortController, number>(); // of the watches and event streams that wait for a message
   readonly #batches = new Batches({
     open: () => this.#openStream(),
     failure: (error) => new NodeError(error),
@@ -198,13 +201,17 @@ export class Link {
   ): AsyncGenerator<T, never> {
     using call = this.#begin(signal);
     try {
+      this.#silentMs.set(call, 0);
       for await (const message of start(this.#rpc, { signal: call.signal })) {
         this.#noteIncarnation(message.incarnation);
+        this.#silentMs.delete(call);
         yield message;
+        this.#silentMs.set(call, 0);
       }
     } catch (error) {
       throw this.#explain(error);
     } finally {
+      this.#silentMs.delete(call);
       call.abort();
     }
     throw this.#lost("the node ended the call");
@@ -221,6 +228,16 @@ export class Link {
       silent = this.#heard || !this.isBusy ? 0 : silent + 1;
       if (silent === TICKS / 2) this.#ping();
       if (silent === TICKS / 2 + TICKS) throw this.#lost(`it has not answered a ping for ${deadAfterMs} ms`);
+      this.#checkCalls(deadAfterMs);
+    }
+  }
+
+  /** An HTTP proxy may pass each call to another node, so each is also judged by its own messages. */
+  #checkCalls(deadAfterMs: number): void {
+    this.#batches.checkNodes(1 / TICKS);
+    for (const [call, ms] of this.#silentMs) {
+      this.#silentMs.set(call, ms + deadAfterMs / TICKS);
+      if (ms >= HEARTBEAT_MAX_MS + 5 * deadAfterMs) call.abort(new Error("it has missed its heartbeat"));
     }
   }
 

@@ -26,6 +26,7 @@ const UNREACHED_MAX = 20; // attempts in a row, before a watch is reported
 const BRIEFLY_FOR_MS = 2000;
 const REDIRECTS_MAX = 3; // without a pause
 const ATTEMPT_MAX_MS = 600_000;
+const FORWARD_FOR_MS = 5000; // before the client asks again who leads
 const COLLIDED =
   "the session already had a command with this number: a clone of this process has used the session, " +
   "or a proxy has repeated the request; check the state before you send the command again";
@@ -47,6 +48,8 @@ export interface Route {
   readonly cluster: Cluster;
   readonly group: string;
   address: string;
+  /** Nodes forward its requests until that time, or until the leader's own address works. */
+  forwarding?: { readonly leader: string; readonly until: number } | undefined;
 }
 
 interface Traits {
@@ -56,6 +59,8 @@ interface Traits {
   upkeep?: boolean;
   /** It passes `noForward` on, and so goes to the leader itself where it can. */
   direct?: boolean;
+  /** Each attempt runs it again, so none is cut short. A node that forwards it repeats it when another node leads. */
+  query?: boolean;
   /** The node may wait so long before it answers. */
   waitsMs?: number;
 }
@@ -94,6 +99,8 @@ export class Attempts {
   /** Like ask, for a command or query. `request` makes it for each attempt. */
   async send(request: (noForward: boolean) => Command | Query, before?: () => void): Promise<Answer> {
     const { signal } = this.#limit;
+    const { forwarding } = this.#route;
+    this.#forward = !!forwarding && performance.now() < forwarding.until && !this.#cluster.works(forwarding.leader);
     const answer = await this.#repeat((link, timeoutMs) => link.send(request(!this.#forward), timeoutMs, signal), before);
     if (answer.duplicate) this.#checkDuplicate();
     return answer;
@@ -117,7 +124,8 @@ export class Attempts {
         while (link.isFull && link.isSpent); // other requests have taken its last places meanwhile
         this.#limit.throwIfAborted();
         before?.();
-        attemptMs = this.#traits.direct && !this.#forward ? ATTEMPT_MAX_MS : (this.#traits.waitsMs ?? 0) + patienceMs;
+        const { query, direct, waitsMs = 0 } = this.#traits;
+        attemptMs = query || (direct && !this.#forward) ? ATTEMPT_MAX_MS : waitsMs + patienceMs;
         this.sentAt = performance.now();
         const answer = await attempt(link, Math.min(attemptMs, this.#limit.leftMs));
         this.#route.address = this.#address;
@@ -172,12 +180,19 @@ export class Attempts {
 
     if (code === "not_leader" && error instanceof NodeError && error.leader !== undefined && !this.#forward) {
       this.#cluster.learn(error.leader);
-      if (error.leader !== this.#address && this.#cluster.isUsable(error.leader)) this.#address = error.leader;
-      else this.#forward = true;
+      if (error.leader !== this.#address && this.#cluster.works(error.leader)) {
+        this.#address = error.leader;
+      } else {
+        this.#cluster.probe(error.leader);
+        this.#forward = true;
+        this.#route.forwarding = { leader: error.leader, until: performance.now() + FORWARD_FOR_MS };
+      }
       if (this.#failures <= REDIRECTS_MAX) return;
     } else if (lost || ELSEWHERE.has(code) || code === "deadline" || (this.#traits.upkeep && OUTLASTED.has(code))) {
+      if (error instanceof NodeError && ELSEWHERE.has(code)) this.#cluster.redial(this.#address);
       this.#address = this.#cluster.after(this.#address);
       this.#forward = false;
+      this.#route.forwarding = undefined;
     } else if (BRIEFLY.has(code)) {
       this.#briefUntil = Math.min(this.#briefUntil, performance.now() + BRIEFLY_FOR_MS);
       if (performance.now() > this.#briefUntil && !this.maybe) throw this.#final(error);

@@ -16,6 +16,7 @@ const HEAD_BYTES = 5; // of gRPC: whether the message is compressed, and its len
 const ANSWER_BYTES_MAX = 1 << 30;
 const NO_SESSION = new Uint8Array();
 const IDLE_MS = 1000; // an open stream counts against the node's limits
+const SILENT_MAX = 3; // times deadAfterMs
 const SENT_BYTES_MAX = 512 << 10; // a proxy may limit the body of a call, often to 1 MiB
 // A node that ends a stream with one of these has answered all the requests that it has begun.
 const REFUSALS = new Set([
@@ -97,6 +98,7 @@ export class Stream {
   readonly #frames = new Frames(HEAD_BYTES, lengthOf);
   #lastId = 0;
   #sentBytes = 0;
+  #silent = 0; // in units of deadAfterMs
   #status: ConnectError | undefined;
   #answered = false;
   #abandoned = false; // the node may still work on a request that nobody waits for
@@ -172,6 +174,14 @@ export class Stream {
     this.retire();
   }
 
+  /** Pings a silent node, and ends the stream if that has no answer. `elapsed` is in units of deadAfterMs. */
+  checkNode(elapsed: number): void {
+    // A ping cannot pass a long request that is still being sent.
+    this.#silent = this.isBusy && !this.isBlocked ? this.#silent + elapsed : 0;
+    if (this.#silent > SILENT_MAX) this.end(this.#line.lost("it has not answered a ping"));
+    else if (this.#silent >= 1 && this.#http.writable) this.#write(create(pb.StreamRequestSchema));
+  }
+
   /** Takes no more requests, and ends with its last answer. */
   retire(): void {
     this.#retired = true;
@@ -205,6 +215,7 @@ export class Stream {
   #onData(chunk: Buffer): void {
     if (this.#ended) return;
     this.#answered = true;
+    this.#silent = 0;
     for (const message of this.#frames.after(chunk)) {
       const { runs, incarnation } = fromBinary(pb.StreamResponseSchema, message);
       for (const { history, outcomes } of runs) {

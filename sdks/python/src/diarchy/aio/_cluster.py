@@ -21,6 +21,7 @@ _NO_CLUSTER = "00000000-0000-0000-0000-000000000000"
 _LEARNED_MAX = 64
 _CONNECT_TIMEOUT = 5.0
 _RECONNECT_AFTER = 0.25
+_REDIAL_AFTER = 2.0  # the least age of a link that is replaced because its node cannot serve
 _REFRESH_EVERY = 10.0
 _REFRESH_IDLE_MAX = 600.0  # so that a client which nobody closes does not keep its connection for ever
 _SILENCE = 30.0  # without a request or a renewal of the node list
@@ -35,6 +36,9 @@ class Cluster:
 
     Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
     All requests name its latest incarnation, so that the old site of a failover refuses them.
+
+    Behind a load balancer, learned addresses may be unreachable. A request waits for an unproven one only after
+    it has failed elsewhere. If that takes long, all unproven ones count as down, and are tested in the background.
     """
 
     def __init__(self, settings: Settings, on_silence: Callable[[], None]) -> None:
@@ -50,6 +54,7 @@ class Cluster:
         self._links: dict[str, Link] = {}  # for new requests
         self._open: set[Link] = set()  # also the spent ones
         self._down: set[str] = set()  # until a new link works
+        self._unproven: set[str] = set()  # learned, and no link has worked yet
         self._tasks: set[asyncio.Task[Any]] = set()
         self._headers, self._credentials = settings.headers, settings.credentials
         self._on_silence = on_silence
@@ -89,28 +94,48 @@ class Cluster:
         return task
 
     def after(self, address: str) -> str:
-        """The next node in turn; one that is down only if all are."""
+        """The next node in turn; one that is down only if all are, and then no unproven one."""
         known = self._configured + self._learned
         start = known.index(address) + 1 if address in known else 0
         turn = known[start:] + known[:start]
-        return next(filter(self.usable, turn), turn[0])
+        return next(filter(self.usable, turn), "") or next(each for each in turn if each not in self._unproven)
+
+    def works(self, address: str) -> bool:
+        """Whether a request should leave a node that answers for this one."""
+        return self._knows(address) and address not in self._down and address not in self._unproven
+
+    def redial(self, address: str) -> None:
+        """For a node that cannot serve. If no learned address works, a load balancer may pass a new link to another."""
+        link, is_balanced = self._links.get(address), 0 < len(self._learned) == len(self._unproven)
+        if is_balanced and link and link.settled.is_set() and time.monotonic() - link.opened_at >= _REDIAL_AFTER:
+            link.retire()
+
+    def probe(self, address: str) -> None:
+        """Connects in the background."""
+        if self._knows(address) and not self.closed:
+            self._link(address)
 
     def usable(self, address: str) -> bool:
         """Whether a node is worth an attempt. If it is down, this finds out in the background when it is back."""
-        if address in self._down and not self.closed:
-            self._link(address)
+        if address in self._down:
+            self.probe(address)
             return False
+        return self._knows(address)
+
+    def _knows(self, address: str) -> bool:
         return address in self._configured or address in self._learned
 
     def learn(self, address: str) -> None:
-        if address not in self._configured + self._learned and ADDRESS.fullmatch(address):
+        if not self._knows(address) and ADDRESS.fullmatch(address):
             self._learned.append(address)
+            self._unproven.add(address)
             if len(self._learned) > _LEARNED_MAX:
                 self._forget(self._learned[0])
 
     def _forget(self, address: str) -> None:
         self._learned.remove(address)
         self._down.discard(address)
+        self._unproven.discard(address)
         self._links.pop(address, None)
         for link in self._open:
             if link.address == address:
@@ -179,12 +204,14 @@ class Cluster:
             self.spawn(self._refresh())
         link = self._link(address)
         if not link.settled.is_set():
+            # While the request waits for a node that is down, an unproven one may turn out to work.
+            is_doubtful = address in self._unproven or (address in self._down and self._unproven)
             try:
-                async with asyncio.timeout(min(within, self.dead_after)):
+                async with asyncio.timeout(min(within, self.dead_after / 4 if is_doubtful else self.dead_after)):
                     await link.settled.wait()
             except TimeoutError:
                 if not link.settled.is_set():
-                    self._down.add(address)
+                    self._down |= self._unproven if address in self._unproven else {address}
                     raise Error(f"no answer from {address} yet", "unavailable") from None
             if link.spent:
                 raise Error(f"the connection to {address} takes no more requests", "unavailable")
@@ -213,6 +240,7 @@ class Cluster:
             with contextlib.suppress(Error):
                 await self._list_nodes(link)
             self._down.discard(link.address)
+            self._unproven.discard(link.address)
             link.settled.set()
             await link.attend(self.dead_after)
         except Error as error:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import time
 from collections.abc import Awaitable, Callable, Iterator
 from typing import Any, Protocol
 
@@ -68,6 +69,7 @@ class Link:
 
     def __init__(self, address: str, credentials: Any, headers: list[tuple[str, str]], connect_timeout: float = 20) -> None:
         self.address = address
+        self.opened_at = time.monotonic()
         self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
         self.failure: Error | None = None
         self.streams: dict[str, Carrier] = {}  # by group

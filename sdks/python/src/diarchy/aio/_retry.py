@@ -27,6 +27,8 @@ _UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
 _BRIEFLY_FOR = 2.0
 _REDIRECTS_MAX = 3  # without a pause
 _ATTEMPT_MAX = 600.0
+_FORWARD_FOR = 5.0  # before the client asks again who leads
+_HEARTBEAT_MAX = 20.0  # a node sends a page every 15 s, for which it may have to read
 _COLLIDED = (
     "the session already had a command with this number: a clone of this process has used the session, "
     "or a proxy has repeated the request; check the state before you send the command again"
@@ -53,6 +55,12 @@ class Route:
     cluster: Cluster
     group: str
     address: str = ""
+    leader: str = ""  # an address that did not work when a node named it
+    forward_until: float = 0
+
+    def forwards(self) -> bool:
+        """Whether nodes should forward the next request. That ends as soon as the leader's own address works."""
+        return time.monotonic() < self.forward_until and not self.cluster.works(self.leader)
 
 
 class Attempts:
@@ -78,8 +86,10 @@ class Attempts:
     async def ask(self, method: str, request: Any, *, waits: float = 0, before: Callable[[], None] = lambda: None) -> Any:
         """Returns the answer, for which the node may wait `waits` seconds. `before` may change or end each attempt."""
         # A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
+        # A query has none, since each attempt would run it again. The node repeats it when another node leads.
         patience = self._cluster.dead_after
         route, batched = self._route, method in ("Propose", "Query")
+        self._forward = batched and route.forwards()
         while True:
             limit = math.inf
             try:
@@ -88,7 +98,7 @@ class Attempts:
                 limit = waits + patience
                 if batched:
                     request.no_forward = not self._forward
-                    limit = limit if self._forward else _ATTEMPT_MAX
+                    limit = limit if self._forward and method == "Propose" else _ATTEMPT_MAX
                 self.sent = time.monotonic()
                 timeout = min(limit, self._deadline - self.sent)
                 stream = link.streams.get(route.group) if batched else None
@@ -126,7 +136,8 @@ class Attempts:
             self.sent = time.monotonic()
             try:
                 async with contextlib.aclosing(read(await self._connect())) as pages:
-                    async for page in pages:
+                    while True:
+                        page = await self._next_page(pages)
                         self._deadline = math.inf
                         for value in page:
                             yield value
@@ -137,6 +148,14 @@ class Attempts:
                 if unreached >= _UNREACHED_MAX:
                     self._cluster.report_outage(error)
                 await self._after(error)
+
+    async def _next_page(self, pages: AsyncGenerator[list[T], None]) -> list[T]:
+        """An HTTP proxy may pass the link's pings to another node than this call, so only its own pages count."""
+        try:
+            async with asyncio.timeout(_HEARTBEAT_MAX + 5 * self._cluster.dead_after):
+                return await anext(pages)
+        except TimeoutError:
+            raise Error(f"the node at {self._address} has missed its heartbeat", "unavailable") from None
 
     async def _connect(self) -> Link:
         if self.left <= 0:
@@ -158,14 +177,19 @@ class Attempts:
             self._cause = error
         if error.code == "not_leader" and isinstance(error, NodeError) and error.has_leader and not self._forward:
             self._cluster.learn(error.leader)
-            if error.leader != self._address and self._cluster.usable(error.leader):
+            if error.leader != self._address and self._cluster.works(error.leader):
                 self._address = error.leader
             else:
+                self._cluster.probe(error.leader)
                 self._forward = True
+                self._route.leader, self._route.forward_until = error.leader, time.monotonic() + _FORWARD_FOR
             if self._failures <= _REDIRECTS_MAX:
                 return
         elif lost or error.code in ELSEWHERE or error.code == "deadline" or (self._upkeep and error.code in OUTLASTED):
+            if isinstance(error, NodeError) and error.code in ELSEWHERE:
+                self._cluster.redial(self._address)
             self._address, self._forward = self._cluster.after(self._address), False
+            self._route.forward_until = 0
         elif error.code in BRIEFLY:
             self._brief_until = min(self._brief_until, time.monotonic() + _BRIEFLY_FOR)
             if time.monotonic() > self._brief_until and not self.maybe:

@@ -18,6 +18,7 @@ _BYTES_MAX = 1 << 20  # of all unanswered calls. Every node takes that in one me
 _CALL_BYTES = 128  # what a call counts besides its request. So they are fewer than those after which a node stops reading
 _DEADLINE_STEP = 0.01  # a message has one timeout, so only calls whose deadlines are this close share one
 _QUIET = 5.0  # a stream ends after this long without an answer, or at most twice that
+_SILENT_MAX = 3  # times dead_after
 _CATCH_UP = 0.05  # for reading the answers that have come while the loop was blocked
 
 
@@ -58,6 +59,9 @@ class Stream:
         self._last_id = self._bytes = 0
         self._open = self._heard = self._abandoned = False
         self._has_cancelled = False  # the node has yet to hear of it
+        self._dead_after = cluster.dead_after
+        self._silent = 0  # calls of _check_node since the last message
+        self._ping_is_due = False
         self._timer: asyncio.TimerHandle | None = None
         self._due = math.inf  # of the timer
         self._task = cluster.spawn(self._run())
@@ -104,6 +108,7 @@ class Stream:
         """Returns when the stream has ended, and each of its calls has."""
         why = f"the stream to {self._link.address} was given up"
         self._watching = self._loop.call_later(_QUIET, self._watch)
+        self._checking = self._loop.call_later(self._dead_after, self._check_node)
         try:
             with self._link.call("Stream", self._messages()) as self.call:
                 await self._link.receive(self.call.read())
@@ -113,6 +118,7 @@ class Stream:
         except Error as error:
             why = error.message
         finally:
+            self._checking.cancel()
             if self._open or self._link.failure:  # a refused one keeps its place until _watch: the next may be refused too
                 self._retire()
                 self._watching.cancel()
@@ -131,6 +137,9 @@ class Stream:
                 self._has_cancelled = False
                 if ids := [id for id, call in self._calls.items() if call.request is None and call.answer.cancelled()]:
                     yield pb.StreamRequest(abandoned=ids)
+            elif self._ping_is_due:
+                self._ping_is_due = False
+                yield pb.StreamRequest()
             elif not self._unsent:
                 self._wake.clear()
                 await self._wake.wait()
@@ -161,6 +170,7 @@ class Stream:
         return message
 
     def _deliver(self, message: Any) -> None:
+        self._silent = 0
         for run in message.runs:
             self._heard, history = True, run.history
             for outcome in run.outcomes:
@@ -202,6 +212,16 @@ class Stream:
         if not call.answer.done():
             fate = (why.code, Happened.NO) if call.request is not None else ("outcome_unknown", Happened.MAYBE)
             call.answer.set_exception(Error(why.message, *fate))
+
+    def _check_node(self) -> None:
+        """Pings on the stream, because an HTTP proxy may pass the link's pings to other nodes."""
+        self._silent = self._silent + 1 if self.has_callers else 0
+        if self._silent > _SILENT_MAX:
+            self._task.cancel()
+        elif self._silent:
+            self._ping_is_due = True
+            self._wake.set()
+        self._checking = self._loop.call_later(self._dead_after, self._check_node)
 
     def _watch(self) -> None:
         """A quiet stream is idle, or hangs in a proxy. It takes no more calls, and ends when no caller is left."""
