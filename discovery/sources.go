@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/system/subprocess"
 )
 
 // Limits of one source.
@@ -67,7 +68,7 @@ func parseSource(s string, r *net.Resolver) (Discoverer, error) {
 	case "file":
 		return &fileSource{text: s, path: rest}, nil
 	case "exec":
-		args, err := splitCommand(rest)
+		args, err := subprocess.Split(rest)
 		if err != nil {
 			return nil, invalid("join source %q: %v", s, err)
 		}
@@ -156,40 +157,4 @@ func parseAddrLines(text string) ([]string, error) {
 		out = append(out, line)
 	}
 	return out, errors.Join(errs...)
-}
-
-// splitCommand splits at spaces outside of single or double quotes.
-func splitCommand(s string) ([]string, error) {
-	var args []string
-	var word strings.Builder
-	var quote rune
-	inWord := false
-	for _, r := range s {
-		switch {
-		case quote != 0 && r == quote:
-			quote = 0
-		case quote != 0:
-			word.WriteRune(r)
-		case r == '\'' || r == '"':
-			quote, inWord = r, true
-		case r == ' ' || r == '\t':
-			if inWord {
-				args, inWord = append(args, word.String()), false
-				word.Reset()
-			}
-		default:
-			inWord = true
-			word.WriteRune(r)
-		}
-	}
-	if quote != 0 {
-		return nil, fmt.Errorf("a %c is not closed", quote)
-	}
-	if inWord {
-		args = append(args, word.String())
-	}
-	if len(args) == 0 || args[0] == "" {
-		return nil, errors.New("expected a command")
-	}
-	return args, nil
 }

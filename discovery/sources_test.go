@@ -211,10 +211,3 @@ func TestExecSourceTimeout(t *testing.T) {
 		return err != nil || strings.Contains(string(state), ") Z "), string(state)
 	})
 }
-
-func TestSplitCommand(t *testing.T) {
-	got, err := splitCommand(`  a "b c"  'd "e"' "" f'g'h `)
-	if want := []string{"a", "b c", `d "e"`, "", "fgh"}; err != nil || !slices.Equal(got, want) {
-		t.Errorf("%q, %v", got, err)
-	}
-}
