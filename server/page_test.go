@@ -2,6 +2,9 @@ package server_test
 
 import (
 	"encoding/base64"
+	"html"
+	"net/url"
+	"regexp"
 	"strings"
 	"testing"
 
@@ -54,6 +57,28 @@ func TestKeysPage(t *testing.T) {
 		}
 		if r := p.do("GET", path, "", basic("any", "guest")); r.status != 200 || !strings.Contains(r.body, "secret") {
 			t.Errorf("%s: %d %s", path, r.status, r.body)
+		}
+	}
+}
+
+func TestPageWorksUnderAPathPrefix(t *testing.T) {
+	p := serve(t, nil)
+	link := regexp.MustCompile(`(?:href|src|action)="([^":]*)"`)
+	for _, path := range []string{"/", "/?group=orders", "/groups/orders/kv"} {
+		base, _ := url.Parse("/ops/diarchy" + path)
+		links := link.FindAllStringSubmatch(p.want(p.do("GET", path, ""), 200, "").body, -1)
+		if len(links) == 0 {
+			t.Errorf("%s has no links", path)
+		}
+		for _, m := range links {
+			to, err := base.Parse(html.UnescapeString(m[1]))
+			if err != nil {
+				t.Fatal(err)
+			}
+			inner, ok := strings.CutPrefix(to.RequestURI(), "/ops/diarchy")
+			if !ok || inner != "/metrics" && p.do("GET", inner, "").status == 404 { // this server has no metrics
+				t.Errorf("on %s, the link %s leads to %s", base, m[1], to)
+			}
 		}
 	}
 }

@@ -1,6 +1,7 @@
 package page
 
 import (
+	"cmp"
 	"crypto/sha256"
 	_ "embed" // for the page's assets
 	"encoding/hex"
@@ -102,7 +103,8 @@ func execute(name string, data any) (template.HTML, error) {
 // document is a complete HTML page. It is live if it has a Clock.
 type document struct {
 	Title, Clock, Group  string
-	Reload               bool // reload the page in a browser without JavaScript
+	Root                 string // the path to the front page; all links are relative, so that a proxy can add a prefix
+	Reload               bool   // reload the page in a browser without JavaScript
 	Parts                []part
 	Name, Version, Stamp string
 	Links                bool // the same port serves the API
@@ -110,6 +112,7 @@ type document struct {
 
 func (p *Page) write(w http.ResponseWriter, status int, d document) error {
 	d.Name, d.Version, d.Stamp, d.Links = p.cfg.Name, p.cfg.Version, stamp, p.cfg.Panel == nil
+	d.Root = cmp.Or(d.Root, "./")
 	html, err := execute("page", d)
 	if err != nil {
 		return err

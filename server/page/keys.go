@@ -66,7 +66,7 @@ func (p *Page) Keys(w http.ResponseWriter, r *http.Request, group string, read f
 	if err != nil {
 		return err
 	}
-	return p.write(w, status, document{Title: p.title("Keys", group), Group: group, Parts: []part{{"keys", html}}})
+	return p.write(w, status, document{Title: p.title("Keys", group), Group: group, Root: "../../", Parts: []part{{"keys", html}}})
 }
 
 func getItem(read func([]byte) ([]byte, error), key string) (kv.Item, bool, error) {

@@ -112,7 +112,7 @@
     const request = new AbortController();
     for (const old of [...pending.add(request)].slice(0, -pendingMax)) old.abort();
     try {
-      const answer = await fetch(location.origin + form.getAttribute("action") + e.submitter.value, { method: "POST", headers, body, signal: request.signal });
+      const answer = await fetch(location.origin + location.pathname + form.getAttribute("action") + e.submitter.value, { method: "POST", headers, body, signal: request.signal });
       const isError = !answer.ok && answer.headers.get("Content-Type") === "application/json";
       const bytes = isError ? new TextEncoder().encode((await answer.json()).message) : new Uint8Array(await answer.arrayBuffer());
       answered(textOf(bytes) || "(an empty answer)", answer.ok ? "good" : "bad");
@@ -152,7 +152,7 @@
 
   const connect = (filtered) => {
     events?.close();
-    const mine = (events = new EventSource("/events" + location.search));
+    const mine = (events = new EventSource("events" + location.search));
     events.addEventListener("part", (e) => {
       const part = JSON.parse(e.data);
       newest.set(part.id, part.html);
@@ -185,7 +185,7 @@
 
   // Another part of the state is shown without a new page, so that the form keeps its text.
   document.addEventListener("click", (e) => {
-    if (!e.target.matches('#tree a[href^="/?"]') || e.ctrlKey || e.metaKey || e.shiftKey) return;
+    if (!e.target.matches('#tree a[href^="./?"]') || e.ctrlKey || e.metaKey || e.shiftKey) return;
     e.preventDefault();
     history.pushState(null, "", e.target.getAttribute("href"));
     document.querySelector("#tree .pane").scrollTop = 0;
@@ -198,7 +198,7 @@
     if (e.target.name !== "filter") return;
     clearTimeout(typing);
     typing = setTimeout(() => {
-      history.replaceState(null, "", "/?" + new URLSearchParams({ filter: e.target.value }));
+      history.replaceState(null, "", "./?" + new URLSearchParams({ filter: e.target.value }));
       connect(true);
     }, 150);
   });

@@ -98,7 +98,7 @@ type grower struct {
 }
 
 func (g *grower) link(path string, from int64) string {
-	return "/?" + url.Values{"group": {g.group}, "path": {path}, "from": {strconv.FormatInt(from, 10)}}.Encode()
+	return "./?" + url.Values{"group": {g.group}, "path": {path}, "from": {strconv.FormatInt(from, 10)}}.Encode()
 }
 
 func (g *grower) grow(key, path string, value json.RawMessage, depth int) branch {

@@ -23,7 +23,7 @@ func TestLongPathsMakeASmallTree(t *testing.T) {
 		}
 	}
 	crumbs := treeOf(&service.State{}, query{group: "g", path: "a/b/c/d/e/f/g/h/i/j~1"}, time.Time{}).Crumbs
-	if last := crumbs[len(crumbs)-1]; last != (linkView{"j/", "/?from=0&group=g&path=%2Fa%2Fb%2Fc%2Fd%2Fe%2Ff%2Fg%2Fh%2Fi%2Fj~1"}) {
+	if last := crumbs[len(crumbs)-1]; last != (linkView{"j/", "./?from=0&group=g&path=%2Fa%2Fb%2Fc%2Fd%2Fe%2Ff%2Fg%2Fh%2Fi%2Fj~1"}) {
 		t.Errorf("%v", last)
 	}
 }
