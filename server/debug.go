@@ -14,6 +14,7 @@ import (
 	"strconv"
 	"time"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/prometheus/client_golang/prometheus/promhttp"
 
@@ -26,6 +27,9 @@ const debugSecondsMax = 60
 // getDebug returns a tar archive that describes this node, for 'diarchy debug'. It has no
 // secrets and none of the users' data.
 func (s *Server) getDebug(w http.ResponseWriter, r *request) error {
+	if want := r.query.Get("node_id"); want != "" && want != string(s.svc.Self().ID) {
+		return &engine.Error{Code: pb.CodeNotFound, Message: "the request has reached another node, " + s.svc.Self().Name}
+	}
 	seconds := 5
 	if text := r.query.Get("seconds"); text != "" {
 		var err error

@@ -248,6 +248,7 @@ var operations = map[string]operation{
 	"GET /v1/debug": {
 		tag: "cluster", id: "getDebugBundle", summary: "Get this node's part of the debug bundle",
 		answers: gives("Logs, metrics and profiles, without secrets or data.", content{"application/x-tar": rawBytes}),
+		errors:  []string{pb.CodeNotFound},
 	},
 	"GET " + openAPIPath: {
 		tag: "cluster", id: "getOpenAPI", summary: "Get this description", answers: gives("OpenAPI 3.1.", asJSON(object{"type": "object", "additionalProperties": true})),
@@ -324,6 +325,7 @@ var parameters = map[string]parameter{
 	"local":       {aFlag, "Only this node's replica."},
 	"any_version": {aFlag, "Also if a newer version of the machine wrote the backup, or one that cannot be compared with the group's."},
 	"dry_run":     {aFlag, "Changes nothing, and lists `obstacles`."},
+	"node_id":     {aText, "Any node with another id answers not_found."},
 	"seconds":     {aCount, "How long to profile."},
 	"name[]":      {object{"type": "array", "items": aText}, "Only the metrics with these names."},
 	"group":       {aText, "Shows this group."},

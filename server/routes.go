@@ -65,7 +65,7 @@ func (s *Server) routeTable() []route {
 		{"GET", openAPIPath, need{reader, noData}, "", s.getOpenAPI},
 		{"GET", "/v1/health", need{reader, clusterData}, "timeout", s.getHealth},
 		{"GET", "/v1/status", need{reader, clusterData}, "", s.getStatus},
-		{"GET", "/v1/debug", need{admin, clusterData}, "seconds", s.getDebug},
+		{"GET", "/v1/debug", need{admin, clusterData}, "seconds node_id", s.getDebug},
 		{"GET", "/v1/nodes", need{reader, clusterData}, "", s.getNodes},
 		{"GET", "/v1/groups", need{reader, clusterData}, "", s.getGroups},
 		{"GET", "/v1/groups/{group}", need{reader, groupStatus}, "local", s.getGroup},

@@ -3,7 +3,6 @@ package cli
 import (
 	"archive/tar"
 	"bytes"
-	"cmp"
 	"compress/gzip"
 	"context"
 	"errors"
@@ -12,10 +11,8 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"time"
 
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/spf13/cobra"
 	"golang.org/x/term"
 )
@@ -40,7 +37,7 @@ func debugCommand(stdio) *cobra.Command {
 				return usagef("standard output is a terminal: redirect it to a file, and run 'kubectl exec' or 'docker exec' without -t")
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {
-				one, err := t.at(t.addr) // so that the node that calls itself "self" is the one at t.addr
+				one, err := t.at(t.addr) // so that the node that calls itself "self" can be reached at t.addr
 				if err != nil {
 					return err
 				}
@@ -82,49 +79,6 @@ func deliverBundle(cmd *cobra.Command, path string, parts []debugPart) error {
 		text = "; without " + text
 	}
 	return done(cmd, map[string]any{"file": path, "missing": missing}, "wrote %s%s", path, text)
-}
-
-// debugPart is one node's part of the bundle: a tar archive, or the reason why it is
-// missing.
-type debugPart struct {
-	node string
-	data []byte
-	err  error
-}
-
-// debugParts asks all nodes at once.
-func (t *target) debugParts(ctx context.Context, nodes []*pb.NodeInfo, seconds int) []debugPart {
-	parts := make([]debugPart, len(nodes))
-	cluster := "" // stays so while the cluster forms: there is no id to check
-	for _, n := range nodes {
-		if n.GetSelf() && n.GetCluster() != pb.NoCluster {
-			cluster = n.GetCluster()
-		}
-	}
-	var all sync.WaitGroup
-	for i, n := range nodes {
-		all.Go(func() {
-			addr := n.GetClientAddr()
-			if n.GetSelf() {
-				addr = t.addr
-			}
-			parts[i].node = cmp.Or(n.GetName(), n.GetId())
-			parts[i].data, parts[i].err = t.debugPart(ctx, cluster, addr, seconds)
-		})
-	}
-	all.Wait()
-	return parts
-}
-
-func (t *target) debugPart(ctx context.Context, cluster, addr string, seconds int) ([]byte, error) {
-	if addr == "" {
-		return nil, errors.New("its client address is not known")
-	}
-	part, err := t.getIn(ctx, cluster, addr, fmt.Sprintf("/v1/debug?seconds=%d", seconds))
-	if err != nil {
-		return nil, err
-	}
-	return part, copyPart(tar.NewWriter(io.Discard), ".", part) // a corrupt part must not spoil the bundle
 }
 
 // debugIndex describes the files of a node, in alphabetical order.
