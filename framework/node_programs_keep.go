@@ -63,6 +63,9 @@ func (d *depot) judgeKeys() programs.Signers {
 		status.SignersErr = service.ValidText(err.Error())
 		return nil
 	}
+	if err := signers.Ignored(); err != nil {
+		status.SignersIgnored = service.ValidText(err.Error())
+	}
 	for group, r := range d.replicas.all().byName {
 		if machine := r.runningMachine(); service.IsDeployed(machine) {
 			if h, err := d.store.Head(programs.Ref{Group: group, Machine: machine}); err == nil && signers.Check(h) != nil {

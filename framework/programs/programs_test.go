@@ -146,8 +146,12 @@ func TestSigners(t *testing.T) {
 		ann.Line(`orders namespaces="git,diarchy-program"`): allows, bob.Line("orders") + ann.Line("orders"): allows,
 		"": forbids, bob.Line("orders"): forbids, ann.Line("stock"): forbids, ann.Line("order"): forbids, ann.Line("Orders"): forbids,
 		ann.Line("*,!orders"): forbids, ann.Line("# orders"): forbids, ann.Line(`orders namespaces="git"`): forbids,
-		ann.Line("orders cert-authority"): wrong, ann.Line(`orders valid-before="20200101"`): wrong, ann.Line("orders, stock"): wrong,
+		ann.Line("orders cert-authority"): wrong, ann.Line("orders, stock"): wrong,
 		ann.Line("orders stock"): wrong, ann.Line("[a-z]*"): wrong, ann.Line(""): wrong, ann.Line("orders")[:40]: wrong,
+		ann.Line(`orders valid-before="20200101"`): forbids, ann.Line(`orders valid-after="299901011200Z"`): forbids,
+		ann.Line(`orders valid-after="20200101Z",valid-before="29990101120000"`): allows,
+		ann.Line(`orders valid-before="soon"`):                                   wrong, ann.Line(`orders valid-before="00010101Z"`): wrong,
+		ann.Line(`orders valid-before="20200101",valid-before="29990101"`): wrong,
 	} {
 		got := forbids
 		if s, err := ParseSigners("# who deploys\n" + line); err != nil {
@@ -158,6 +162,21 @@ func TestSigners(t *testing.T) {
 		if got != want {
 			t.Errorf("%q %s, expected: %s", line, got, want)
 		}
+	}
+}
+
+func TestUnknownLineOfSignersAllowsNothing(t *testing.T) {
+	file := filepath.Join(t.TempDir(), "signers")
+	check(t, os.WriteFile(file, []byte(bob.Line("orders cert-authority")+ann.Line("orders")), 0o600))
+	s, err := ReadSigners(file)
+	check(t, err)
+	head, err := Sign(twoSystems, ann.Signer())
+	check(t, err)
+	check(t, s.Check(head))
+	head, err = Sign(twoSystems, bob.Signer())
+	check(t, err)
+	if err := s.Check(head); err == nil || !strings.Contains(err.Error(), "ignored line 1") {
+		t.Errorf("the key in the unknown line: %v", err)
 	}
 }
 

@@ -78,4 +78,6 @@ type DeployStatus struct {
 	Disallowed []Program `json:"disallowed,omitempty"`
 	// SignersErr says why its file of signers cannot be used.
 	SignersErr string `json:"signers_error,omitempty"`
+	// SignersIgnored describes the first line of that file that the node does not understand.
+	SignersIgnored string `json:"signers_ignored,omitempty"`
 }

@@ -54,14 +54,19 @@ func interpreterOf(c config.Deploy, language string) (path, setting string) {
 	return "", ""
 }
 
-// checkSigners lets a node start without the file, because its programs run without it.
+// checkSigners only warns, because the programs of a node run without the file.
 func checkSigners(c *config.Config) (string, error) {
 	if c.Deploy.SignersFile == "" {
 		return "", nil
 	}
-	_, err := programs.ReadSigners(c.Deploy.SignersFile)
-	if errors.Is(err, fs.ErrNotExist) {
+	signers, err := programs.ReadSigners(c.Deploy.SignersFile)
+	switch {
+	case errors.Is(err, fs.ErrNotExist):
 		err = config.Warning(fmt.Sprintf("%s does not exist: the node takes no new programs until it does", c.Deploy.SignersFile))
+	case err != nil:
+		err = config.Warning(fmt.Sprintf("%s: the node takes no new programs until it can read the file", err))
+	case signers.Ignored() != nil:
+		err = config.Warning(fmt.Sprintf("%s has an ignored %s", c.Deploy.SignersFile, signers.Ignored()))
 	}
 	return "deploy.signers_file", err
 }

@@ -70,6 +70,16 @@ func TestWhatIsUnwiseGetsAWarning(t *testing.T) {
 	}
 }
 
+func TestSignersFileStopsNoNode(t *testing.T) {
+	dir := t.TempDir()
+	for file, want := range map[string]string{write(t, dir+"/signers", "nonsense"): "ignored line 1", dir: "until it can read"} {
+		conf, _ := configtext.Parse("node.hcl", fmt.Appendf(nil, "name = \"n1\"\ndata_dir = %q\ndeploy { signers_file = %q }", dir+"/d", file))
+		if ps := conf.Check(program.Known()); ps.Err() != nil || !strings.Contains(fmt.Sprint(ps), want) {
+			t.Errorf("%v\nexpected a warning with %q", ps, want)
+		}
+	}
+}
+
 func TestACommentLetsNobodyIn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		file := write(t, t.TempDir()+"/token", "#"+oldToken)
