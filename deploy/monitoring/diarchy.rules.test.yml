@@ -240,6 +240,25 @@ tests:
   - interval: 1m
     input_series:
       - *scraped
+      - {series: 'diarchy_certificate_expiry_timestamp_seconds{job="diarchy",instance="n1"}', values: '3600+0x100'}
+      - {series: 'diarchy_certificate_renewal_due_timestamp_seconds{job="diarchy",instance="n1"}', values: '3240+0x100'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 50m} # a short-lived certificate may still be renewed on time
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 57m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyCertificateExpires", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'diarchy_certificate_reload_failing{job="diarchy",instance="n1"}', values: '1+0x100'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyCertificateNotLoaded", alertstate="firing", instance="n1", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
       - {series: 'diarchy_copy_conflict{job="diarchy",instance="n1"}', values: '1+0x10'}
       - {series: 'diarchy_copy_conflict{job="diarchy",instance="n2"}', values: '0+0x10'}
     promql_expr_test:

@@ -242,12 +242,20 @@ groups:
           description: 'One in a hundred writes of the log takes longer than {{ $value | humanizeDuration }}.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/disk-failing.md
       - alert: DiarchyCertificateExpires
-        expr: 'min by (job, instance) ({__name__=~"diarchy_certificate(_authority)?_expiry_timestamp_seconds"}) - time() < 14 * 86400'
-        for: 1h
+        expr: 'min by (job, instance) ({__name__=~"diarchy_certificate(_authority)?_expiry_timestamp_seconds"}) - time() < 14 * 86400 unless on (job, instance) diarchy_certificate_renewal_due_timestamp_seconds > time()'
+        for: 1m
         labels: {severity: warning}
         annotations:
           summary: 'A certificate of {{ $labels.instance }} expires soon'
           description: 'The node''s certificate or its authority is valid for another {{ $value | humanizeDuration }}.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/certificate-expiry.md
+      - alert: DiarchyCertificateNotLoaded
+        expr: 'diarchy_certificate_reload_failing > 0'
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: '{{ $labels.instance }} cannot load its TLS files'
+          description: 'The node keeps its previous certificate, and could not restart.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/certificate-expiry.md
       - alert: DiarchyNodeCopied
         expr: 'diarchy_copy_conflict > 0'

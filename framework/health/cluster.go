@@ -74,13 +74,14 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 	for i := range s.Groups {
 		g := &s.Groups[i]
 		gs := Group(s, g, sv.withStarting(s, g), away...)
+		needed := discountExpired(s, &gs, sv)
 		frozen = frozen || g.System && !gs.Health.Serves
 		out.Groups = append(out.Groups, summary(s, &gs))
 		at(gs.Leader).Leads++
 		for _, id := range g.Placed {
 			at(id).Replicas++
 		}
-		for _, id := range NeededBy(&gs) {
+		for _, id := range needed {
 			if n := at(id); n.Reachable {
 				n.NeededBy = append(n.NeededBy, g.Name)
 			}
@@ -154,6 +155,7 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 	}
 	if a.Reached {
 		found = append(found, deployProblems(n.Name, a.Info.Deploy)...)
+		found = append(found, certificateProblems(n.Name, a.certificate())...)
 		found = append(found, copyProblems(n.Name, &a.Info)...)
 	}
 	if n.Draining {

@@ -86,11 +86,7 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 	h.Serves = leader.Leads() && Of(&gs, leader.Status.Node).Condition.Works() && answering >= quorum(h.Voters)
 	h.Tied, h.Standby = g.IsTied(), standbyOf(s, g, &leader)
 	if h.Serves {
-		survives := Survives(h.Voters, working)
-		h.Survives = survives.Nodes
-		if HasZones(s) {
-			h.SurvivesZones, h.NeedsZones = survives.Zones, survives.Needs
-		}
+		setSurvival(s, h, working)
 	}
 	h.Problems, gs.Problems = groupProblems(s, g, &gs, reports, &leader, away), []string{}
 	for _, p := range h.Problems {
@@ -98,6 +94,15 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 	}
 	slices.SortStableFunc(h.Problems, worstFirst)
 	return gs
+}
+
+// setSurvival notes which losses a group survives with the given voters.
+func setSurvival(s *catalogue.State, h *service.GroupHealth, working Spread) {
+	survives := Survives(h.Voters, working)
+	h.Survives = survives.Nodes
+	if HasZones(s) {
+		h.SurvivesZones, h.NeedsZones = survives.Zones, survives.Needs
+	}
 }
 
 func quorum(voters int) int { return voters/2 + 1 }

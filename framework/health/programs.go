@@ -34,6 +34,12 @@ func deployProblems(node string, d *service.DeployStatus) (found []service.Probl
 			Text: fmt.Sprintf("node %s takes no new programs, because its file of signers cannot be used: %s", node, d.SignersErr),
 		})
 	}
+	if d.SignersIgnored != "" {
+		found = append(found, service.Problem{
+			Name: "signers-line-ignored", Severity: service.Warning, Node: node, Command: "diarchy validate --help",
+			Text: fmt.Sprintf("node %s ignores a line of its signers file, which so allows no key: %s", node, d.SignersIgnored),
+		})
+	}
 	for _, p := range d.Disallowed {
 		build := strings.TrimPrefix(p.Machine, service.DeployedPrefix)
 		found = append(found, service.Problem{

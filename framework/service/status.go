@@ -379,6 +379,11 @@ type CertificateInfo struct {
 	AuthorityExpires time.Time `json:"authority_expires"`
 	// Trusted are the authorities from which the node accepts certificates.
 	Trusted []string `json:"trusted"`
+	// RenewalDue is true if a certificate of the chain is near its end, and Expired if one is past it, by the node's clock.
+	RenewalDue bool `json:"renewal_due,omitempty"`
+	Expired    bool `json:"expired,omitempty"`
+	// ReloadErr says why the node does not use the TLS files that are on its disk now.
+	ReloadErr string `json:"reload_error,omitempty"`
 }
 
 // SnapshotReport describes a snapshot or backup.

@@ -51,3 +51,29 @@ func TestSelfIssuedCertificateUnderAnOldIntermediate(t *testing.T) {
 		t.Errorf("the certificate spans %d days, which Apple's systems refuse", days)
 	}
 }
+
+func TestEarliestExpiryInAChainCounts(t *testing.T) {
+	day := func(n int) time.Time { return time.Unix(0, 0).UTC().AddDate(0, 0, n) }
+	valid := func(from, to int) *x509.Certificate {
+		return &x509.Certificate{NotBefore: day(from), NotAfter: day(to)}
+	}
+	type chains = [][]*x509.Certificate
+	leaf, root := valid(0, 900), valid(0, 2000)
+	for name, c := range map[string]struct {
+		chains   chains
+		due, end int
+	}{
+		"the leaf":                   {chains{{leaf, root}}, 870, 900},
+		"its own authority":          {chains{{leaf}}, 870, 900},
+		"an intermediate":            {chains{{leaf, valid(0, 500), root}}, 470, 500},
+		"a renewed intermediate":     {chains{{leaf, valid(0, 500), root}, {leaf, valid(0, 700), root}}, 670, 700},
+		"a short-lived intermediate": {chains{{leaf, valid(490, 500), root}}, 499, 500},
+		"the root soon after that":   {chains{{leaf, valid(490, 500), valid(0, 510)}}, 480, 500},
+	} {
+		var v Validity
+		v.set(leaf, c.chains)
+		if !v.RenewalDue().Equal(day(c.due)) || v.Expired(day(c.end)) || !v.Expired(day(c.end+1)) {
+			t.Errorf("%s: due at %v, the authority expires at %v", name, v.RenewalDue(), v.AuthorityExpires)
+		}
+	}
+}

@@ -6,6 +6,7 @@ import (
 	"crypto/x509"
 	"encoding/hex"
 	"fmt"
+	"slices"
 	"time"
 )
 
@@ -13,8 +14,8 @@ import (
 // the beginning of its certificate's SHA-256 hash, which 'openssl x509 -fingerprint
 // -sha256' prints too.
 type Validity struct {
-	// Expires is when the certificate expires. AuthorityExpires is when its authority's
-	// certificate expires. Both are zero without a certificate.
+	// Expires is when the certificate expires. AuthorityExpires is the earliest expiry of the
+	// authorities in its chain, intermediate or root. Both are zero without a certificate.
 	Expires, AuthorityExpires time.Time
 	Authority                 string
 	// Trusted has the names of all authorities in the CA file.
@@ -25,10 +26,10 @@ type Validity struct {
 }
 
 const (
-	// warnBefore is how long before the expiry the warnings begin. For a certificate that is
-	// valid for less than three times warnBefore, the warnings begin in the last third of
-	// the certificate's validity.
-	warnBefore = 30 * 24 * time.Hour
+	// The warnings begin warnBefore the expiry, but not before the last tenth of the lifetime. Issuers
+	// of short-lived certificates commonly renew them after two thirds, which must cause no warning.
+	warnBefore  = 30 * 24 * time.Hour
+	warnDivisor = 10
 	// warnEvery is the time between two warnings in the log.
 	warnEvery = 24 * time.Hour
 )
@@ -38,21 +39,47 @@ func nameOf(c *x509.Certificate) string {
 	return hex.EncodeToString(hash[:4])
 }
 
-// set fills in the fields for the certificate of a node or client. If several authorities
-// have signed it, the authority that expires last counts.
+// set fills in the fields for the certificate of a node or client. Of several chains, the one
+// that lasts longest counts.
 func (v *Validity) set(leaf *x509.Certificate, chains [][]*x509.Certificate) {
-	var ca *x509.Certificate
-	for _, chain := range chains {
-		if root := chain[len(chain)-1]; ca == nil || root.NotAfter.After(ca.NotAfter) {
-			ca = root
+	chain := slices.MaxFunc(chains, func(a, b []*x509.Certificate) int {
+		return cmp.Or(byExpiry(firstToExpire(a), firstToExpire(b)), byExpiry(a[len(a)-1], b[len(b)-1]))
+	})
+	ca := firstToExpire(chain)
+	v.Expires, v.AuthorityExpires, v.Authority = leaf.NotAfter, ca.NotAfter, nameOf(chain[len(chain)-1])
+	v.warnAt, v.warnAuthorityAt = warnTime(leaf), warnTime(ca)
+	for _, c := range chain[1:] { // a short-lived intermediate must not hide the end of the root
+		if at := warnTime(c); at.Before(v.warnAuthorityAt) {
+			v.warnAuthorityAt = at
 		}
 	}
-	v.Expires, v.AuthorityExpires, v.Authority = leaf.NotAfter, ca.NotAfter, nameOf(ca)
-	v.warnAt, v.warnAuthorityAt = warnTime(leaf), warnTime(ca)
+}
+
+func byExpiry(a, b *x509.Certificate) int { return a.NotAfter.Compare(b.NotAfter) }
+
+// firstToExpire returns the authority in a chain that expires first.
+func firstToExpire(chain []*x509.Certificate) *x509.Certificate {
+	if len(chain) == 1 { // the certificate is its own authority
+		return chain[0]
+	}
+	return slices.MinFunc(chain[1:], byExpiry)
 }
 
 func warnTime(c *x509.Certificate) time.Time {
-	return c.NotAfter.Add(-min(warnBefore, c.NotAfter.Sub(c.NotBefore)/3))
+	return c.NotAfter.Add(-min(warnBefore, c.NotAfter.Sub(c.NotBefore)/warnDivisor))
+}
+
+// RenewalDue returns when the warnings begin.
+func (v *Validity) RenewalDue() time.Time {
+	if v.warnAuthorityAt.Before(v.warnAt) {
+		return v.warnAuthorityAt
+	}
+	return v.warnAt
+}
+
+// Expired reports whether the certificate or an authority in its chain has expired.
+func (v *Validity) Expired(now time.Time) bool {
+	return now.After(v.Expires) || now.After(v.AuthorityExpires)
 }
 
 // Warning describes what expires soon or has already expired. It returns "" if there is

@@ -2,9 +2,12 @@ package certs_test
 
 import (
 	"bytes"
+	"errors"
 	"log/slog"
+	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/certs"
@@ -18,12 +21,12 @@ func TestWarningsBeforeTheEnd(t *testing.T) {
 		caLeft, left, valid time.Duration
 		want                string
 	}{
-		"both long":          {100 * day, 31 * day, 365 * day, ""},
-		"certificate":        {100 * day, 29 * day, 365 * day, "the certificate expires on " + now.Add(29*day).UTC().Format(time.DateOnly)},
-		"authority":          {29 * day, 365 * day, 365 * day, "the authority that signed the certificate expires on " + now.Add(29*day).UTC().Format(time.DateOnly)},
-		"both":               {20 * day, 10 * day, 365 * day, "the authority"},
-		"short-lived, young": {100 * day, 5 * day, 7 * day, ""},
-		"short-lived, old":   {100 * day, 2 * day, 7 * day, "the certificate"},
+		"both long":                        {100 * day, 31 * day, 365 * day, ""},
+		"certificate":                      {100 * day, 29 * day, 365 * day, "the certificate expires on " + now.Add(29*day).UTC().Format(time.DateOnly)},
+		"authority":                        {29 * day, 365 * day, 365 * day, "the authority that signed the certificate expires on " + now.Add(29*day).UTC().Format(time.DateOnly)},
+		"both":                             {20 * day, 10 * day, 365 * day, "the authority"},
+		"short-lived, about to be renewed": {100 * day, 2 * day, 7 * day, ""},
+		"short-lived, old":                 {100 * day, day / 2, 7 * day, "the certificate"},
 	} {
 		d := dir(t.TempDir())
 		if err := certs.CreateCA(d.pair("ca"), certs.CAOptions{Now: now.Add(c.caLeft - 1000*day), Valid: 1000 * day}); err != nil {
@@ -46,4 +49,35 @@ func TestWarningsBeforeTheEnd(t *testing.T) {
 			t.Errorf("%s: signed by %q, trusted are %q", name, v.Authority, v.Trusted)
 		}
 	}
+}
+
+func TestCertificateIsLoadedOnceItIsValid(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		d := dir(t.TempDir())
+		d.ca(t, "ca")
+		d.leaf(t, "ca", "n1", certs.LeafOptions{})
+		var log bytes.Buffer
+		s, err := certs.LoadNode(d.files("ca", "n1"), "n1", slog.New(slog.NewTextHandler(&log, nil)))
+		if err != nil {
+			t.Fatal(err)
+		}
+		d.leaf(t, "ca", "new", certs.LeafOptions{Identity: certs.Identity{Name: "n1"}, Now: time.Now().Add(2 * day), DNS: []string{strings.Repeat("a", 60)}})
+		renewed := parse(t, d.path("new.pem"))
+		if err := errors.Join(os.Rename(d.path("new.pem"), d.path("n1.pem")), os.Rename(d.path("new-key.pem"), d.path("n1-key.pem"))); err != nil {
+			t.Fatal(err)
+		}
+		time.Sleep(time.Until(renewed.NotBefore) - 3*time.Second)
+		for range 3 {
+			if s.Validity().Expires.Equal(renewed.NotAfter) || s.ReloadError() == nil {
+				t.Fatal("the certificate is used before it is valid, or no error says why not")
+			}
+			time.Sleep(time.Second)
+		}
+		if !s.Validity().Expires.Equal(renewed.NotAfter) || s.ReloadError() != nil {
+			t.Errorf("the valid certificate is not used: %v", s.ReloadError())
+		}
+		if strings.Count(log.String(), "cannot be used") != 1 {
+			t.Errorf("expected one warning:\n%s", &log)
+		}
+	})
 }

@@ -60,7 +60,7 @@ type stamp struct {
 
 // Source provides TLS settings from files. At each handshake it checks the files'
 // modification times and reloads changed files. If the new files cannot be used it logs
-// a warning and keeps the old content. Source is safe for concurrent use.
+// a warning, keeps the old content, and tries again. Source is safe for concurrent use.
 type Source struct {
 	files  Files   // with an issuer, Key is the authority's key
 	issuer *issuer // nil if the certificate is from a file
@@ -69,6 +69,9 @@ type Source struct {
 	mu   sync.Mutex
 	good *material // the content of the last valid files
 	seen [3]stamp  // the file versions that were last read, valid or not
+	// failure says why those versions are not in use, and tried is when they were last read.
+	failure error
+	tried   time.Time
 	// warned is the time of the latest expiry warning in the log.
 	warned time.Time
 	// checked is when renew last looked at the certificate.
@@ -118,26 +121,45 @@ func (s *Source) current() *material {
 	defer s.mu.Unlock()
 	defer s.warnOfExpiry(time.Now())
 	s.renew(time.Now())
-	now := stampsOf(s.files)
-	if now == s.seen {
-		return s.good
-	}
-	s.seen = now
-	m, err := s.reread(time.Now())
-	switch {
-	case err != nil:
-		s.logger.Warn("the TLS files have changed and cannot be used; keeping the previous ones", "error", err)
-	case m.id != s.good.id:
-		s.logger.Warn("the new TLS certificate is for another name; keeping the previous one",
-			"file", s.files.Cert, "was", s.good.id.String(), "is", m.id.String())
-	default:
-		s.logger.Info("reloaded the TLS files", "certificate", cmp.Or(s.files.Cert, s.files.CA))
-		s.good, s.warned = m, time.Time{}
-		if w := s.hostWarning(); w != "" {
-			s.logger.Warn("TLS: "+w, "file", s.files.Cert)
-		}
-	}
+	s.reload(time.Now())
 	return s.good
+}
+
+// retryEvery limits how often unusable files are read. They can become usable without a new
+// stamp: a certificate's validity begins, or a file's permissions are corrected.
+const retryEvery = time.Second
+
+// reload needs mu.
+func (s *Source) reload(now time.Time) {
+	stamps := stampsOf(s.files)
+	changed := stamps != s.seen
+	if !changed && (s.failure == nil || now.Sub(s.tried) < retryEvery) {
+		return
+	}
+	m, err := s.reread(now)
+	if err == nil && s.good.id.Role == RoleNode && m.id != s.good.id {
+		err = fmt.Errorf("%s is for another name: expected %s, got %s", s.files.Cert, s.good.id, m.id)
+	}
+	s.seen, s.tried, s.failure = stamps, now, err
+	if err != nil {
+		if changed {
+			s.logger.Warn("the TLS files have changed and cannot be used; keeping the previous ones, and retrying", "error", err)
+		}
+		return
+	}
+	s.logger.Info("reloaded the TLS files", "certificate", cmp.Or(s.files.Cert, s.files.CA))
+	s.good, s.warned = m, time.Time{}
+	if w := s.hostWarning(); w != "" {
+		s.logger.Warn("TLS: "+w, "file", s.files.Cert)
+	}
+}
+
+// ReloadError says why the files on disk are not in use. It returns nil if they are.
+func (s *Source) ReloadError() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	s.reload(time.Now())
+	return s.failure
 }
 
 func (s *Source) reread(now time.Time) (*material, error) {

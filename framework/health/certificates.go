@@ -1,0 +1,63 @@
+package health
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// certificate returns the zero value for a node that has no TLS or has not answered.
+func (a Answer) certificate() service.CertificateInfo {
+	if s := a.Info.Secrets; s != nil && s.Certificate != nil {
+		return *s.Certificate
+	}
+	return service.CertificateInfo{}
+}
+
+func certificateProblems(node string, c service.CertificateInfo) (found []service.Problem) {
+	add := func(name, format string, args ...any) {
+		found = append(found, service.Problem{
+			Name: name, Severity: service.Warning, Node: node, Text: fmt.Sprintf(format, args...), Command: "diarchy tls status",
+		})
+	}
+	ends := "is valid until " + c.Expires.UTC().Format(time.RFC3339) + ", and its CA until " + c.AuthorityExpires.UTC().Format(time.RFC3339)
+	switch {
+	case c.Expired:
+		add("certificate-expired", "the certificate of node %s or its CA has expired, so new connections with the node fail: "+
+			"renew it before you restart any node (the certificate %s)", node, ends)
+	case c.RenewalDue:
+		add("certificate-expires", "the certificate of node %s or its CA expires soon: renew it (the certificate %s)", node, ends)
+	}
+	if c.ReloadErr != "" {
+		add("certificate-not-loaded", "node %s cannot load its changed TLS files, so it keeps the previous certificate and could not restart: %s", node, c.ReloadErr)
+	}
+	return found
+}
+
+// discountExpired corrects which losses a group survives, and returns the nodes that it needs. A voter with an expired
+// certificate works over the connections that it has. But it cannot connect to a new leader or to a restarted node.
+func discountExpired(s *catalogue.State, gs *service.GroupStatus, sv Survey) (needed []engine.NodeID) {
+	var expired []engine.NodeID
+	h, valid := &gs.Health, Spread{}
+	for i := range gs.Replicas {
+		switch r := &gs.Replicas[i]; {
+		case !isVoter(r) || !r.Condition.Works():
+		case sv[r.Node].certificate().Expired:
+			expired = append(expired, r.Node)
+		default:
+			valid[ZoneOf(s, r.Node)]++
+		}
+	}
+	if len(expired) == 0 || !h.Serves {
+		return NeededBy(gs)
+	}
+	setSurvival(s, h, valid)
+	if h.Working-len(expired) < quorum(h.Voters) {
+		return NeededBy(gs)
+	}
+	return slices.DeleteFunc(NeededBy(gs), func(id engine.NodeID) bool { return slices.Contains(expired, id) })
+}
