@@ -9,6 +9,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strconv"
 	"strings"
 	"time"
 
@@ -30,7 +31,8 @@ If it has backups of several clusters, name the file, or for 'restore' and 'veri
 With --config-file, FILE may be left out: it is the place in the node's backup block.
 
 S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL for servers other
-than Amazon's, unless --config-file has these settings.`
+than Amazon's, unless --config-file has these settings. To use a cloud role instead of keys,
+set DIARCHY_BACKUP_S3_USE_ROLE=true.`
 
 func backupCommand(io stdio) *cobra.Command {
 	cmd := &cobra.Command{
@@ -64,6 +66,11 @@ func placeOf(cmd *cobra.Command, args []string) (backupPlace, error) {
 			return p, fmt.Errorf("the configuration is invalid:\n%w", err)
 		}
 		p = backupPlace{location: c.Backup.To, s3: backupjobs.S3Options(c.Backup), recipients: c.Backup.Recipients}
+	} else if text := os.Getenv("DIARCHY_BACKUP_S3_USE_ROLE"); text != "" {
+		var err error
+		if p.s3.UseRole, err = strconv.ParseBool(text); err != nil {
+			return p, usagef("DIARCHY_BACKUP_S3_USE_ROLE: expected true or false")
+		}
 	}
 	if len(args) > 0 {
 		p.location = args[0]

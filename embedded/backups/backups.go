@@ -42,6 +42,8 @@ type S3 struct {
 	PathStyle bool
 	// CredentialsFile is like ~/.aws/credentials. The default is AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
 	CredentialsFile string
+	// UseRole takes the keys from the cloud role of the server, task or pod instead.
+	UseRole bool
 }
 
 // New returns the part for [diarchy.Config.Parts]. [diarchy.Open] checks c.

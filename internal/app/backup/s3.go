@@ -29,10 +29,14 @@ type S3Options struct {
 	// the keys come from the environment variables AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. If
 	// AWS_ACCESS_KEY_ID is not set, they come from the file that AWS_SHARED_CREDENTIALS_FILE names.
 	CredentialsFile string
+	// UseRole takes the keys from the cloud role of the server, task or pod instead.
+	UseRole bool
 	// TempDir is the directory that holds each backup until it is uploaded; default os.TempDir.
 	TempDir string
 	// dial replaces the network in tests.
 	dial func(ctx context.Context, network, address string) (net.Conn, error)
+	// containerEndpoint replaces the fixed address of ECS's agent in tests.
+	containerEndpoint string
 }
 
 // s3Scheme begins the address of a store: s3://BUCKET/PREFIX.
@@ -55,8 +59,8 @@ type s3Store struct {
 	seenSorted, seenUnsorted atomic.Bool
 }
 
-// OpenS3 returns the store at s3://BUCKET/PREFIX. It reads the keys (see KeysError), but does
-// not connect.
+// OpenS3 returns the store at s3://BUCKET/PREFIX. It reads the keys (see KeysError), except
+// those of a role, but does not connect.
 func OpenS3(location string, o S3Options) (Store, error) {
 	bucket, prefix, _ := strings.Cut(strings.TrimPrefix(location, s3Scheme), "/")
 	if !IsS3(location) || bucket == "" {

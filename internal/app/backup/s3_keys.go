@@ -17,7 +17,7 @@ import (
 
 // KeysError means that the keys for S3 cannot be read. Another attempt may succeed later.
 type KeysError struct {
-	From string // the file or the environment variables
+	From string // the file, the environment variables or the role
 	Err  error
 }
 
@@ -31,9 +31,15 @@ func (e *KeysError) Error() string {
 
 func (e *KeysError) Unwrap() error { return e.Err }
 
-// s3Credentials reads keys from a file or the environment only. It never asks the metadata
-// service of a cloud.
+// s3Credentials reads keys from a file or the environment. It asks the metadata service of a
+// cloud only with UseRole.
 func s3Credentials(o S3Options) (*credentials.Credentials, error) {
+	if o.UseRole && o.CredentialsFile != "" {
+		return nil, errors.New("the keys for S3 come either from a role or from a credentials file: leave one of the two settings out")
+	}
+	if o.UseRole {
+		return roleKeys(o), nil
+	}
 	source := &keySource{from: "AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY", keys: credentials.NewEnvAWS()}
 	if file := cmp.Or(o.CredentialsFile, os.Getenv("AWS_SHARED_CREDENTIALS_FILE")); o.CredentialsFile != "" || os.Getenv("AWS_ACCESS_KEY_ID") == "" && file != "" {
 		source = &keySource{from: file, isFile: true}
@@ -69,7 +75,7 @@ func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (creden
 	}
 	v, err := s.keys.GetWithContext(cc)
 	var unreadable *fs.PathError
-	if err != nil && !errors.As(err, &unreadable) { // the error's text could contain a key
+	if err != nil && !errors.As(err, &unreadable) && !errors.Is(err, errProcess) { // the error's text could contain a key
 		err = errors.New("expected the format of ~/.aws/credentials, with aws_access_key_id and aws_secret_access_key under [default]")
 	}
 	if err == nil && (v.AccessKeyID == "" || v.SecretAccessKey == "") {
@@ -81,10 +87,26 @@ func (s *keySource) RetrieveWithCredContext(cc *credentials.CredContext) (creden
 	return v, nil
 }
 
-// keysIn returns the keys in the text of a credentials file, or nil. The S3 library reads such
-// files only in UTF-8 and with names in small letters, and changes values with # ; ` or \.
+// keysIn returns the keys in the text of a credentials file, those of its credential_process, or nil.
+// The S3 library reads such files only in UTF-8 and with names in small letters, and changes values with # ; ` or \.
 func keysIn(text string) *credentials.Credentials {
-	wanted, section, values := cmp.Or(os.Getenv("AWS_PROFILE"), "default"), "", map[string]string{}
+	profile := cmp.Or(os.Getenv("AWS_PROFILE"), "default")
+	values := sectionIn(text, profile)
+	if len(values) == 0 {
+		values = sectionIn(text, "profile "+profile) // as in ~/.aws/config
+	}
+	id, secret, process := values["aws_access_key_id"], values["aws_secret_access_key"], values["credential_process"]
+	switch {
+	case id != "" && secret != "":
+		return credentials.NewStaticV4(id, secret, values["aws_session_token"])
+	case process != "" && values["sso_role_name"] == "": // single sign-on comes first, and is left to the library
+		return processKeys(process, fetchKeysTimeout)
+	}
+	return nil
+}
+
+func sectionIn(text, wanted string) map[string]string {
+	section, values := "", map[string]string{}
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		if header, ok := strings.CutPrefix(line, "["); ok {
@@ -93,11 +115,7 @@ func keysIn(text string) *credentials.Credentials {
 			values[strings.ToLower(strings.TrimSpace(line[:at]))] = valueIn(line[at+1:])
 		}
 	}
-	id, secret := values["aws_access_key_id"], values["aws_secret_access_key"]
-	if id == "" || secret == "" {
-		return nil
-	}
-	return credentials.NewStaticV4(id, secret, values["aws_session_token"])
+	return values
 }
 
 // valueForm is a value, in quotes or without, and perhaps a comment. A comment needs a space before or after its # or ;.

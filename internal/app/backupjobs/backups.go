@@ -157,7 +157,7 @@ func scheduleOf(c config.Backup, tempDir string) (*backup.Schedule, error) {
 
 // S3Options returns the settings for S3 of a backup block.
 func S3Options(b config.Backup) backup.S3Options {
-	return backup.S3Options{Endpoint: b.S3.Endpoint, Region: b.S3.Region, PathStyle: b.S3.PathStyle, CredentialsFile: b.S3.CredentialsFile}
+	return backup.S3Options{Endpoint: b.S3.Endpoint, Region: b.S3.Region, PathStyle: b.S3.PathStyle, CredentialsFile: b.S3.CredentialsFile, UseRole: b.S3.UseRole}
 }
 
 // Check checks the settings of backups.

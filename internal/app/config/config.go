@@ -205,6 +205,7 @@ type S3 struct {
 	Endpoint, Region string
 	PathStyle        bool
 	CredentialsFile  string
+	UseRole          bool
 }
 
 // Default addresses.

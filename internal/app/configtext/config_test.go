@@ -173,6 +173,7 @@ backup {
     region           = "eu-1"
     path_style       = true
     credentials_file = "keys"
+    use_role         = true
   }
 }
 deploy {
@@ -243,7 +244,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		Backup: config.Backup{
 			Continuous: true,
 			Schedule:   "@daily", To: "s3://backups/blue", Keep: 14, KeepFor: 720 * time.Hour, Recipients: []string{"age1x"},
-			S3: config.S3{Endpoint: "https://s3.example.org", Region: "eu-1", PathStyle: true, CredentialsFile: "keys"},
+			S3: config.S3{Endpoint: "https://s3.example.org", Region: "eu-1", PathStyle: true, CredentialsFile: "keys", UseRole: true},
 		},
 		Deploy: config.Deploy{SignersFile: "signers", Python: "/bin/sh", Node: "/bin/sh", Process: config.Plugin{
 			User: "machines", Env: map[string]string{"REGION": "eu"}, BatchDeadline: 20 * time.Second, LoadDeadline: 2 * time.Minute,

@@ -70,6 +70,7 @@ var nodeSettings = []setting[config.Config]{
 	{"backup.s3.region", "region of the S3 bucket", func(c *config.Config) any { return &c.Backup.S3.Region }},
 	{"backup.s3.path_style", "put the bucket into the path of URLs, not into the host name", func(c *config.Config) any { return &c.Backup.S3.PathStyle }},
 	{"backup.s3.credentials_file", "file with the keys for S3, like ~/.aws/credentials (default: AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY)", func(c *config.Config) any { return &c.Backup.S3.CredentialsFile }},
+	{"backup.s3.use_role", "get the keys for S3 from the cloud role of the server, task or pod", func(c *config.Config) any { return &c.Backup.S3.UseRole }},
 	{"deploy.signers_file", "file with the SSH keys that may sign programs for 'diarchy deploy' (default: the node takes none)", func(c *config.Config) any { return &c.Deploy.SignersFile }},
 	{"deploy.user", "account that deployed programs run as (default: the node's own)", func(c *config.Config) any { return &c.Deploy.Process.User }},
 	{"deploy.env", "environment of deployed programs: KEY=VALUE,…", func(c *config.Config) any { return &c.Deploy.Process.Env }},
