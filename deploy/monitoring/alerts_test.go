@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
 	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -511,12 +512,13 @@ func TestCertificateAlert_monitoring(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
-	for _, args := range [][]string{
-		{"tls", "ca", "create", "--dir", dir}, {"tls", "cert", "create", "n1", "--dir", dir, "--ip", "127.0.0.1", "--days", "1"},
-	} {
-		if out, err := exec.CommandContext(t.Context(), binary, args...).CombinedOutput(); err != nil {
-			t.Fatalf("diarchy %s: %v\n%s", strings.Join(args, " "), err, out)
-		}
+	ca, issued := certs.Pair{Cert: file("ca.pem"), Key: file("ca-key.pem")}, time.Now().Add(24*time.Hour-certs.LeafValidity)
+	if err := certs.CreateCA(ca, certs.CAOptions{Now: issued}); err != nil {
+		t.Fatal(err)
+	}
+	leaf := certs.LeafOptions{Identity: certs.Identity{Role: certs.RoleNode, Name: "n1"}, Now: issued}
+	if err := certs.CreateLeaf(ca, certs.Pair{Cert: file("n1.pem"), Key: file("n1-key.pem")}, leaf); err != nil {
+		t.Fatal(err)
 	}
 	for _, name := range []string{"admin.token", "diarchy.token"} {
 		if err := os.WriteFile(file(name), []byte(strings.Repeat(name, 4)), 0o600); err != nil {
@@ -554,4 +556,8 @@ func TestCertificateAlert_monitoring(t *testing.T) {
 		return err == nil && n == 1
 	})
 	s.awaitAlert("CertificateExpires")
+	if err := os.Remove(file("n1-key.pem")); err != nil {
+		t.Fatal(err)
+	}
+	s.awaitAlert("CertificateNotLoaded")
 }
