@@ -91,7 +91,7 @@ func TestDebugBundle_extended(t *testing.T) {
 // If a node refuses to give its part, the operator sees the node's reason.
 func TestDebugTellsWhyANodeRefuses(t *testing.T) {
 	stranger := &target{token: "wrong"}
-	_, err := stranger.debugPart(t.Context(), "", nodeInMemory(t, nil), 0)
+	_, err := (debugFetcher{target: stranger, tries: 1}).fetchAt(t.Context(), nodeInMemory(t, nil), "")
 	if err == nil || !strings.Contains(err.Error(), "token") {
 		t.Errorf("expected the reason of the refusal: %v", err)
 	}

@@ -15,7 +15,7 @@ import (
 // they signal their own group or their own running children, or only ask whether a process exists.
 var signalsByID = []string{
 	"internal/base/system/offspring/offspring.go", "internal/base/system/offspring/group_unix.go",
-	"discovery/sources_exec_unix.go", "internal/base/system/tether/group_unix.go",
+	"internal/base/system/subprocess/group_unix.go", "internal/base/system/tether/group_unix.go",
 	"internal/base/system/tether/tree_linux.go",     // finds its descendants itself, and checks the time at which each has started
 	"internal/base/system/tether/terminal_linux.go", // only asks whether the terminal's process group exists
 	"plugins/memory_linux.go", "plugins/system_unix.go",
