@@ -5,7 +5,6 @@ import (
 	"fmt"
 	"log/slog"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -61,7 +60,6 @@ type Node struct {
 	readiness *readiness // node_health.go
 
 	creating chan struct{} // has an element while CreateGroup places a group
-	playing  atomic.Bool   // Play is running
 
 	// stopReconciling returns when no more replicas are started or stopped.
 	stopReconciling func()

@@ -6,6 +6,7 @@ import (
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -34,26 +35,28 @@ func (n *Node) Play(ctx context.Context, group string, export io.Reader, until s
 	if err := service.ValidName(group); err != nil {
 		return err
 	}
-	if !n.playing.CompareAndSwap(false, true) {
-		return engine.ErrBusy.Because("node %s is playing another log: wait for that, or ask another node", n.cfg.Name)
-	}
-	defer n.playing.Store(false)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
+	machines := func(machine string) (fsm.Factory, error) {
+		if err := n.depot.checkAllowed(ctx, programs.Ref{Group: group, Machine: machine}); err != nil {
+			return nil, err
+		}
+		return n.cfg.Machines(group, machine)
+	}
 	err := n.dir.WithTrialDir(func(dir string) error {
-		return replica.PlayToBackup(ctx, replica.PlaybackConfig{Dir: dir, TempBudget: n.room.Temp, Machines: func(machine string) (fsm.Factory, error) {
-			if err := n.depot.checkAllowed(ctx, programs.Ref{Group: group, Machine: machine}); err != nil {
-				return nil, err
-			}
-			return n.cfg.Machines(group, machine)
-		}}, export, until, backup)
+		return n.room.Machines.Run(ctx, budget.Playback, func(ctx context.Context) error {
+			return replica.PlayToBackup(ctx, replica.PlaybackConfig{Dir: dir, TempBudget: n.room.Temp, Machines: machines}, export, until, backup)
+		})
 	})
 	if err == nil {
 		return nil
 	}
+	if budget.IsShortage(err) { // it names the node
+		return engine.ErrNoRoom.Because("%s; nothing was changed", err)
+	}
 	kind := engine.ErrConflict
-	for _, known := range []*engine.Error{engine.ErrNoRoom, engine.ErrDenied, engine.ErrUnsupported, engine.ErrInvalid} {
+	for _, known := range []*engine.Error{engine.ErrBusy, engine.ErrNoRoom, engine.ErrDenied, engine.ErrUnsupported, engine.ErrInvalid} {
 		if errors.Is(err, known) {
 			kind = known
 		}

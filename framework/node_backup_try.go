@@ -13,7 +13,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -79,19 +78,7 @@ func (n *Node) tryBackupOn(ctx context.Context, id engine.NodeID, group engine.U
 	if err != nil {
 		return "", err
 	}
-	return tryBackupHere(ctx, n.room, g, archive, archive.Size())
-}
-
-func tryBackupHere(ctx context.Context, w *room.Watch, g *replica.Group, archive io.Reader, size int64) (failure string, err error) {
-	need := room.Need{Memory: max(g.Usage().Size, size)} // the archive is compressed, but not every machine counts its size
-	if g.Report().Durable {
-		need = room.Need{Disk: need.Memory}
-	}
-	err = w.Spare(ctx, need, func(ctx context.Context) (err error) {
-		failure, err = g.TryBackup(ctx, archive)
-		return err
-	})
-	return failure, err
+	return g.TrySizedBackup(ctx, archive, archive.Size())
 }
 
 // TryBackup implements peerpb.PeerServer.
@@ -105,7 +92,7 @@ func (s *peerService) TryBackup(stream grpc.ClientStreamingServer[peerpb.TrialCh
 		return &peerpb.Chunk{Data: next.GetData()}, err
 	}}
 	failure, err := replyWith(s, first.Group, func(g *replica.Group) (string, error) {
-		return tryBackupHere(stream.Context(), s.room, g, archive, first.Size)
+		return g.TrySizedBackup(stream.Context(), archive, first.Size)
 	})
 	if err != nil {
 		return err

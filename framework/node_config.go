@@ -63,7 +63,7 @@ type NodeConfig struct {
 	// unknown). A node that is near its limit gets no new replicas. OpenFiles may be nil.
 	OpenFiles func() (open, limit int)
 	// Memory measures the room in the process's memory. While that is below its reserve, the node's
-	// replicas stand aside, or their groups take only commands that free room. One goroutine calls it. If
+	// replicas stand aside, or their groups take only commands that free room. Calls do not overlap. If
 	// Memory is nil, the node is never short of memory.
 	Memory func() service.Room
 

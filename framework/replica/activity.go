@@ -11,6 +11,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/internal/budget"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
@@ -214,21 +216,13 @@ func (s *shared) makeExamples(machine string) (commands, queries [][]byte) {
 	ctx, cancel := context.WithTimeout(s.ctx, examplesWithin)
 	defer cancel()
 	defer func() { _ = recover() }() // a machine within the node must not end it by a mistake in its examples
-	dir, err := s.machineDirs.create(trialDirPrefix)
+	job := s.launcher.Begin(ctx, budget.Examples)
+	defer job.End()
+	in, err := job.Start(instance.Spec{Version: machine})
 	if err != nil {
 		return nil, nil
 	}
-	defer s.machineDirs.abandon(dir)()
-	m, err := s.newMachine(ctx, machine)
-	if err != nil {
-		return nil, nil
-	}
-	defer m.Close()
-	opened, err := m.Open(s.machineDirs.give(ctx, dir))
-	if err != nil {
-		return nil, nil
-	}
-	return oneOfEachKind(ctx, opened.Commands), oneOfEachKind(ctx, opened.Queries)
+	return oneOfEachKind(job.Context(), in.Opened.Commands), oneOfEachKind(job.Context(), in.Opened.Queries)
 }
 
 // oneOfEachKind takes examples that begin with the same word for the same kind.

@@ -13,9 +13,11 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
@@ -25,6 +27,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // applier runs a group's committed entries on its machine. It also implements everything else
@@ -124,9 +127,8 @@ type shared struct {
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
 	exportSlot    chan struct{} // holds one token while an export is copied to the disk
 	changed       func()
-	factoryMu     sync.Mutex     // held while the factory is called
 	closing       sync.WaitGroup // counts the goroutines that close replaced machines
-	machineDirs   dirStore
+	launcher      *instance.Launcher
 	kept          atomic.Pointer[keptState] // of the last upgrade
 	compared      atomic.Pointer[service.DigestReport]
 	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
@@ -184,7 +186,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), retained: newRetained(c.Queues),
 		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
-		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(), machineDirs: dirStore{home: h},
+		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(), launcher: newLauncher(c, h),
 		selectSlots: make(chan struct{}, selectsMax), valves: newValves(c),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -201,6 +203,21 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.skipped.Store(new([]uint64))
 	s.renumbering.Store(c.Identity.Incarnation != 0)
 	return s
+}
+
+func newLauncher(c *GroupConfig, h home) *instance.Launcher {
+	l := &instance.Launcher{Dirs: instance.NewDirs(h.fs, h.dir), Budget: c.MachineBudget, First: c.Machine, Later: c.Machines}
+	if l.Budget == nil {
+		var disk budget.Gauge
+		if c.TempBudget != nil {
+			disk = c.TempBudget.Disk
+		}
+		l.Budget = budget.New(string(c.Self), nil, disk)
+	}
+	if c.CreatedLevel >= level.MachineLimits {
+		l.Limits = &c.Limits
+	}
+	return l
 }
 
 // whileOpen returns a context that also ends when the replica is closed.

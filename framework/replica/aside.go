@@ -46,7 +46,7 @@ func (a *applier) sendCallersAway() {
 	a.progress.interrupt(life.ErrAskAnother)
 }
 
-// unlessAside ends the restore of a snapshot when the replica stands aside.
+// unlessAside ends the restore of a snapshot when the replica stands aside, or when a playback has ended.
 type unlessAside struct {
 	io.Reader
 	replica *shared
@@ -55,6 +55,9 @@ type unlessAside struct {
 func (r unlessAside) Read(p []byte) (int, error) {
 	if r.replica.life().MustStandAside() {
 		return 0, life.ErrAside
+	}
+	if r.replica.isPlayback() && r.replica.ctx.Err() != nil {
+		return 0, r.replica.ctx.Err()
 	}
 	return r.Reader.Read(p)
 }

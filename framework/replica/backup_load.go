@@ -3,11 +3,14 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -20,7 +23,7 @@ func LoadBackup(ctx context.Context, archive io.Reader, m fsm.Machine, name stri
 		if p.Info.MachineName != name {
 			return engine.ErrInvalid.Because("the backup is of machine %q, and the program is %q", p.Info.MachineName, name)
 		}
-		return restoreFrom(ctx, m, &p.Info, p, nil)
+		return instance.Restore(ctx, m, &p.Info, p, nil)
 	})
 }
 
@@ -28,50 +31,42 @@ func LoadBackup(ctx context.Context, archive io.Reader, m fsm.Machine, name stri
 // affected. The text says why the archive cannot be loaded, and is empty if it was. An error means that it was not tried
 // to its end, which says nothing about the archive.
 func (g *Group) TryBackup(ctx context.Context, archive io.Reader) (failure string, _ error) {
-	s := g.a.shared
-	ctx, cancel := s.whileOpen(ctx)
+	return g.TrySizedBackup(ctx, archive, 0)
+}
+
+// TrySizedBackup is TryBackup for an archive of a known size, which stands for that of a state that is not counted.
+func (g *Group) TrySizedBackup(ctx context.Context, archive io.Reader, bytes int64) (failure string, _ error) {
+	ctx, cancel := g.a.whileOpen(ctx)
 	defer cancel()
-	var unstarted error
+	var tried error
 	_, err := readPayload(archive, func(p *statefile.PayloadReader) error {
-		m, remove, err := s.openSpare(ctx, p.Info.Active.Name)
-		if unstarted = err; err != nil {
-			return err
-		}
-		defer remove()
-		return restoreFrom(ctx, m, &p.Info, p, make([]byte, codec.HostHeadSize))
+		tried = g.a.tryLoad(ctx, budget.BackupTest, instance.Spec{Version: p.Info.Active.Name, Bytes: max(g.Usage().Size, bytes)}, p)
+		return tried
 	})
 	switch {
 	case err == nil:
 		return "", nil
 	case ctx.Err() != nil:
 		return "", context.Cause(ctx)
-	case unstarted != nil:
-		return "", engine.ErrMachineDown.Because("a spare machine has not started: %v", unstarted)
+	case budget.IsShortage(tried):
+		return "", tried
+	case errors.Is(tried, errNotStarted):
+		return "", engine.ErrMachineDown.Because("%v", tried)
 	}
 	return service.ValidText(fmt.Sprintf("%.1000s", err)), nil
 }
 
-// openSpare opens an empty machine that belongs to no group. The function closes it, and removes its data.
-func (s *shared) openSpare(ctx context.Context, machine string) (_ fsm.Machine, remove func(), _ error) {
-	dir, err := s.machineDirs.create(trialDirPrefix)
-	if err != nil {
-		return nil, nil, err
-	}
-	removeDir := s.machineDirs.abandon(dir)
-	m, err := s.newMachine(ctx, machine)
-	if err != nil {
-		removeDir()
-		return nil, nil, err
-	}
-	remove = func() {
-		_ = m.Close() // its state is thrown away
-		removeDir()
-	}
-	if _, err := m.Open(s.machineDirs.give(ctx, dir)); err != nil {
-		remove()
-		return nil, nil, err
-	}
-	return m, remove, nil
+var errNotStarted = errors.New("a spare machine has not started")
+
+// tryLoad loads a payload on a temporary state machine. A budget.Shortage and errNotStarted say nothing about the payload.
+func (s *shared) tryLoad(ctx context.Context, why budget.Purpose, on instance.Spec, p *statefile.PayloadReader) error {
+	return s.launcher.Run(ctx, why, func(ctx context.Context, job *instance.Job) error {
+		in, err := job.Start(on)
+		if err != nil {
+			return fmt.Errorf("%w: %w", errNotStarted, err)
+		}
+		return in.Load(ctx, &p.Info, p, make([]byte, codec.HostHeadSize))
+	})
 }
 
 // readPayload passes an archive's payload to a function while it checks the archive. It returns after the function.

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -49,7 +50,7 @@ func (a *applier) discardRewrittenData() error {
 	}
 	a.discardOutputs()
 	a.state.on(life.DataRewritten)
-	return removeMachineDirs(a.home, machineDirPrefix)
+	return a.launcher.Dirs.RemoveAll(instance.MachinePrefix)
 }
 
 // beginAudit is called when a machine has loaded a state, which may have come from another replica.

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -110,7 +111,7 @@ func TestARetryOfACallGoesOnWaitingAfterARestart(t *testing.T) {
 func TestDurableMachineLoadsOnlyASnapshotThatItLacks(t *testing.T) {
 	r, all := onDiskVersions(t)
 	file := func() string {
-		found, _ := filepath.Glob(filepath.Join(r.cfg.Dir, machineDirPrefix+"*", "state"))
+		found, _ := filepath.Glob(filepath.Join(r.cfg.Dir, instance.MachinePrefix+"*", "state"))
 		return found[0]
 	}
 	save := func() []byte {
@@ -155,7 +156,7 @@ func TestRebuildReplacesFilesThatAMachineCannotOpen(t *testing.T) {
 		for _, each := range []*rig{healthy, r} {
 			each.mustAdd(1, service.Session{})
 		}
-		found, _ := filepath.Glob(filepath.Join(r.cfg.Dir, machineDirPrefix+"*", "state"))
+		found, _ := filepath.Glob(filepath.Join(r.cfg.Dir, instance.MachinePrefix+"*", "state"))
 		if err := os.WriteFile(found[0], []byte("damaged"), 0o600); err != nil {
 			t.Fatal(err)
 		}

@@ -174,14 +174,3 @@ func TestEarlyAnswersAreBounded(t *testing.T) {
 		t.Errorf("the calls end as %d and %d", first.How, second.How)
 	}
 }
-
-func TestTrialKeepsTheFirstOutputs(t *testing.T) {
-	f := &flooder{talker: &talker{}, flood: slices.Repeat([]fsm.Output{fsm.Event("", make([]byte, triedOutputBytes/4))}, 9)}
-	for _, m := range []fsm.Machine{f, streamingFlooder{f}} {
-		results := make([]fsm.Result, 1)
-		err := triedMachine{m}.Apply(t.Context(), fsm.Batch{Entries: []fsm.Entry{{Data: []byte("flood")}}}, results)
-		if err != nil || len(results[0].Out) != 4 {
-			t.Errorf("%T: %d outputs, %v", m, len(results[0].Out), err)
-		}
-	}
-}

@@ -15,8 +15,11 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
+	"github.com/diarchy/diarchy/framework/replica/internal/trial"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -80,6 +83,9 @@ type GroupConfig struct {
 	Neighbours *Neighbours
 	// TempBudget is shared by the replicas of a node, and limits their temporary files. nil limits nothing.
 	TempBudget *TempBudget
+	// MachineBudget is set by a framework.Node, and limits the temporary state machines of all its replicas. With nil, only the
+	// disk of TempBudget limits them.
+	MachineBudget *budget.Budget
 	// StallAfter is how long a storage call may last before a leader hands leadership over.
 	// Zero means 2 s. MachineStallAfter is how long one call into the machine may last before
 	// the machine counts as slow and a leader hands leadership over. Zero means 1 s.
@@ -191,7 +197,7 @@ type Group struct {
 	earlyPause atomic.Int64
 	following  followerReads
 	lookout    lookout
-	trials     trialBoard
+	trials     trial.Board
 	keepers    atomic.Int32                   // see KeepLeading
 	calledOff  atomic.Pointer[upgradeFailure] // the last upgrade that has failed under this leader
 	unregister func()
@@ -247,7 +253,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	if err := storage.MkdirAll(h.fs, h.dir, 0o700); err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	if err := removeMachineDirs(h, trialDirPrefix); err != nil { // left by a crash
+	if err := instance.NewDirs(h.fs, h.dir).RemoveAll(instance.TrialPrefix); err != nil { // left by a crash
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
 	staged, err := staging.New(h.fs, h.path(stagedDir), c.TempBudget)

@@ -3,7 +3,9 @@ package replica
 import (
 	"cmp"
 	"path/filepath"
+	"strings"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
@@ -36,3 +38,16 @@ func (h home) outside(path string) string {
 
 // stagedDir is the directory of package staging, within the home.
 const stagedDir = "staged"
+
+// RemoveMachineData removes the machines' own data from a replica's directory. The
+// machines restore the data from snapshot and log.
+//
+// Deprecated: a recovery keeps this data, and uses IsMachineData to leave it out of the new replica.
+func RemoveMachineData(replica string) error {
+	return instance.NewDirs(storage.OS, replica).RemoveAll(instance.MachinePrefix)
+}
+
+// IsMachineData reports whether a name in a replica's directory is that of a machine's own data.
+func IsMachineData(name string) bool {
+	return strings.HasPrefix(name, instance.MachinePrefix) || strings.HasPrefix(name, instance.TrialPrefix) || strings.HasPrefix(name, replacedDirPrefix)
+}

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -62,8 +63,8 @@ func TestReplicaInMemoryLeavesTheRealDiskAlone(t *testing.T) {
 // A durable machine relies on its directory, and the replica drops the log that the machine has stored.
 func TestMachineDirectorySurvivesAPowerCut(t *testing.T) {
 	disk := memfs.New()
-	dirs := dirStore{home: home{disk, "."}}
-	dir, err := dirs.find(statefile.ActiveMachine{})
+	dirs := instance.NewDirs(disk, ".")
+	dir, err := dirs.Find(statefile.ActiveMachine{})
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,6 +16,7 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -138,7 +139,7 @@ func (r *rig) expectMachineDirs(want ...string) {
 	r.t.Helper()
 	r.until(fmt.Sprintf("directories %q", want), func() bool {
 		var got []string
-		for _, beginning := range []string{machineDirPrefix, trialDirPrefix} {
+		for _, beginning := range []string{instance.MachinePrefix, instance.TrialPrefix} {
 			found, err := filepath.Glob(filepath.Join(r.cfg.Dir, beginning+"*"))
 			if err != nil {
 				r.t.Fatal(err)
@@ -175,7 +176,7 @@ func TestUpgradeOfADurableMachine(t *testing.T) {
 	if _, err := r.g.Snapshot(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	r.expectMachineDirs(dirPrefixOf(statefile.ActiveMachine{Since: r.g.Status().Machine.UpgradedAt}))
+	r.expectMachineDirs(instance.PrefixOf(statefile.ActiveMachine{Since: r.g.Status().Machine.UpgradedAt}))
 	r.mustAdd(1, service.Session{})
 	r.close()
 	before := all.restored.Load()
@@ -188,7 +189,7 @@ func TestUpgradeOfADurableMachine(t *testing.T) {
 func TestFailedUpgradeLeavesNoDirectory(t *testing.T) {
 	r, _ := onDiskVersions(t)
 	r.mustAdd(1, service.Session{})
-	if err := os.Mkdir(filepath.Join(r.cfg.Dir, trialDirPrefix+"killed"), 0o700); err != nil {
+	if err := os.Mkdir(filepath.Join(r.cfg.Dir, instance.TrialPrefix+"killed"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	if err := r.upgradeTo("sum@4"); !errors.Is(err, engine.ErrNotUpgraded) {
@@ -218,21 +219,21 @@ func TestRestartWhileTheOldMachineIsStillClosing(t *testing.T) {
 		t.Errorf("%d", got)
 	}
 	close(all.closing)
-	r.expectMachineDirs(dirPrefixOf(statefile.ActiveMachine{Since: r.g.Status().Machine.UpgradedAt}))
+	r.expectMachineDirs(instance.PrefixOf(statefile.ActiveMachine{Since: r.g.Status().Machine.UpgradedAt}))
 }
 
 // A group without a directory must not clear the working directory. A path with special
 // characters must not be used as a glob pattern.
 func TestCleanupIsLimitedToTheReplicasDirectory(t *testing.T) {
 	t.Chdir(t.TempDir())
-	if err := os.Mkdir(trialDirPrefix+"of somebody else", 0o700); err != nil {
+	if err := os.Mkdir(instance.TrialPrefix+"of somebody else", 0o700); err != nil {
 		t.Fatal(err)
 	}
 	newRig(t, func(r *rig) { r.cfg.Dir = "" })
-	if _, err := os.Stat(trialDirPrefix + "of somebody else"); err != nil {
+	if _, err := os.Stat(instance.TrialPrefix + "of somebody else"); err != nil {
 		t.Error(err)
 	}
-	own := filepath.Join(t.TempDir(), "[a]", trialDirPrefix+"killed")
+	own := filepath.Join(t.TempDir(), "[a]", instance.TrialPrefix+"killed")
 	if err := os.MkdirAll(own, 0o700); err != nil {
 		t.Fatal(err)
 	}

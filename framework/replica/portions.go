@@ -1,7 +1,6 @@
 package replica
 
 import (
-	"context"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
@@ -52,30 +51,6 @@ func (a *applier) stream(m portion.Streamer, b fsm.Batch, results []fsm.Result, 
 	if err != nil {
 		a.early = earlyOutputs{}
 	}
-	return err
-}
-
-// triedOutputBytes is how much of a step's outputs a trial looks at.
-const triedOutputBytes = 64 << 20
-
-// triedMachine is a machine in a trial, which gives it one step at a time. It keeps only the first outputs of each.
-type triedMachine struct{ fsm.Machine }
-
-func (m triedMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) (err error) {
-	var first []fsm.Output
-	size := 0
-	keep := func(_ int, out []fsm.Output) {
-		for i := 0; i < len(out) && size < triedOutputBytes; i++ {
-			first, size = append(first, out[i]), size+portion.OutputSize(&out[i])
-		}
-	}
-	if s, ok := m.Machine.(portion.Streamer); ok {
-		err = s.ApplyInPortions(ctx, b, results, func(int) error { return nil }, keep)
-	} else {
-		err = m.Machine.Apply(ctx, b, results)
-	}
-	keep(0, results[0].Out)
-	results[0].Out = first
 	return err
 }
 

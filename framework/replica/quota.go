@@ -21,8 +21,9 @@ type usage struct {
 }
 
 // Usage returns the size of this replica's state and its quota, as far as it has applied the log.
-func (g *Group) Usage() service.Usage {
-	u := &g.a.usage
+func (g *Group) Usage() service.Usage { return g.a.usage.get() }
+
+func (u *usage) get() service.Usage {
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	return u.now

@@ -75,7 +75,7 @@ func (a *applier) keepMachineDir() error {
 	if files, err := a.home.fs.List(a.machineDir); errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0 {
 		return nil
 	}
-	earlier, err := listMachineDirs(a.home, replacedDirPrefix)
+	earlier, err := a.launcher.Dirs.List(replacedDirPrefix)
 	if err != nil {
 		return err
 	}

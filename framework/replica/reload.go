@@ -1,21 +1,19 @@
 package replica
 
 import (
-	"context"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/machine/reuse"
 )
@@ -79,48 +77,31 @@ func (a *applier) serve() {
 	a.state.serve(a.opened, a.st.active)
 }
 
+func (s *shared) isPlayback() bool {
+	_, is := s.source.(recordedLog)
+	return is
+}
+
 // open starts and opens the machine that is active at this point of the log.
 func (a *applier) open(purpose reuse.Purpose) error {
-	if _, isPlayback := a.source.(recordedLog); isPlayback {
+	if a.isPlayback() {
 		purpose = reuse.Spare
 	}
 	var err error
-	if a.machineDir, err = a.machineDirs.find(a.st.active); err != nil {
+	if a.machineDir, err = a.launcher.Dirs.Find(a.st.active); err != nil {
 		return err
 	}
-	m, err := a.newMachine(a.ctx, a.st.active.Name)
+	m, err := a.launcher.NewOwn(a.ctx, a.st.active.Name)
 	if err != nil {
 		return fmt.Errorf("start machine: %w", err)
 	}
 	a.machine, a.machineGotTo = m, 0
 	a.state.attach(m)
-	if a.opened, err = a.machineDirs.open(reuse.For(a.ctx, purpose), m, a.machineDir); err != nil {
+	if a.opened, err = a.launcher.Dirs.Open(reuse.For(a.ctx, purpose), m, a.machineDir); err != nil {
 		return fmt.Errorf("open machine: %w", err)
 	}
 	a.noteCapabilities()
 	return nil
-}
-
-// newMachine starts the machine with the given name (see statefile.ActiveMachine). Only one call of
-// a factory runs at a time.
-func (s *shared) newMachine(ctx context.Context, name string) (fsm.Machine, error) {
-	s.factoryMu.Lock()
-	defer s.factoryMu.Unlock()
-	factory := s.cfg.Machine
-	if name != "" {
-		if s.cfg.Machines == nil {
-			return nil, engine.ErrUnsupported.Because("machine %s: this replica was opened with a single machine", name)
-		}
-		var err error
-		if factory, err = s.cfg.Machines(name); err != nil {
-			return nil, err
-		}
-	}
-	m, err := factory(ctx)
-	if l, ok := m.(fsm.Limited); ok && err == nil && s.cfg.CreatedLevel >= level.MachineLimits {
-		l.SetLimits(s.limits.CommandBytes, s.limits.ResultBytes)
-	}
-	return m, err
 }
 
 // restoreNewest sets the replicated state from the newest snapshot and opens the machine
@@ -242,39 +223,9 @@ func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position)
 	a.state.restoring.Store(p)
 	defer a.state.restoring.Store(nil)
 	began := time.Now()
-	err := restoreFrom(a.ctx, a.machine, &info, unlessAside{p, a.shared}, host)
+	err := instance.Restore(a.ctx, a.machine, &info, unlessAside{p, a.shared}, host)
 	if took := time.Since(began); err == nil && isLong(took) && a.captures.last.Load() == nil {
 		a.captures.expect(took)
 	}
 	return err
-}
-
-// A restoreError loses the machine, but does not say so: in a trial that would seem to mean the group's.
-type restoreError struct {
-	number uint64
-	cause  error
-}
-
-func (e restoreError) Error() string {
-	return fmt.Sprintf("restore snapshot of command %d: %v", e.number, e.cause)
-}
-
-func (e restoreError) Unwrap() []error { return []error{fsm.ErrLost, e.cause} }
-
-// restoreFrom restores a machine from the state in r, which info describes.
-func restoreFrom(ctx context.Context, m fsm.Machine, info *statefile.Info, r io.Reader, host []byte) error {
-	i := fsm.SnapshotInfo{
-		Index: info.Number, Time: info.Time, Name: info.MachineName, Version: info.MachineVersion, Size: -1, Host: host,
-	}
-	if err := m.Restore(ctx, i, r); err != nil {
-		return restoreError{info.Number, err}
-	}
-	// If the machine has not read everything, it may have missed damage at the end of
-	// the snapshot.
-	if n, err := io.Copy(io.Discard, r); err != nil {
-		return fmt.Errorf("restore snapshot: %w", err)
-	} else if n > 0 {
-		return fmt.Errorf("%w: the machine left %d bytes of its snapshot unread", fsm.ErrLost, n)
-	}
-	return nil
 }

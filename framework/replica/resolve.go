@@ -89,7 +89,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 		if err != nil {
 			return err
 		}
-		defer g.trials.showSwitch(to.Machine)()
+		defer g.trials.ShowSwitch(to.Machine)()
 		d.Machine, d.DropFields = to.Machine, to.DropFields
 	}
 	if _, err = g.proposer.controlUnchecked(ctx, d.Body()); err != nil {
@@ -221,20 +221,16 @@ func (c *GroupConfig) named(members []service.ReplicaStatus) []service.ReplicaSt
 // the replica tries again.
 func (a *applier) switchMachine(d poison.Decision) error {
 	defer a.ring.notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
-	next, err := a.prepareSuccessor(d.Successor(), d.At, false)
+	next, err := a.decidedSuccessor(d.Successor(), d.At)
 	if err != nil {
 		return err
 	}
-	_, err = a.awaitUpgradeOutcome(nil, pendingUpgrade{UpgradeStatus: service.UpgradeStatus{At: d.At, Machine: d.Machine}}, next, outcomeCommit)
-	if err == nil && next.err != nil {
-		err = fmt.Errorf("the group has chosen machine %s to execute %s, but this replica cannot switch to it: %w", d.Machine, d.What(), next.err)
-	}
-	if err != nil {
+	if next.err != nil {
 		a.discardSuccessor(next)
-		return err
+		return fmt.Errorf("the group has chosen machine %s to execute %s, but this replica cannot switch to it: %w", d.Machine, d.What(), next.err)
 	}
 	a.st.switchedAt = poison.AddRecent(a.st.switchedAt, uint64(d.At))
-	a.activate(next, nil)
+	a.activate(next, next.Dir, nil)
 	return nil
 }
 

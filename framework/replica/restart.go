@@ -90,7 +90,7 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 	a.checker.reset()
 	a.closeHeld(a.state.detach())
 	if rule.dir == dirDropped || rule.dir == dirDroppedIfDurable && a.opened.Capabilities.Durable {
-		a.machineDirs.abandon(a.machineDir)()
+		a.launcher.Dirs.Abandon(a.machineDir)()
 	}
 	if !rule.leaves {
 		a.state.onBecause(rule.event, err)

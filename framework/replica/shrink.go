@@ -1,29 +1,22 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"fmt"
 	"io/fs"
 	"slices"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/budget"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/storage"
 )
 
 // A durable machine's files keep the room of deleted data. To free it, a replica takes a snapshot and loads it on a spare
 // machine, while its own runs on. Then it starts its machine again on the spare's directory. That machine finds files that
 // lack the newest commands, as after a power cut, and executes those from the log. DESIGN.md says why this is safe.
-
-// roomLookEvery is how often the disk is measured while the new files grow.
-const roomLookEvery = 50 * time.Millisecond
-
-var errNoRoomToShrink = engine.ErrNoRoom.Because("the replica's disk lacks the room for the new files beside the old ones")
 
 // Shrink builds the machine's files anew (see service.Shrinker). It returns when the machine has caught up.
 func (g *Group) Shrink(ctx context.Context) (rep service.ShrinkReport, err error) {
@@ -32,17 +25,15 @@ func (g *Group) Shrink(ctx context.Context) (rep service.ShrinkReport, err error
 	if err := g.a.checkShrinkable(); err != nil {
 		return rep, err
 	}
-	dir, err := g.a.machineDirs.create(trialDirPrefix)
-	if err != nil {
-		return rep, err
-	}
-	defer g.a.machineDirs.abandon(dir)() // it has the new files before the exchange, and the old ones after it
 	err = g.a.captures.withState(ctx, forShrinking, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
 		if _, err := g.a.storeSnapshot(ctx, w, at); err != nil {
 			return err
 		}
-		if err := g.a.loadSpare(ctx, dir, at, w.Host); err != nil {
-			return fmt.Errorf("build the new files: %w; the replica keeps its old ones", err)
+		job := g.a.launcher.Begin(ctx, budget.Shrink)
+		defer job.End() // its directory has the new files before the exchange, and the old ones after it
+		dir, err := g.a.loadSpare(job, at, w.Host)
+		if err != nil {
+			return fmt.Errorf("build the new files: %w; the replica keeps its old ones", job.Blame(err))
 		}
 		rep.BytesAfter = g.a.home.bytesIn(dir)
 		if err := g.makeWayForRestart(ctx); err != nil {
@@ -87,41 +78,29 @@ func (s *shared) checkShrinkable() error {
 	return nil
 }
 
-// loadSpare fills a directory from the snapshot at a position. It gives up before the disk is full.
-func (s *shared) loadSpare(ctx context.Context, dir string, at engine.Position, host []byte) error {
+// loadSpare fills a directory of the job from the snapshot at a position.
+func (s *shared) loadSpare(job *instance.Job, at engine.Position, host []byte) (dir string, _ error) {
 	newest, r, err := s.source.openSnapshot()
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer r.Close()
 	if newest != at {
-		return engine.ErrConflict.Because("the replica has got another snapshot meanwhile")
+		return "", engine.ErrConflict.Because("the replica has got another snapshot meanwhile")
 	}
 	p, err := statefile.OpenPayload(r)
 	if err != nil {
-		return err
+		return "", err
 	}
 	defer p.Close()
-	ctx, cancel := context.WithCancelCause(ctx)
-	defer cancel(nil)
-	go s.watchRoom(ctx, cancel)
-	m, err := s.newMachine(ctx, p.Info.Active.Name)
+	in, err := job.Start(instance.Spec{Version: p.Info.Active.Name})
 	if err != nil {
-		return cmp.Or(context.Cause(ctx), err)
+		return "", err
 	}
-	if _, err = s.machineDirs.open(ctx, m, dir); err == nil {
-		err = restoreFrom(ctx, m, &p.Info, p, host)
+	if err := in.Load(job.Context(), &p.Info, p, host); err != nil {
+		return "", err
 	}
-	return cmp.Or(context.Cause(ctx), err, m.Close())
-}
-
-func (s *shared) watchRoom(ctx context.Context, end context.CancelCauseFunc) {
-	for !health.NearlyOut(s.cfg.TempBudget.Disk()) {
-		if !notify.Sleep(ctx, roomLookEvery) {
-			return
-		}
-	}
-	end(errNoRoomToShrink)
+	return in.Dir, in.Stop()
 }
 
 // exchangeFiles closes the machine, and gives the next one a directory that has the described state. The old files get
@@ -134,7 +113,7 @@ func (a *applier) exchangeFiles(dir string, loaded *statefile.Info) error {
 		return engine.ErrConflict.Because("an upgrade, a restore or a skip has come in between, so the replica keeps its files")
 	}
 	a.closeMachine(toShrink, nil)
-	_, err := a.machineDirs.pass(dir, a.st.active, func() error { return a.home.fs.Rename(a.machineDir, dir) })
+	_, err := a.launcher.Dirs.Pass(dir, a.st.active, func() error { return a.home.fs.Rename(a.machineDir, dir) })
 	return err
 }
 

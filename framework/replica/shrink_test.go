@@ -12,6 +12,7 @@ import (
 	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -56,7 +57,7 @@ func shrinking(t *testing.T, test func(*testing.T, *shrinkRig)) {
 			})
 		})
 		s.mustAdd(1, service.Session{})
-		dirs, _ := filepath.Glob(filepath.Join(s.cfg.Dir, machineDirPrefix+"*"))
+		dirs, _ := filepath.Glob(filepath.Join(s.cfg.Dir, instance.MachinePrefix+"*"))
 		s.must(os.WriteFile(filepath.Join(dirs[0], "weight"), make([]byte, deadWeight), 0o600))
 		test(t, s)
 	})
@@ -112,7 +113,7 @@ func TestShrinkGivesUpBeforeTheDiskIsFull(t *testing.T) {
 			<-ctx.Done()
 			return ctx.Err()
 		})
-		s.expectRefusal(err, engine.ErrNoRoom, "lacks the room")
+		s.expectRefusal(err, engine.ErrNoRoom, "too little disk")
 		s.expect(1, true)
 	})
 }
@@ -124,7 +125,7 @@ func TestShrinkKeepsTheFilesOfAQuarantinedReplica(t *testing.T) {
 			return nil
 		})
 		s.expectRefusal(err, engine.ErrConflict, "does not serve")
-		if weight, _ := filepath.Glob(filepath.Join(s.cfg.Dir, machineDirPrefix+"*", "weight")); len(weight) != 1 {
+		if weight, _ := filepath.Glob(filepath.Join(s.cfg.Dir, instance.MachinePrefix+"*", "weight")); len(weight) != 1 {
 			t.Errorf("the old files are %q", weight)
 		}
 	})

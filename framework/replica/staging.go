@@ -10,7 +10,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -42,27 +44,29 @@ func (g *Group) StageAnyVersion(ctx context.Context, r io.Reader) (hash [32]byte
 	return g.a.stage(ctx, r, whateverItsVersion)
 }
 
-// trial says on which machine a payload is tried.
-type trial uint8
+// trialKind says on which machine a payload is tried.
+type trialKind uint8
 
 const (
-	onGroupsMachine    trial = iota // which must be able to read the payload's version
-	whateverItsVersion              // on the group's machine too
-	afterTheLeader                  // likewise; the leader has tried it already
+	onGroupsMachine    trialKind = iota // which must be able to read the payload's version
+	whateverItsVersion                  // on the group's machine too
+	afterTheLeader                      // likewise; the leader has tried it already
 	// onItsOwnMachine is for another replica's state, which names its machine as a snapshot does. This replica
 	// may have missed an upgrade.
 	onItsOwnMachine
 	beforeTheUpgrade // on its own machine too, for a revert on the leader
 )
 
-func (s *shared) stage(ctx context.Context, r io.Reader, how trial) (hash [32]byte, rep service.SnapshotReport, err error) {
+func (k trialKind) isLeaders() bool { return k != afterTheLeader && k != onItsOwnMachine }
+
+func (s *shared) stage(ctx context.Context, r io.Reader, how trialKind) (hash [32]byte, rep service.SnapshotReport, err error) {
 	kind := staging.Restore
 	if how == onItsOwnMachine {
 		kind = staging.Accepted
 	}
 	var result trialResult
-	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader) (err error) {
-		result, err = s.tryPayload(ctx, r, how)
+	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader, stateBytes int64) (err error) {
+		result, err = s.tryPayload(ctx, r, stateBytes, how)
 		return err
 	})
 	if err == nil && kind == staging.Restore {
@@ -78,9 +82,9 @@ func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) er
 	return g.stagePayload(ctx, hash, r, afterTheLeader)
 }
 
-func (g *Group) stagePayload(ctx context.Context, hash [32]byte, r io.Reader, how trial) error {
-	return stagingError(g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader) error {
-		_, err := g.a.tryPayload(ctx, r, how)
+func (g *Group) stagePayload(ctx context.Context, hash [32]byte, r io.Reader, how trialKind) error {
+	return stagingError(g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader, stateBytes int64) error {
+		_, err := g.a.tryPayload(ctx, r, stateBytes, how)
 		return err
 	}))
 }
@@ -91,12 +95,12 @@ func (g *Group) triedOn(ctx context.Context, hash [32]byte) (machine string, err
 	if machine, ok := g.a.staged.TriedOn(hash); ok {
 		return machine, nil
 	}
-	f, err := g.OpenStaged(hash)
+	f, err := g.a.staged.OpenWhole(hash)
 	if err != nil {
-		return "", err
+		return "", stagingError(err)
 	}
 	defer f.Close()
-	result, err := g.a.tryPayload(ctx, f, whateverItsVersion)
+	result, err := g.a.tryPayload(ctx, f, 0, whateverItsVersion)
 	return result.machine, stagingError(err)
 }
 
@@ -131,14 +135,14 @@ type trialResult struct {
 	skipped string // why there was no spare machine; "" if one has loaded the payload
 }
 
-// tryPayload restores a payload into a temporary machine. So a backup that cannot be
+// tryPayload restores a whole payload into a temporary machine. So a backup that cannot be
 // restored is refused before the group agrees on it.
-func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) (none trialResult, err error) {
+func (s *shared) tryPayload(ctx context.Context, r io.Reader, stateBytes int64, how trialKind) (none trialResult, err error) {
 	if how == onItsOwnMachine && s.life().LacksState() {
 		return none, nil // there is no state to lose, and no machine to compare with
 	}
 	if s.life().MustStandAside() { // there is no memory for a machine
-		if how == onItsOwnMachine || how == afterTheLeader {
+		if !how.isLeaders() {
 			return none, nil
 		}
 		return none, life.ErrAskAnother
@@ -167,20 +171,39 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, how trial) (none t
 	if how == onItsOwnMachine || how == beforeTheUpgrade {
 		machine = p.Info.Active.Name
 	}
-	m, remove, err := s.openSpare(ctx, machine)
-	if errors.Is(err, reuse.ErrInUse) {
-		s.log.Warn("a state is restored without a trial", "why", err)
-		why := err.Error()
-		_, err = io.Copy(io.Discard, p) // which finds damage
-		return trialResult{machine, why}, err
-	} else if err != nil {
-		return none, fmt.Errorf("start a machine to try the backup on: %w", err)
+	err = s.tryLoad(ctx, budget.RestoreTrial, instance.Spec{Version: machine, Bytes: stateBytes}, p)
+	if short, is := errors.AsType[*budget.Shortage](err); is && how.isLeaders() {
+		state := budget.State{Bytes: stateBytes, OnDisk: opened.Capabilities.Durable, InPlugin: opened.Process != nil}
+		if short.ExcludesOneCopy(state, s.machineFileBytes()) {
+			return none, errBackupTooLarge(short)
+		}
 	}
-	defer remove()
-	if err := restoreFrom(ctx, m, &p.Info, p, make([]byte, codec.HostHeadSize)); err != nil {
-		return none, engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
+	if errors.Is(err, reuse.ErrInUse) || budget.IsShortage(err) { // a leader would take a refusal for a bad backup
+		s.log.Warn("a state is not tried on this replica: only its checksum is verified", "why", err)
+		return trialResult{machine, err.Error()}, nil
 	}
-	return trialResult{machine: machine}, nil
+	return trialResult{machine: machine}, refusedBackup(err)
+}
+
+func errBackupTooLarge(short error) error {
+	return engine.ErrNoRoom.Because("the backup does not fit, even in place of the group's state: %s; nothing was changed", short)
+}
+
+// machineFileBytes adds up the files of the replica's own machine, as far as they can be listed.
+func (s *shared) machineFileBytes() (bytes int64) {
+	dirs, _ := s.launcher.Dirs.List(instance.MachinePrefix)
+	for _, dir := range dirs {
+		bytes += s.home.bytesIn(dir)
+	}
+	return bytes
+}
+
+// refusedBackup turns an error of tryLoad into that of a restore.
+func refusedBackup(err error) error {
+	if err == nil || errors.Is(err, errNotStarted) {
+		return err
+	}
+	return engine.ErrInvalid.Because("the machine cannot restore this backup: %v", err)
 }
 
 // openOrFetch opens a payload that a restore entry names. If this replica has not stored

@@ -5,12 +5,13 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"runtime"
 	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
@@ -29,9 +30,8 @@ import (
 // An heir is a successor to which the applier's machine has offered its files. The channel "done" is closed first when
 // it has started, and again when it has migrated.
 type heir struct {
-	successor
-	ctx     context.Context // ends with "cancel"
-	isTaken bool            // by an upgrade, which will dismiss it
+	*successor
+	isTaken bool // by an upgrade, which will dismiss it
 	before  *capturedMachine
 }
 
@@ -52,29 +52,24 @@ func (m *capturedMachine) Release()                                       { m.re
 // errMustCopy is no failure: the upgrade goes on with a copy of the state.
 var errMustCopy = errors.New("the new machine cannot take over the files")
 
-// canPassFiles is false on Windows, which renames no directory with open files.
-func canPassFiles(o *fsm.Opened) bool {
-	return o.TakeOver != nil && o.Capabilities.Durable && runtime.GOOS != "windows"
-}
-
 // MayTakeOver reports whether [Group.ExpectUpgrade] is worth calling before Commit.
 func (t Trial) MayTakeOver(g *Group) bool {
 	o, _ := g.a.state.openedAs()
-	return !t.Replay && canPassFiles(&o)
+	return !t.Replay && instance.CanPassFiles(&o)
 }
 
 // ExpectUpgrade starts the machine to which the group is about to change, so that commands need not wait for that. It
 // returns when the machine is ready or has failed, or when ctx ends. An upgrade works without it, so it has no error.
 // The machine is closed again unless the upgrade comes soon.
 func (g *Group) ExpectUpgrade(ctx context.Context, machine string) {
-	progress, hide := g.trials.add(machine) // a survey of large files outlasts the patience of a command that sees nothing
+	progress, hide := g.trials.Add(machine) // a survey of large files outlasts the patience of a command that sees nothing
 	defer hide()
-	progress.enter("starting the new version beside the old one")
+	progress.Enter("starting the new version beside the old one")
 	returned, started, began := make(chan struct{}), make(chan (<-chan struct{}), 1), time.Now()
 	defer close(returned)
 	g.a.ring.do(func(a *applier) {
 		defer close(started)
-		if a == nil || a.machine == nil || machine == a.st.active.Name || !canPassFiles(&a.opened) || a.heir != nil && a.heir.isTaken {
+		if a == nil || a.machine == nil || machine == a.st.active.Name || !instance.CanPassFiles(&a.opened) || a.heir != nil && a.heir.isTaken {
 			return
 		}
 		h, err := a.heirFor(machine)
@@ -103,7 +98,7 @@ func (g *Group) ExpectUpgrade(ctx context.Context, machine string) {
 // expire dismisses an heir for which no upgrade comes.
 func (s *shared) expire(h *heir, after time.Duration) {
 	select {
-	case <-h.ctx.Done():
+	case <-h.job.Context().Done():
 	case <-time.After(after):
 		s.ring.do(func(a *applier) {
 			if a == nil || a.heir != h || h.isTaken {
@@ -127,19 +122,14 @@ func (a *applier) heirFor(machine string) (*heir, error) {
 	if err := a.takeOverStep(a.opened, fsm.TakeOverRequest{Step: fsm.OfferFiles}); err != nil {
 		return nil, lostIn("offer its files", err)
 	}
-	h := &heir{successor: successor{active: statefile.ActiveMachine{Name: machine}, done: make(chan struct{}), onlyStarts: true}}
-	h.ctx, h.cancel = context.WithCancel(a.ctx)
-	a.heir = h
-	if h.dir, h.err = a.machineDirs.create(trialDirPrefix); h.err != nil {
-		close(h.done)
-		return h, nil
-	}
+	h := &heir{successor: newSuccessor(a.launcher.Begin(a.ctx, budget.Takeover), statefile.ActiveMachine{Name: machine})}
+	a.heir, h.onlyStarts = h, true
 	name, files := a.opened.Name, a.machineDir
 	go func() {
 		defer close(h.done)
-		if h.err = h.start(a.shared, name, files); h.err != nil && h.machine != nil {
-			_ = h.machine.Close() // it has changed nothing
-			h.machine = nil
+		h.err = h.start(name, files)
+		if h.err != nil && h.Instance != nil {
+			h.Close() // it has changed nothing
 		}
 	}()
 	return h, nil
@@ -152,22 +142,25 @@ func (h *heir) hasEnded() bool {
 	default:
 		return false
 	}
+	if h.err != nil {
+		return false
+	}
 	select {
-	case <-h.opened.Lost:
-		return h.err == nil
+	case <-h.Opened.Lost:
+		return true
 	default:
 		return false
 	}
 }
 
-func (h *heir) start(s *shared, name, files string) (err error) {
-	if h.machine, h.opened, err = s.openSuccessor(h.ctx, h.active.Name, h.dir, name); err != nil {
+func (h *heir) start(name, files string) (err error) {
+	if h.Instance, err = h.job.Start(instance.Spec{Version: h.active.Name, Succeeds: name}); err != nil {
 		return err
 	}
-	if !canPassFiles(&h.opened) {
+	if !instance.CanPassFiles(&h.Opened) {
 		return errMustCopy
 	}
-	_, err = h.opened.TakeOver(h.ctx, fsm.TakeOverRequest{Step: fsm.SurveyFiles, Dir: files})
+	_, err = h.Opened.TakeOver(h.job.Context(), fsm.TakeOverRequest{Step: fsm.SurveyFiles, Dir: files})
 	return err
 }
 
@@ -198,17 +191,17 @@ func (a *applier) closeHeir() {
 		return
 	}
 	if !h.mayWrite() {
-		a.discardSuccessor(&h.successor)
+		a.discardSuccessor(h.successor)
 		return
 	}
-	h.cancel()
+	h.job.Cancel()
 	select {
 	case <-h.done:
 	case <-time.After(queryGrace): // its call hangs, so it has certainly reached the machine
 	}
-	_ = h.machine.Close()
+	_ = h.Stop()
 	h.before.Release()
-	a.closing.Go(a.machineDirs.abandon(h.dir))
+	a.closing.Go(h.job.End)
 }
 
 // passFiles is an upgrade by a takeover. It returns errMustCopy if the old machine has its files, and the upgrade is still to be done.
@@ -225,14 +218,14 @@ func (a *applier) passFiles(ahead *outcomeScanner, up pendingUpgrade, outcome up
 		return outcome, err
 	}
 	h.isTaken = true
-	if outcome, err = a.awaitUpgradeOutcome(ahead, up, &h.successor, outcome); err != nil || outcome == outcomeAbort {
+	if outcome, err = a.awaitUpgradeOutcome(ahead, up, h.successor, outcome); err != nil || outcome == outcomeAbort {
 		return outcome, err
 	}
 	if h.err == nil {
 		if err := a.migrateInPlace(h, up.At, outcome == outcomePending); err != nil {
 			return outcome, err
 		}
-		if outcome, err = a.awaitUpgradeOutcome(ahead, up, &h.successor, outcome); err != nil || outcome == outcomeAbort {
+		if outcome, err = a.awaitUpgradeOutcome(ahead, up, h.successor, outcome); err != nil || outcome == outcomeAbort {
 			return outcome, err
 		}
 	}
@@ -267,13 +260,13 @@ func (a *applier) migrateInPlace(h *heir, since engine.Position, check bool) err
 // migrate runs the new steps in a transaction that stays open. The log says for what commands have waited.
 func (h *heir) migrate(s *shared, files string, check bool) error {
 	began := time.Now()
-	migrated, err := h.opened.TakeOver(h.ctx, fsm.TakeOverRequest{Step: fsm.PrepareTakeOver, Dir: files})
+	migrated, err := h.Opened.TakeOver(h.job.Context(), fsm.TakeOverRequest{Step: fsm.PrepareTakeOver, Dir: files})
 	if err != nil || !migrated {
 		return err
 	}
 	steps := time.Since(began)
 	if check {
-		err = script.Player{Machine: h.machine, Opened: h.opened}.Check(h.ctx, fsm.Step{})
+		err = script.Player{Machine: h.Machine, Opened: h.Opened}.Check(h.job.Context(), fsm.Step{})
 	}
 	s.log.Info("the new machine has run its steps", "machine", h.active.Name, "steps", steps, "invariant", time.Since(began)-steps)
 	return err
@@ -285,19 +278,18 @@ func (a *applier) inherit(h *heir) error {
 	if m, ok := a.machine.(readerOwner); ok {
 		m.EndReaders()
 	}
-	dir, err := a.machineDirs.pass(a.machineDir, h.active, func() error {
-		return a.takeOverStep(h.opened, fsm.TakeOverRequest{Step: fsm.CommitTakeOver, Host: a.hostBytes(a.at)})
+	dir, err := a.launcher.Dirs.Pass(a.machineDir, h.active, func() error {
+		return a.takeOverStep(h.Opened, fsm.TakeOverRequest{Step: fsm.CommitTakeOver, Host: a.hostBytes(a.at)})
 	})
 	if err == nil {
-		err = a.takeOverStep(h.opened, fsm.TakeOverRequest{Step: fsm.MoveIn, Dir: dir})
+		err = a.takeOverStep(h.Opened, fsm.TakeOverRequest{Step: fsm.MoveIn, Dir: dir})
 	}
 	if err != nil {
 		return fmt.Errorf("%w: the group has switched to machine %s, which could not take over the files here: %w", fsm.ErrLost, h.active.Name, err)
 	}
-	h.cancel()
-	a.closing.Go(a.machineDirs.abandon(h.dir))
-	a.heir, h.dir = nil, dir
-	a.activate(&h.successor, h.before)
+	a.heir = nil
+	a.activate(h.successor, dir, h.before)
+	a.closing.Go(h.job.End)
 	return nil
 }
 
@@ -336,5 +328,5 @@ func (b *readBatch) askHeir(i int, old *heldMachine) {
 
 // takesOver reports whether the upgrade at a position is to try a takeover.
 func (a *applier) takesOver(to codec.Successor, at engine.Position) bool {
-	return !to.Replays && canPassFiles(&a.opened) && a.failedTakeOver != at
+	return !to.Replays && instance.CanPassFiles(&a.opened) && a.failedTakeOver != at
 }

@@ -16,10 +16,12 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/testkit/heirloom"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
@@ -115,7 +117,7 @@ func (h *heirs) commit(machine string) error {
 }
 
 func (h *heirs) ownDir() string {
-	return dirPrefixOf(statefile.ActiveMachine{Since: h.g.Status().Machine.UpgradedAt})
+	return instance.PrefixOf(statefile.ActiveMachine{Since: h.g.Status().Machine.UpgradedAt})
 }
 
 func TestTakeoverCopiesNothing(t *testing.T) {
@@ -268,9 +270,9 @@ func TestOldVersionAnswersNothingFromTheHeirsFile(t *testing.T) {
 // Whichever snapshot a replica starts from, the version in it must find its own file or none.
 func TestPowerCutsWhileADirectoryPasses(t *testing.T) {
 	disk, old, heir := memfs.New(), statefile.ActiveMachine{}, statefile.ActiveMachine{Since: 7}
-	open := func(dirs *dirStore, dir string, version int) fsm.Opened {
+	open := func(dirs *instance.Dirs, dir string, version int) fsm.Opened {
 		m := heirloom.New(heirloom.Config{Version: version, Locks: new(heirloom.Locks), Violate: func(what string) { t.Fatal(what) }})
-		o, err := dirs.open(t.Context(), m, dir)
+		o, err := dirs.Open(t.Context(), m, dir)
 		if err == nil && version == 1 {
 			err = m.Restore(t.Context(), fsm.SnapshotInfo{Host: []byte("old")}, strings.NewReader("{}"))
 		}
@@ -285,10 +287,10 @@ func TestPowerCutsWhileADirectoryPasses(t *testing.T) {
 		}
 		return dir
 	}
-	dirs := &dirStore{home: home{disk, "."}}
-	files := must(dirs.find(old))
+	dirs := instance.NewDirs(disk, ".")
+	files := must(dirs.Find(old))
 	open(dirs, files, 1)
-	step := open(dirs, must(dirs.create(trialDirPrefix)), 2).TakeOver
+	step := open(dirs, must(storage.MkdirTemp(disk, ".", instance.TrialPrefix)), 2).TakeOver
 	take := func(s fsm.TakeOverStep) error {
 		_, err := step(t.Context(), fsm.TakeOverRequest{Step: s, Dir: files, Host: []byte("new")})
 		return err
@@ -297,8 +299,8 @@ func TestPowerCutsWhileADirectoryPasses(t *testing.T) {
 	cutPower := func(isPassed bool) {
 		for seed := range uint64(40) {
 			for version, runs := range map[int]statefile.ActiveMachine{1: old, 2: heir} {
-				after := &dirStore{home: home{disk.Crash(rand.New(rand.NewPCG(seed, 0))), "."}}
-				if o := open(after, must(after.find(runs)), version); isPassed && version == 2 && string(o.Host) != "new" {
+				after := instance.NewDirs(disk.Crash(rand.New(rand.NewPCG(seed, 0))), ".")
+				if o := open(after, must(after.Find(runs)), version); isPassed && version == 2 && string(o.Host) != "new" {
 					t.Fatal("the heir has lost its file")
 				}
 			}
@@ -308,6 +310,6 @@ func TestPowerCutsWhileADirectoryPasses(t *testing.T) {
 		cutPower(false)
 		return nil
 	})
-	must(dirs.pass(files, heir, func() error { return take(fsm.CommitTakeOver) }))
+	must(dirs.Pass(files, heir, func() error { return take(fsm.CommitTakeOver) }))
 	cutPower(true)
 }

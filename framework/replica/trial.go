@@ -3,16 +3,16 @@ package replica
 import (
 	"context"
 	"errors"
-	"fmt"
-	"slices"
 	"strings"
-	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
+	"github.com/diarchy/diarchy/framework/replica/internal/trial"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -48,7 +48,7 @@ func (t Trial) Pin(g *Group) (Trial, error) {
 }
 
 // Run returns ErrInvalid if the replica should not switch to the machine. A dry run returns that only if
-// the machine cannot load the state, and reports its other faults.
+// the machine cannot load the state, and reports its other faults. ErrNoRoom means that the node lacks the memory or the disk for the trial.
 func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialReport, error) {
 	to, err := t.successor(g.a.shared)
 	if err != nil {
@@ -59,18 +59,18 @@ func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialRepo
 		return fsm.Opened{}, service.TrialReport{}, err
 	}
 	defer release()
-	progress, hide := g.trials.add(t.Machine)
+	progress, hide := g.trials.Add(t.Machine)
 	defer hide()
-	r := &trialRun{Trial: t, g: g, to: to, progress: progress, rehearses: t.DryRun && !t.Replay}
-	if t.Replay {
-		err = r.runOn(ctx, r.replayed)
+	var result trial.Result
+	if run := t.on(g.a, to, progress); t.Replay {
+		result, err = tryReplayed(ctx, g.a.shared, run)
 	} else {
-		r, err = r.runOnPresent(ctx)
+		result, err = run.OnPresent(ctx, g.a.captures.trialSource)
 	}
 	if err != nil && g.closing.Load() { // the others can go on without this replica
 		err = engine.ErrStopped.Because("the replica was stopped during the trial of %s; nothing was changed", t.Machine)
 	}
-	return r.next.Opened, r.rep, t.advise(err, to)
+	return result.Opened, result.Report, t.advise(err, to)
 }
 
 // advise adds the next step to a trial's error.
@@ -79,6 +79,8 @@ func (t Trial) advise(err error, to codec.Successor) error {
 		return nil
 	}
 	switch e := engine.AsError(err); {
+	case budget.IsShortage(err):
+		return e.Because("%s; nothing was changed", e.Message)
 	case strings.Contains(e.Message, cannotWrite) && !t.Replay && t.At == 0:
 		return e.Because("%s. As a last resort, --replay lets the new version execute the log since the last snapshot", e.Message)
 	case errors.Is(err, engine.ErrInvalid) && len(to.DropFields) < len(t.DropFields):
@@ -113,294 +115,49 @@ func (t Trial) successor(s *shared) (to codec.Successor, err error) {
 // successorBytesMax leaves room for the rest of a control entry.
 const successorBytesMax = service.ControlBytesMax - 64
 
-// runOnPresent runs the trial with the group's present state: with its pages, if both versions are databases. It
-// returns the last run that it has needed.
-func (r *trialRun) runOnPresent(ctx context.Context) (*trialRun, error) {
-	for pages := true; ; {
-		err := r.runOn(ctx, r.g.a.captures.trialSource(pages))
-		again := &trialRun{Trial: r.Trial, g: r.g, to: r.to, progress: r.progress, rehearses: r.rehearses}
-		switch again.rep.Differences = r.rep.Differences; {
-		case pages && errors.Is(err, errNeedsRows):
-			pages = false
-		case !r.oldFailed || !errors.Is(err, engine.ErrInvalid):
-			return r, err
-		case r.rehearses: // the running version cannot load what it has handed over. The new one may be made to mend just that
-			again.rehearses = false
-			again.rep.Differences = []string{"no command was executed again: " + service.ValidText(engine.AsError(err).Message)}
-		default: // rows need no copy of the running version
-			pages = false
-		}
-		r = again
+// on returns the trial with what it needs of a replica.
+func (t Trial) on(m *member, to codec.Successor, progress *trial.Progress) *trial.Trial {
+	running, _ := m.state.openedAs()
+	return &trial.Trial{
+		To: to, CompareFields: t.CompareFields, UpgradeOptions: t.UpgradeOptions, Progress: progress,
+		Launcher: m.launcher, StateBytes: m.usage.get().Size, PassesFiles: instance.CanPassFiles(&running),
+		Recent: m.tail.Newest, Select: m.runStatement,
+		TryHalted: func(ctx context.Context, next script.Player, w *statefile.PayloadWriter) error {
+			return t.tryHalted(ctx, m, next.Machine, next.Opened.Capabilities, w)
+		},
 	}
 }
 
-// trialSource is the stateSource of the present state. Its function's context has no wish for pages, so that the
+// trialSource is the trial.Source of the present state. Its function's context has no wish for pages, so that the
 // trial's own machines write rows.
-func (c *captures) trialSource(pages bool) stateSource {
-	return func(ctx context.Context, f captureFunc) error {
-		ctx, cancel := c.replica.whileOpen(ctx)
-		defer cancel()
-		capturing := ctx
-		if pages {
-			capturing = fsm.WithPages(ctx)
-		}
-		return c.withState(capturing, forTrial, func(_ context.Context, w *statefile.PayloadWriter, at engine.Position) error {
-			return f(ctx, w, at)
+func (c *captures) trialSource(ctx context.Context, pages bool, use func(context.Context, *statefile.PayloadWriter) error) error {
+	ctx, cancel := c.replica.whileOpen(ctx)
+	defer cancel()
+	capturing := ctx
+	if pages {
+		capturing = fsm.WithPages(ctx)
+	}
+	return c.withState(capturing, forTrial, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
+		return use(ctx, w)
+	})
+}
+
+// tryReplayed runs a trial with the state that the new version makes from the log.
+func tryReplayed(ctx context.Context, s *shared, t *trial.Trial) (result trial.Result, err error) {
+	replay := &mendedReplay{replica: s, to: t.To, compares: t.CompareFields, onlyShows: t.DryRun}
+	source := func(ctx context.Context, f captureFunc) error {
+		t.Progress.Enter("executing the log since the last snapshot")
+		return s.launcher.Run(ctx, budget.UpgradeTrial, func(ctx context.Context, job *instance.Job) error {
+			old, _ := s.state.openedAs()
+			replay.job, replay.name, replay.through = job, old.Name, max(s.progress.position(), t.To.After)
+			return replay.capture(ctx, f)
 		})
 	}
-}
-
-// runOn runs the trial with the state from a source.
-func (r *trialRun) runOn(ctx context.Context, state stateSource) error {
-	return state(ctx, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
-		r.state = *w
-		r.hold(w.Machine, w.Pages)
-		defer r.close()
-		switch err := r.run(ctx); {
-		case ctx.Err() != nil:
-			return engine.ErrDeadline.Because("the trial of %s has not ended in time; nothing was changed: %v", r.Machine, ctx.Err())
-		case errors.Is(err, errNeedsRows):
-			return err
-		case err != nil:
-			return engine.ErrInvalid.Because("%s", err)
-		case len(r.rep.Faults) > 0 && !r.DryRun:
-			return engine.ErrInvalid.Because("%s", strings.Join(r.rep.Faults, "; "))
-		}
-		return nil
-	})
-}
-
-// replayed is the stateSource of a trial with Replay.
-func (r *trialRun) replayed(ctx context.Context, f captureFunc) error {
-	return r.g.a.captures.withReplayed(ctx, forTrial, r.replay, f)
-}
-
-func (r *trialRun) replay(ctx context.Context, f captureFunc) error {
-	r.progress.enter("executing the log since the last snapshot")
-	s := r.g.a.shared
-	old, _ := s.state.openedAs()
-	replay := &mendedReplay{
-		replica: s, to: r.to, name: old.Name, through: max(s.progress.position(), r.to.After),
-		compares: r.CompareFields, onlyShows: r.DryRun,
-	}
-	return replay.capture(ctx, func(ctx context.Context, w *statefile.PayloadWriter, at engine.Position) error {
-		r.rep = replay.report
-		return f(ctx, w, at)
-	})
-}
-
-// trialRun has the machines and the findings of one Trial.
-type trialRun struct {
-	Trial
-	g         *Group
-	to        codec.Successor
-	progress  *trialProgress
-	rehearses bool // both versions execute the recent commands
-
-	state     statefile.PayloadWriter // for the next machine that is loaded
-	release   func()                  // releases the snapshot of "state", once
-	old, next trialCopy               // "old" only for a rehearsal, or to count rows
-	oldFailed bool                    // "old" could not be started or loaded
-	rep       service.TrialReport
-	pause     service.UpgradePause // of an upgrade that copies the state
-	cleanups  []func()
-}
-
-// A trialCopy is a machine whose state is thrown away. It may be closed more than once.
-type trialCopy struct {
-	script.Player
-	dir   string
-	close func()
-}
-
-func (r *trialRun) close() {
-	for _, f := range slices.Backward(r.cleanups) {
-		f()
-	}
-}
-
-func (r *trialRun) run(ctx context.Context) (err error) {
-	if r.rehearses {
-		if err := r.copyOld(ctx); err != nil {
-			return err
-		}
-	}
-	r.progress.enter("starting the new version")
-	began := time.Now()
-	if r.next, err = r.open(ctx, r.Machine); err != nil {
+	err = s.captures.withReplayed(ctx, forTrial, source, func(ctx context.Context, w *statefile.PayloadWriter, _ engine.Position) (err error) {
+		result, err = t.OnReplayed(ctx, w, replay.report)
 		return err
-	}
-	r.pause.Copy = time.Since(began)
-	if err := r.loadAndCompare(ctx); err != nil {
-		return err
-	}
-	r.progress.enter("checking the invariant")
-	r.rep.InvariantChecked, began = r.next.Opened.Invariant != nil, time.Now()
-	lives := r.goesOn("with the group's state", r.next.Check(ctx, fsm.Step{}))
-	if r.pause.Invariant = time.Since(began); r.DryRun && !r.Replay {
-		r.rep.Pause = r.pauseAtSwitch(ctx)
-	}
-	if lives && r.rehearses {
-		r.rehearse(ctx)
-	}
-	return r.tryHalted(ctx, r.g.a, r.next.Machine, r.next.Opened.Capabilities, &r.state)
-}
-
-// loadAndCompare gives the state to the new version, with the checks of trial_values.go that apply.
-func (r *trialRun) loadAndCompare(ctx context.Context) (err error) {
-	r.rep.Migrated = r.next.Opened.Capabilities.SQL
-	switch {
-	case r.state.Pages && !r.rep.Migrated:
-		return errNeedsRows
-	case !r.CompareFields, r.Replay && !r.rep.Migrated:
-		return r.loadNext(ctx)
-	case !r.rep.Migrated:
-		return r.loadAndCompareFields(ctx)
-	}
-	if r.rep.NewSteps, err = r.newSteps(ctx); err != nil {
-		return err
-	}
-	if r.rep.NewSteps == 0 {
-		return r.loadNext(ctx)
-	}
-	return r.loadAndCheckSteps(ctx)
-}
-
-// hold makes a snapshot the state for the next machine.
-func (r *trialRun) hold(s fsm.Snapshot, pages bool) {
-	r.state.Machine, r.state.Pages, r.release = s, pages, sync.OnceFunc(s.Release)
-	r.cleanups = append(r.cleanups, r.release)
-}
-
-// open starts an empty machine.
-func (r *trialRun) open(ctx context.Context, machine string) (c trialCopy, _ error) {
-	dir, err := r.g.a.machineDirs.create(trialDirPrefix)
-	if err != nil {
-		return c, err
-	}
-	remove := r.g.a.machineDirs.abandon(dir)
-	m, opened, err := r.g.a.openSuccessor(ctx, machine, dir, r.state.Info.MachineName)
-	if err != nil {
-		remove()
-		return c, err
-	}
-	c.Machine, c.Opened, c.dir = triedMachine{m}, opened, dir
-	c.close = sync.OnceFunc(func() {
-		_ = m.Close()
-		remove()
 	})
-	r.cleanups = append(r.cleanups, c.close)
-	return c, nil
-}
-
-// load gives the state to a machine, and releases the snapshot: an Apply of its machine may wait for that. It
-// returns the time of the last byte, from which on it shows the stage "then".
-func (r *trialRun) load(ctx context.Context, to codec.Successor, c trialCopy, then string) (sent time.Time, err error) {
-	defer r.release()
-	state, shown := r.state, &shownSnapshot{Snapshot: r.state.Machine, progress: r.progress, then: then}
-	state.Machine = shown
-	err = loadSuccessor(ctx, to, &state, c.Machine, c.Opened.Capabilities)
-	return shown.ended, err
-}
-
-// copyOld lets the state pass through a copy of the running version, because a snapshot is written only once.
-func (r *trialRun) copyOld(ctx context.Context) (err error) {
-	r.progress.enter("copying the running version")
-	running := codec.Successor{Machine: r.state.Info.Active.Name}
-	if r.old, err = r.open(ctx, running.Machine); err == nil {
-		_, err = r.load(ctx, running, r.old, "")
-	}
-	if r.oldFailed = err != nil; err == nil {
-		err = r.holdOld(ctx)
-	}
-	if err != nil {
-		return fmt.Errorf("copy the running version: %w", err)
-	}
-	return nil
-}
-
-// holdOld makes the state of the old version's copy that for the next machine.
-func (r *trialRun) holdOld(ctx context.Context) error {
-	if r.state.Pages {
-		ctx = fsm.WithPages(ctx)
-	}
-	s, err := r.old.Machine.Snapshot(ctx)
-	if err == nil {
-		r.hold(s, r.state.Pages)
-	}
-	return err
-}
-
-// loadNext gives the state to the new version, and measures that.
-func (r *trialRun) loadNext(ctx context.Context) error {
-	r.progress.enter("copying the state to the new version")
-	began, then := time.Now(), ""
-	if r.rep.Migrated {
-		then = "running its migrations"
-	}
-	sent, err := r.load(ctx, r.to, r.next, then)
-	if r.rep.NewSteps > 0 {
-		r.pause.Steps = time.Since(sent)
-	}
-	r.pause.Copy += time.Since(began) - r.pause.Steps
-	return err
-}
-
-// goesOn records an error of the new version, and reports whether that can still execute commands.
-func (r *trialRun) goesOn(where string, err error) bool {
-	if err != nil {
-		r.rep.Faults = append(r.rep.Faults, service.ValidText(fmt.Sprintf("%s, %v", where, err)))
-		r.next.Opened.Invariant = nil // it would say the same after each command
-	}
-	return err == nil || errors.Is(err, script.ErrBroken)
-}
-
-const (
-	rehearsedMax   = 1000
-	differencesMax = 10
-	// rehearsalMax limits the time, because an invariant may read the whole state after each command.
-	rehearsalMax = 10 * time.Second
-)
-
-// rehearse lets both copies execute the recent commands, and compares their answers.
-func (r *trialRun) rehearse(ctx context.Context) {
-	r.progress.enter("executing the recent commands on both versions")
-	recent := r.g.a.tail.Newest(rehearsedMax)
-	end := time.Now().Add(withinHalf(ctx, rehearsalMax))
-	for i, step := range sentAgain(recent, &r.state.Info) {
-		what := script.ShownCommand(recent[i])
-		result, err := r.next.Step(ctx, step)
-		if !r.goesOn("after "+what, err) {
-			return
-		}
-		old, err := r.old.Apply(ctx, step)
-		if err == nil {
-			err = script.Same("the new version", result, "the old one", old[0])
-		} else {
-			err = fmt.Errorf("for the old version, %w", err)
-		}
-		if r.rep.Commands++; err != nil {
-			addDifference(&r.rep, what, err)
-		}
-		if old == nil || time.Now().After(end) {
-			return
-		}
-	}
-}
-
-func addDifference(rep *service.TrialReport, what string, difference error) {
-	if rep.Differing++; rep.Differing <= differencesMax {
-		rep.Differences = append(rep.Differences, service.ValidText(fmt.Sprintf("%s: %v", what, difference)))
-	}
-}
-
-// sentAgain returns commands as if new callers sent them after the given state, with the same pauses.
-func sentAgain(recent []fsm.Entry, after *statefile.Info) (s script.Script) {
-	for i, e := range recent {
-		e.Index, e.Time, e.Quota = after.Number+1+uint64(i), after.Time+e.Time-recent[0].Time, after.Quota.Bytes
-		s = append(s, script.Step{Kind: script.Command, Entry: e})
-	}
-	return s.WithNewCallers()
+	return result, err
 }
 
 // withinHalf limits a duration to half of the time that ctx has left, so that the caller still gets an answer.

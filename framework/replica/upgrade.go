@@ -1,17 +1,17 @@
 package replica
 
 import (
-	"bufio"
 	"cmp"
 	"context"
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"io"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -107,7 +107,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	}
 	var next *successor
 	if untried != nil && outcome == outcomePending {
-		next = refusedSuccessor(untried)
+		next = a.refusedSuccessor(untried)
 	} else if next, err = a.prepareSuccessor(to, at, outcome == outcomePending); err != nil {
 		return nil, err
 	}
@@ -115,15 +115,34 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 		a.discardSuccessor(next)
 		return aborted, err
 	}
+	if budget.IsShortage(next.err) { // the others had the space, and what the log has decided is not refused
+		if next, err = a.decidedSuccessor(to, at); err != nil {
+			return nil, err
+		}
+	}
 	if next.err != nil {
 		a.kept.Store(nil)
 		a.answerControl(h, nil) // the group has switched, even if this replica has not
 		a.discardSuccessor(next)
 		return nil, fmt.Errorf("the group has switched to machine %s at position %d, but this replica cannot: %w", up.Machine, at, next.err)
 	}
-	a.activate(next, nil)
+	a.activate(next, next.Dir, nil)
 	a.serve()
 	return nil, nil
+}
+
+// decidedSuccessor prepares a machine to which the group has switched, and returns when that is ready or has failed.
+func (a *applier) decidedSuccessor(to codec.Successor, since engine.Position) (*successor, error) {
+	next, err := a.prepareSuccessor(to, since, false)
+	if err != nil {
+		return nil, err
+	}
+	up := pendingUpgrade{UpgradeStatus: service.UpgradeStatus{At: since, Machine: to.Machine}}
+	if _, err := a.awaitUpgradeOutcome(nil, up, next, outcomeCommit); err != nil {
+		a.discardSuccessor(next)
+		return nil, err
+	}
+	return next, nil
 }
 
 // checkBasis returns an error if the group's state is no longer of the kind on which a successor was tried.
@@ -155,7 +174,7 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 		select {
 		case <-a.ring.wake:
 			a.runJobs(a.ring.takeJobs())
-			if a.machine == nil && prepared != nil { // in the capture for errNeedsRows
+			if a.machine == nil && prepared != nil { // in the capture for instance.ErrNeedsRows
 				a.lostInHandover = up.At
 			}
 			if a.machine == nil || a.ring.installed() > a.at {
@@ -180,6 +199,7 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 		if outcome, err = ahead.scan(); err != nil {
 			return outcome, err
 		} else if outcome != outcomePending {
+			next.job.Release() // the budget has no more say
 			show()
 		}
 	}
@@ -217,39 +237,47 @@ func (s *outcomeScanner) read(e *engine.Entry) upgradeOutcome {
 }
 
 // successor is a new machine that is being prepared with the state of the old one. Its
-// fields belong to the preparing goroutine until the channel "done" is closed. The function
-// "cancel" ends the preparation.
+// fields belong to the preparing goroutine until the channel "done" is closed.
 type successor struct {
-	active  statefile.ActiveMachine
-	dir     string         // where the new machine keeps its data
-	state   statefile.Info // of the state that it takes over from the old machine; zero after a replay
-	machine fsm.Machine
-	opened  fsm.Opened
-	err     error
-	done    chan struct{}
-	cancel  context.CancelFunc
+	*instance.Instance // nil until it has started
+	job                *instance.Job
+	active             statefile.ActiveMachine
+	state              statefile.Info // of the state that it takes over from the old machine; zero after a replay
+	err                error
+	done               chan struct{}
 	// onlyStarts belongs to the applier. It says that the machine has yet to get a state when "done" is closed.
 	onlyStarts bool
 }
 
+func newSuccessor(job *instance.Job, active statefile.ActiveMachine) *successor {
+	return &successor{job: job, active: active, done: make(chan struct{})}
+}
+
 // refusedSuccessor is one that has failed before it was started.
-func refusedSuccessor(why error) *successor {
-	s := &successor{err: why, done: make(chan struct{}), cancel: func() {}}
-	close(s.done)
+func (a *applier) refusedSuccessor(why error) *successor {
+	s := newSuccessor(a.launcher.Begin(a.ctx, budget.Upgrade), statefile.ActiveMachine{})
+	s.finish(why)
 	return s
+}
+
+// finish ends a preparation by a copy. One that lacks memory or disk frees them at once, because the outcome can take long.
+func (s *successor) finish(err error) {
+	s.err = s.job.Blame(err)
+	s.job.Release()
+	if budget.IsShortage(s.err) {
+		s.Instance = nil
+		s.job.End()
+	}
+	close(s.done)
 }
 
 // discardSuccessor stops the preparation and removes the new machine with its data. It
 // does not wait for a machine that hangs.
 func (a *applier) discardSuccessor(s *successor) {
-	s.cancel()
-	remove := a.machineDirs.abandon(s.dir)
+	s.job.Cancel()
 	a.closing.Go(func() {
 		<-s.done
-		if s.machine != nil {
-			_ = s.machine.Close()
-		}
-		remove()
+		s.job.End()
 	})
 }
 
@@ -270,17 +298,18 @@ func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, ch
 		}
 		leave = hold.Release
 	}
-	ctx, cancel := context.WithCancel(a.ctx)
-	s := &successor{active: statefile.ActiveMachine{Name: to.Machine, Since: since}, done: make(chan struct{}), cancel: cancel}
-	var state stateSource
-	if s.dir, s.err = a.machineDirs.create(dirPrefixOf(s.active)); s.err == nil {
-		state, s.err = a.stateFor(to, since, check)
+	why := budget.Decided
+	if check {
+		why = budget.Upgrade
 	}
-	if s.err != nil { // the machine gives no state, or the disk is full
+	s := newSuccessor(a.launcher.Begin(a.ctx, why), statefile.ActiveMachine{Name: to.Machine, Since: since})
+	state, err := a.stateFor(s.job, to, since, check)
+	if err != nil { // the machine gives no state
 		leave()
-		if close(s.done); a.machine == nil {
+		s.finish(err)
+		if a.machine == nil {
 			a.discardSuccessor(s)
-			return nil, s.err
+			return nil, err
 		}
 		return s, nil
 	}
@@ -289,25 +318,34 @@ func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, ch
 		if !to.Replays {
 			s.state = w.Info
 		}
-		if s.machine, s.opened, err = a.startSuccessor(ctx, to, s.dir, w); err == nil && check {
-			err = script.Player{Machine: s.machine, Opened: s.opened}.Check(ctx, fsm.Step{})
+		s.Instance, err = s.job.Start(instance.Spec{Version: to.Machine, Succeeds: w.Info.MachineName, Bytes: a.usage.get().Size, Since: since})
+		if err != nil {
+			return err
 		}
-		return err
+		if err := s.job.Blame(s.Succeed(ctx, w, to.DropFields)); err != nil {
+			s.Close()
+			return err
+		}
+		if !check {
+			return nil
+		}
+		return script.Player{Machine: s.Machine, Opened: s.Opened}.Check(ctx, fsm.Step{})
 	}
 	go func() {
-		defer close(s.done)
-		defer leave()
-		if s.err = state(ctx, takeOver); errors.Is(s.err, errNeedsRows) { // the applier waits, so the state is still the same
-			s.err = a.captures.withState(ctx, forUpgrade, takeOver)
+		err := state(s.job.Context(), takeOver)
+		if errors.Is(err, instance.ErrNeedsRows) { // the applier waits, so the state is still the same
+			err = a.captures.withState(s.job.Context(), forUpgrade, takeOver)
 		}
+		leave()
+		s.finish(err)
 	}()
 	return s, nil
 }
 
 // stateFor returns the present state for a successor. The caller must call the result once, from any goroutine.
-func (a *applier) stateFor(to codec.Successor, since engine.Position, check bool) (stateSource, error) {
+func (a *applier) stateFor(job *instance.Job, to codec.Successor, since engine.Position, check bool) (stateSource, error) {
 	if to.Replays {
-		r := &mendedReplay{replica: a.shared, to: to, name: a.opened.Name, through: a.at, compares: check}
+		r := &mendedReplay{replica: a.shared, job: job, to: to, name: a.opened.Name, through: a.at, compares: check}
 		return r.capture, nil
 	}
 	if check && a.lostInHandover == since { // it must live to report this, or no leader would call the upgrade off
@@ -320,84 +358,21 @@ func (a *applier) stateFor(to codec.Successor, since engine.Position, check bool
 	return func(ctx context.Context, f captureFunc) error { return f(ctx, w, at) }, err
 }
 
-// errNeedsRows is rare, so pages are captured before it is known who gets them.
-var errNeedsRows = errors.New("the new machine is no database, and cannot take pages")
-
-// startSuccessor starts a machine and restores a captured state into it. After an
-// error the machine is closed.
-func (s *shared) startSuccessor(ctx context.Context, to codec.Successor, dir string, w *statefile.PayloadWriter) (fsm.Machine, fsm.Opened, error) {
-	m, opened, err := s.openSuccessor(ctx, to.Machine, dir, w.Info.MachineName)
-	if err != nil {
-		return nil, opened, err
-	}
-	if err := loadSuccessor(ctx, to, w, m, opened.Capabilities); err != nil {
-		return nil, opened, errors.Join(err, m.Close())
-	}
-	return m, opened, nil
-}
-
-// openSuccessor starts a machine, which must call itself ownName. After an error the machine is closed.
-func (s *shared) openSuccessor(ctx context.Context, name, dir, ownName string) (fsm.Machine, fsm.Opened, error) {
-	m, err := s.newMachine(ctx, name)
-	if err != nil {
-		return nil, fsm.Opened{}, fmt.Errorf("start machine %s: %w", name, err)
-	}
-	opened, err := s.machineDirs.open(ctx, m, dir)
-	switch {
-	case err != nil:
-		err = fmt.Errorf("open machine %s: %w", name, err)
-	case opened.Name != ownName:
-		err = engine.ErrInvalid.Because("%s is the machine %q, the group's machine is %q", name, opened.Name, ownName)
-	case opened.Capabilities.Durable && !s.machineDirs.reaches(m):
-		err = engine.ErrUnsupported.Because("%s keeps its state on disk, and this replica has no directory for it", name)
-	default:
-		return m, opened, nil
-	}
-	return nil, opened, errors.Join(err, m.Close())
-}
-
-// loadSuccessor restores a captured state into a machine that openSuccessor has returned.
-func loadSuccessor(ctx context.Context, to codec.Successor, w *statefile.PayloadWriter, m fsm.Machine, can fsm.Capabilities) error {
-	if w.Pages && !can.SQL {
-		return errNeedsRows
-	}
-	return copyState(fsm.WithHandover(ctx, fsm.Handover{DropFields: to.DropFields}), w, m, can.Durable)
-}
-
-// copyState restores a captured state into another machine.
-func copyState(ctx context.Context, from *statefile.PayloadWriter, to fsm.Machine, durable bool) error {
-	var host []byte
-	if durable {
-		host = from.Host
-	}
-	r, w := io.Pipe()
-	written := make(chan struct{})
-	go func() {
-		defer close(written)
-		b := bufio.NewWriterSize(statefile.Within(ctx, w), statefile.ChunkBytes)
-		_, err := from.Machine.WriteTo(b)
-		_ = w.CloseWithError(cmp.Or(err, b.Flush()))
-	}()
-	err := restoreFrom(ctx, to, &from.Info, r, host)
-	_ = r.CloseWithError(cmp.Or(err, io.ErrClosedPipe))
-	<-written
-	return err
-}
-
-// activate replaces the machine by its successor. The old machine is closed when its
+// activate replaces the machine by its successor, which runs in the given directory. The old machine is closed when its
 // state is saved (upgrade_kept.go) and its queries have ended. "before" is nil unless it has passed its files on.
-func (a *applier) activate(s *successor, before *capturedMachine) {
+func (a *applier) activate(s *successor, dir string, before *capturedMachine) {
 	a.closeHeir() // of another upgrade, which has not come
-	old, remove := a.state.replace(s.machine, s.opened), a.machineDirs.abandon(a.machineDir)
+	s.Promote(dir)
+	old, remove := a.state.replace(s.Machine, s.Opened), a.launcher.Dirs.Abandon(a.machineDir)
 	previous, kept := a.machine, &keptState{since: s.active.Since, done: make(chan struct{})}
 	a.kept.Store(kept)
-	a.machineDir, a.machineGotTo = s.dir, a.at
-	a.machine, a.opened, a.st.active, a.noSnapshots = s.machine, s.opened, s.active, false
+	a.machineDir, a.machineGotTo = dir, a.at
+	a.machine, a.opened, a.st.active, a.noSnapshots = s.Machine, s.Opened, s.active, false
 	a.noteCapabilities()
 	a.endUnanswerable(s.active.Since)
 	a.stateReplacedAt(s.active.Since)
 	a.schedule.Urge(s.active.Since) // so that the old machine is not needed any more
-	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.opened.Version, "number", a.st.number)
+	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.Opened.Version, "number", a.st.number)
 	a.closing.Go(func() {
 		if before != nil {
 			previous = before

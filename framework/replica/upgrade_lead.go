@@ -36,7 +36,7 @@ func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uin
 	if err != nil {
 		return 0, err
 	}
-	defer g.trials.showSwitch(t.Machine)()
+	defer g.trials.ShowSwitch(t.Machine)()
 	g.calledOff.Store(nil)
 	// The caller's retry would repeat the trial, and meet a full queue just as likely.
 	for end := time.Now().Add(withinHalf(ctx, upgradeTimeoutMin)); ; {

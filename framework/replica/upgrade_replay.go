@@ -11,8 +11,10 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
+	"github.com/diarchy/diarchy/framework/replica/internal/trial"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
@@ -92,6 +94,7 @@ func (c *consensus) exportFrom(ctx context.Context, at engine.Position, snapshot
 // A mendedReplay makes the state with which a successor that replays takes over.
 type mendedReplay struct {
 	replica *shared
+	job     *instance.Job // whose budget covers the playbacks
 	to      codec.Successor
 	name    string // the old machine's own
 	through engine.Position
@@ -180,7 +183,7 @@ func (r *mendedReplay) compare(old, mended []answer) {
 		}
 		if err := script.Same("the new version", is.result, "the old one", was.result); err != nil {
 			r.report.FirstDiffering = cmp.Or(r.report.FirstDiffering, what.entry.Index)
-			addDifference(&r.report, what.String(), err)
+			trial.AddDifference(&r.report, what.String(), err)
 		}
 	}
 }
@@ -210,11 +213,11 @@ func (a answer) String() string {
 
 func (r *mendedReplay) play(ctx context.Context, x *Export, isMended bool) (*replayer, error) {
 	s := r.replica
-	dir, err := s.machineDirs.create(trialDirPrefix)
+	dir, removeDir, err := r.job.TempDir()
 	if err != nil {
 		return nil, err
 	}
-	p := &replayer{export: x, removeDir: s.machineDirs.abandon(dir), isMended: isMended}
+	p := &replayer{export: x, removeDir: removeDir, isMended: isMended}
 	p.Playback, err = x.Play(ctx, PlaybackConfig{Dir: s.home.outside(dir), Machines: func(name string) (fsm.Factory, error) {
 		return func(ctx context.Context) (fsm.Machine, error) {
 			m, runs := &replayedMachine{in: p}, name
@@ -224,7 +227,7 @@ func (r *mendedReplay) play(ctx context.Context, x *Export, isMended bool) (*rep
 				runs = ""
 			}
 			var err error
-			m.Machine, err = s.newMachine(ctx, runs)
+			m.Machine, err = s.launcher.NewOwn(ctx, runs)
 			return m, err
 		}, nil
 	}})

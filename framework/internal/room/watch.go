@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -46,12 +47,16 @@ type Replicas interface {
 type Watch struct {
 	// Temp is what all temporary files of the node may take.
 	Temp *replica.TempBudget
+	// Machines is what all its temporary state machines may take.
+	Machines *budget.Budget
 
 	cfg   Config
 	short *notify.Signal                     // raised while any node is known to be short
 	all   atomic.Pointer[[]service.Shortage] // replaced under mu
 	probe probe
 	use   use
+
+	measuring sync.Mutex // held while Config.Memory is called
 
 	mu  sync.Mutex
 	own map[service.Resource]service.Room // the newest measurements
@@ -61,6 +66,7 @@ type Watch struct {
 func New(c Config) *Watch {
 	r := &Watch{cfg: c, short: notify.New(), own: map[service.Resource]service.Room{}}
 	r.Temp = replica.NewTempBudget(r.DiskNow)
+	r.Machines = budget.New(c.Name, r.memoryNow, r.DiskNow)
 	r.all.Store(new([]service.Shortage))
 	return r
 }
@@ -146,10 +152,19 @@ func lookAfter(r service.Room) time.Duration {
 	return min(max(time.Duration(r.Left()+r.Reserve/2)*time.Nanosecond, soonest), latest)
 }
 
+func (r *Watch) memoryNow() service.Room {
+	if r.cfg.Memory == nil {
+		return service.Room{}
+	}
+	r.measuring.Lock()
+	defer r.measuring.Unlock()
+	return r.cfg.Memory()
+}
+
 // WatchMemory measures the memory until ctx ends.
 func (r *Watch) WatchMemory(ctx context.Context) {
 	for r.cfg.Memory != nil && ctx.Err() == nil {
-		now := r.cfg.Memory()
+		now := r.memoryNow()
 		r.note(service.Memory, now)
 		notify.Sleep(ctx, lookAfter(now))
 	}

@@ -183,8 +183,8 @@ func TestBrokenConnectionIsNoDamage(t *testing.T) {
 func TestPayloadIsKeptOnlyIfItPassesItsTest(t *testing.T) {
 	onTempDisk(t, func(t *testing.T, d *tempDisk) {
 		state := []byte("state")
-		fill := func(w io.Writer) ([32]byte, error) { _, err := w.Write(state); return sha256.Sum256(state), err }
-		if _, err := d.store.put(Restore, fill, func(io.Reader) error { return io.ErrNoProgress }); err != io.ErrNoProgress || d.free() != 1000 {
+		fill := func(w, _ io.Writer) ([32]byte, error) { _, err := w.Write(state); return sha256.Sum256(state), err }
+		if _, err := d.store.put(Restore, fill, func(io.Reader, int64) error { return io.ErrNoProgress }); err != io.ErrNoProgress || d.free() != 1000 {
 			t.Fatalf("%v, and %d bytes are free", err, d.free())
 		}
 		hash, err := d.store.put(Restore, fill, nil)

@@ -100,10 +100,20 @@ func (s *Store) OpenWhole(hash [32]byte) (*storage.Stream, error) {
 	return nil, errors.Join(err, f.Close())
 }
 
+// A Try tests a payload that is whole, and whose state has so many bytes without compression.
+type Try func(payload io.Reader, stateBytes int64) error
+
+type counter int64
+
+func (c *counter) Write(b []byte) (int, error) {
+	*c += counter(len(b))
+	return len(b), nil
+}
+
 // PutBackup stores the payload of a backup, and returns its hash. For the function, see the method "put".
-func (s *Store) PutBackup(ctx context.Context, kind Kind, r io.Reader, try func(io.Reader) error) (info statefile.BackupInfo, hash [32]byte, err error) {
-	hash, err = s.put(kind, func(w io.Writer) (h [32]byte, err error) {
-		info, h, err = statefile.ReadBackup(r, statefile.Within(ctx, w), io.Discard)
+func (s *Store) PutBackup(ctx context.Context, kind Kind, r io.Reader, try Try) (info statefile.BackupInfo, hash [32]byte, err error) {
+	hash, err = s.put(kind, func(w, state io.Writer) (h [32]byte, err error) {
+		info, h, err = statefile.ReadBackup(r, statefile.Within(ctx, w), state)
 		return h, err
 	}, try)
 	return info, hash, err
@@ -112,20 +122,21 @@ func (s *Store) PutBackup(ctx context.Context, kind Kind, r io.Reader, try func(
 // put stores a payload durably. The first function writes the payload and returns its hash,
 // which becomes the file's name. The second function tests the payload: if it returns an
 // error, nothing is stored. It may be nil.
-func (s *Store) put(kind Kind, fill func(io.Writer) ([32]byte, error), try func(io.Reader) error) (hash [32]byte, err error) {
+func (s *Store) put(kind Kind, fill func(payload, state io.Writer) ([32]byte, error), try Try) (hash [32]byte, err error) {
 	f, err := s.Temp(kind)
 	if err != nil {
 		return hash, err
 	}
 	defer f.Remove()
-	if hash, err = fill(f); err != nil {
+	var state counter
+	if hash, err = fill(f, &state); err != nil {
 		return hash, f.Blame(err)
 	}
 	if err := f.Rewind(); err != nil {
 		return hash, err
 	}
 	if try != nil {
-		if err := try(f); err != nil {
+		if err := try(f, int64(state)); err != nil {
 			return hash, err
 		}
 	}
@@ -134,11 +145,11 @@ func (s *Store) put(kind Kind, fill func(io.Writer) ([32]byte, error), try func(
 
 // PutPayload stores a payload that the group has accepted, after checking it against its hash. For the function, see
 // the method "put".
-func (s *Store) PutPayload(ctx context.Context, r io.Reader, want [32]byte, try func(io.Reader) error) error {
-	_, err := s.put(Accepted, func(w io.Writer) (got [32]byte, err error) {
+func (s *Store) PutPayload(ctx context.Context, r io.Reader, want [32]byte, try Try) error {
+	_, err := s.put(Accepted, func(w, state io.Writer) (got [32]byte, err error) {
 		sum := sha256.New()
 		from := &source{r: r}
-		if err := statefile.CheckPayload(io.TeeReader(from, io.MultiWriter(statefile.Within(ctx, w), sum)), io.Discard); err != nil {
+		if err := statefile.CheckPayload(io.TeeReader(from, io.MultiWriter(statefile.Within(ctx, w), sum)), state); err != nil {
 			return got, cmp.Or(from.err, err)
 		}
 		if copy(got[:], sum.Sum(nil)); got != want {

@@ -1,4 +1,4 @@
-package replica
+package trial
 
 import (
 	"context"
@@ -29,7 +29,7 @@ func (s *countedSnapshot[C]) WriteTo(w io.Writer) (n int64, err error) {
 }
 
 // count takes a machine's snapshot only for its census.
-func count[C any](ctx context.Context, m fsm.Machine, read func(io.Reader) *C, shown *trialProgress) (*C, error) {
+func count[C any](ctx context.Context, m fsm.Machine, read func(io.Reader) *C, shown *Progress) (*C, error) {
 	s, err := m.Snapshot(ctx)
 	if err != nil {
 		return nil, err
@@ -40,14 +40,14 @@ func count[C any](ctx context.Context, m fsm.Machine, read func(io.Reader) *C, s
 }
 
 // loadAndCompareFields is for a new version in memory.
-func (r *trialRun) loadAndCompareFields(ctx context.Context) error {
+func (r *run) loadAndCompareFields(ctx context.Context) error {
 	before := &countedSnapshot[census.Census]{Snapshot: r.state.Machine, read: census.Read}
 	r.state.Machine = before
 	if err := r.loadNext(ctx); err != nil || before.census == nil {
 		return err
 	}
-	r.progress.enter("counting the new version's fields")
-	after, err := count(ctx, r.next.Machine, census.Read, r.progress)
+	r.Progress.Enter("counting the new version's fields")
+	after, err := count(ctx, r.next.Machine, census.Read, r.Progress)
 	if err != nil {
 		return fmt.Errorf("take its snapshot: %w", err)
 	}
@@ -57,7 +57,7 @@ func (r *trialRun) loadAndCompareFields(ctx context.Context) error {
 }
 
 // loadAndCheckSteps is for a database with new steps.
-func (r *trialRun) loadAndCheckSteps(ctx context.Context) error {
+func (r *run) loadAndCheckSteps(ctx context.Context) error {
 	before, err := r.loadAndCountRows(ctx)
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (r *trialRun) loadAndCheckSteps(ctx context.Context) error {
 }
 
 // loadAndCountRows returns the census from before the steps, or nil if the old version is no database.
-func (r *trialRun) loadAndCountRows(ctx context.Context) (*census.Tables, error) {
+func (r *run) loadAndCountRows(ctx context.Context) (*census.Tables, error) {
 	switch {
 	case r.Replay: // the steps have run already
 		return nil, r.loadNext(ctx)
@@ -86,13 +86,13 @@ func (r *trialRun) loadAndCountRows(ctx context.Context) (*census.Tables, error)
 		if err := r.copyOld(ctx); err != nil {
 			return nil, err
 		}
-		defer r.old.close()
+		defer r.old.instance.Close()
 	}
 	if err := r.loadNext(ctx); err != nil {
 		return nil, err
 	}
-	r.progress.enter("counting the values from before the new steps")
-	before, err := count(ctx, r.old.Machine, census.ReadTables, r.progress)
+	r.Progress.Enter("counting the values from before the new steps")
+	before, err := count(ctx, r.old.Machine, census.ReadTables, r.Progress)
 	if err != nil { // the new steps may be made to mend just that
 		r.warn("not checked for lost values: the running version cannot write its rows: %v", err)
 	}
@@ -101,27 +101,27 @@ func (r *trialRun) loadAndCountRows(ctx context.Context) (*census.Tables, error)
 
 // reload gives a snapshot of the new version to another machine of that version, as a backup or a new replica would.
 // It returns the snapshot's census.
-func (r *trialRun) reload(ctx context.Context) (*census.Tables, error) {
-	r.progress.enter("loading a snapshot of the new version")
-	spare, err := r.open(ctx, r.Machine)
+func (r *run) reload(ctx context.Context) (*census.Tables, error) {
+	r.Progress.Enter("loading a snapshot of the new version")
+	spare, err := r.open(r.To.Machine, r.StateBytes)
 	if err != nil {
 		return nil, fmt.Errorf("to load its own snapshot, %w", err)
 	}
-	defer spare.close()
+	defer spare.instance.Close()
 	s, err := r.next.Machine.Snapshot(ctx)
 	if err == nil {
 		defer s.Release()
-		after := &countedSnapshot[census.Tables]{Snapshot: &shownSnapshot{Snapshot: s, progress: r.progress}, read: census.ReadTables}
+		after := &countedSnapshot[census.Tables]{Snapshot: &shownSnapshot{Snapshot: s, progress: r.Progress}, read: census.ReadTables}
 		state := r.state
 		state.Machine, state.Info.MachineVersion = after, r.next.Opened.Version
-		if err = copyState(ctx, &state, spare.Machine, spare.Opened.Capabilities.Durable); err == nil {
+		if err = spare.instance.Copy(ctx, &state); err == nil {
 			return after.census, nil
 		}
 	}
 	return nil, fmt.Errorf("after its migrations, the new version cannot save and load its state, as backups need: %w", err)
 }
 
-func (r *trialRun) noteLoss(lost error, stops bool) {
+func (r *run) noteLoss(lost error, stops bool) {
 	switch {
 	case lost == nil, r.state.Info.Number == 0: // before its first command, a group has only the old version's defaults to lose
 	case stops:
@@ -131,18 +131,18 @@ func (r *trialRun) noteLoss(lost error, stops bool) {
 	}
 }
 
-func (r *trialRun) warn(format string, args ...any) {
+func (r *run) warn(format string, args ...any) {
 	r.rep.Warnings = append(r.rep.Warnings, service.ValidText(fmt.Sprintf(format, args...)))
 }
 
 // newSteps returns how many migrations the new version has, which the running one lacks. The new version is still
 // empty, and has run them all. If the running one does not tell, all count as new.
-func (r *trialRun) newSteps(ctx context.Context) (int, error) {
+func (r *run) newSteps(ctx context.Context) (int, error) {
 	steps, err := stepsOf(ctx, r.next.Opened.Select)
 	if err != nil && r.next.Opened.Capabilities.KeepsValues { // other databases need not list their steps
 		return 0, fmt.Errorf("count its migrations: %w", err)
 	}
-	done, _ := stepsOf(ctx, r.g.a.runStatement)
+	done, _ := stepsOf(ctx, r.Select)
 	return max(0, steps-done), nil
 }
 

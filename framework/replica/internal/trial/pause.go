@@ -1,19 +1,19 @@
-package replica
+package trial
 
 import (
 	"context"
 	"fmt"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 )
 
 // pauseAtSwitch returns how long commands will wait. r.pause has that for an upgrade which copies the state. If the
 // new version can take over the old one's files, they wait only for new steps, and for the invariant after those.
-func (r *trialRun) pauseAtSwitch(ctx context.Context) *service.UpgradePause {
-	running, _ := r.g.a.state.openedAs()
-	if !canPassFiles(&running) || !canPassFiles(&r.next.Opened) {
+func (r *run) pauseAtSwitch(ctx context.Context) *service.UpgradePause {
+	if !r.PassesFiles || !instance.CanPassFiles(&r.next.Opened) {
 		return &r.pause
 	}
 	if r.rep.NewSteps == 0 {
@@ -29,18 +29,18 @@ func (r *trialRun) pauseAtSwitch(ctx context.Context) *service.UpgradePause {
 
 // timeStepsInPlace runs the new steps on the files of the old version's copy, and takes them back. Their time in a
 // restore does not tell, because that also syncs and counts the whole file.
-func (r *trialRun) timeStepsInPlace(ctx context.Context) (took time.Duration, err error) {
+func (r *run) timeStepsInPlace(ctx context.Context) (took time.Duration, err error) {
 	if r.old.Opened.TakeOver == nil {
 		return 0, fsm.ErrUnsupported
 	}
-	r.progress.enter("timing the new steps")
-	heir, err := r.open(ctx, r.Machine)
+	r.Progress.Enter("timing the new steps")
+	heir, err := r.open(r.To.Machine, 0)
 	if err != nil {
 		return 0, err
 	}
-	step := func(c trialCopy, s fsm.TakeOverStep) {
+	step := func(c player, s fsm.TakeOverStep) {
 		if err == nil {
-			_, err = c.Opened.TakeOver(ctx, fsm.TakeOverRequest{Step: s, Dir: r.old.dir})
+			_, err = c.Opened.TakeOver(ctx, fsm.TakeOverRequest{Step: s, Dir: r.old.instance.Dir})
 		}
 	}
 	step(r.old, fsm.OfferFiles)
@@ -48,7 +48,7 @@ func (r *trialRun) timeStepsInPlace(ctx context.Context) (took time.Duration, er
 	began := time.Now()
 	step(heir, fsm.PrepareTakeOver)
 	took = time.Since(began)
-	heir.close()
+	heir.instance.Close()
 	if _, lost := r.old.Opened.TakeOver(ctx, fsm.TakeOverRequest{Step: fsm.KeepFiles}); lost != nil && err == nil {
 		err = fmt.Errorf("give the files back: %w", lost)
 	}

@@ -1,0 +1,134 @@
+// Package budget shares a node's memory and disk among its temporary state machines: those that try a backup or
+// a new version, build smaller files, or play a log.
+//
+// It starts no state machine (package replica/internal/instance does), and does not limit temporary files (package
+// replica/internal/staging does).
+//
+// Invariants:
+//   - work that the log has decided is never refused or ended;
+//   - other work ends with a [Shortage] if a known size exceeds its share, or once the node has lost that share;
+//   - a resource whose size is unknown limits nothing.
+//
+// Read policy.go first. budget.go applies it.
+package budget
+
+import (
+	"errors"
+	"fmt"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// A Purpose says why temporary state machines run, and so how much they may take.
+type Purpose uint8
+
+// The purposes. "Temporary state machines" in replica/DESIGN.md gives the reasons for their policies.
+const (
+	Examples       Purpose = iota // an empty state machine makes example commands
+	BackupTest                    // a scheduled backup is loaded
+	RestoreTrial                  // the state of a restore, a revert or a rebuild is loaded beside the replica's own
+	SuspendedTrial                // the same, while the replica's own state machine is closed
+	Shrink                        // a snapshot is loaded into new files
+	UpgradeTrial                  // a new version is tried, also in a dry run
+	Upgrade                       // a new version gets the state, before the log has the outcome
+	Playback                      // a log is played to a point in time
+	Takeover                      // a new version continues on the old one's files
+	Decided                       // a new version gets the state, as the log says
+	Purposes                      // the number of purposes
+)
+
+type policy struct {
+	what         string // for messages
+	memory, disk share
+	// countsPlugins: a plugin's state counts in advance too. That can refuse work that would fit, because a limit such as
+	// GOMEMLIMIT holds only for the node's own process.
+	countsPlugins bool
+	exclusive     bool // one at a time on a node
+}
+
+var policies = [Purposes]policy{
+	Examples:       {what: "example commands", memory: toReserve, disk: toReserve},
+	BackupTest:     {what: "a test load of the backup", memory: half, disk: half, countsPlugins: true},
+	RestoreTrial:   {what: "a second copy of the state", memory: toReserve, disk: toReserve, countsPlugins: true},
+	SuspendedTrial: {what: "the backup's state", memory: intoReserve, disk: toReserve},
+	Shrink:         {what: "the new files beside the old ones", memory: toReserve, disk: intoReserve},
+	UpgradeTrial:   {what: "a trial of the new version", memory: toReserve, disk: toReserve},
+	Upgrade:        {what: "the new version beside the old one", memory: toReserve, disk: toReserve},
+	Playback:       {what: "a point-in-time restore", memory: toReserve, disk: toReserve, exclusive: true},
+	Takeover:       {memory: unlimited, disk: unlimited},
+	Decided:        {memory: unlimited, disk: unlimited},
+}
+
+// A share is how much of a resource some work may take.
+type share uint8
+
+const (
+	unlimited   share = iota
+	half              // of what is free above the reserve
+	toReserve         // all of that. Near the reserve or in it, up to a quarter of it: small work may be the way out of a shortage
+	intoReserve       // all of that, and half of the reserve
+)
+
+// negligibleBytes is the least that the share toReserve allows.
+const negligibleBytes = 1 << 20
+
+// floor returns the lowest service.Room.Left that work may cause. It gets the resource when the work began, and now.
+func (s share) floor(began, now service.Room) int64 {
+	switch s {
+	case half:
+		return max(began.Left()/2, 0)
+	case intoReserve:
+		return -now.Reserve / 2
+	}
+	small := max(min(began.Reserve/4, began.Free/2), negligibleBytes)
+	return min(began.Left()-small, 0)
+}
+
+// allows reports whether the work may go on, and take so many more bytes.
+func (s share) allows(began, now service.Room, bytes int64) bool {
+	return s == unlimited || now.Size == 0 || now.Left()-bytes >= s.floor(began, now)
+}
+
+// A Shortage is why work was refused or ended. It wraps engine.ErrNoRoom.
+type Shortage struct {
+	Room service.Room // at that moment
+	err  *engine.Error
+}
+
+func (s *Shortage) Error() string { return s.err.Error() }
+func (s *Shortage) Unwrap() error { return s.err }
+
+// IsShortage reports whether an error has a Shortage.
+func IsShortage(err error) bool {
+	_, is := errors.AsType[*Shortage](err)
+	return is
+}
+
+// LacksMemory reports whether an error has a Shortage of memory.
+func LacksMemory(err error) bool {
+	short, is := errors.AsType[*Shortage](err)
+	return is && short.Room.Resource == service.Memory
+}
+
+// ExcludesOneCopy reports whether a state cannot fit even in the place of the present one, which has so many bytes in files.
+// Nothing tells how much of the memory the present state has, so all of it counts as free.
+func (s *Shortage) ExcludesOneCopy(state State, fileBytes int64) bool {
+	if s.Room.Resource == service.Disk {
+		return state.OnDisk && state.Bytes > s.Room.Free+fileBytes
+	}
+	return !state.OnDisk && !state.InPlugin && state.Bytes > s.Room.Size-s.Room.Reserve/2
+}
+
+// newShortage describes work that needs so many more bytes, or 0 if that is unknown.
+func newShortage(node, what string, began, now service.Room, need int64) *Shortage {
+	mib := func(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(max(0, bytes))/(1<<20)) }
+	if need > 0 {
+		what += ", which needs about " + mib(need)
+	} else if taken := began.Free - now.Free; taken > 0 {
+		what += ", which was stopped after " + mib(taken)
+	}
+	return &Shortage{now, engine.ErrNoRoom.Because(
+		"node %s has too little %s for %s: %s of %s are free, and it needs %s in reserve; delete data, or increase %s",
+		node, now.Resource, what, mib(now.Free), mib(now.Size), mib(now.Reserve), now.Limit)}
+}
