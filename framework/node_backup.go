@@ -5,7 +5,6 @@ import (
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -137,7 +136,8 @@ func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.G
 	if err != nil {
 		return rep, err
 	}
-	if err := co.stageOnMembers(ctx, &peerpb.StageRequest{Group: id[:], Hash: hash[:]}, s.Membership); err != nil {
+	rep.NotTried, err = co.stageOnMembers(ctx, g, &peerpb.StageRequest{Group: id[:], Hash: hash[:]}, rep.NotTried)
+	if err != nil {
 		return rep, err
 	}
 	begins, err := g.RestoreStaged(ctx, hash, o.OnlyEmpty)
@@ -146,17 +146,4 @@ func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.G
 	}
 	rep.Number, rep.History, rep.Position = begins.Number, begins.History, g.Status().Applied
 	return rep, nil
-}
-
-// stageOnMembers makes every member fetch and check the payload. A member that cannot be
-// reached fetches it later. A member that refuses the payload ends the restore.
-func (co *coordinator) stageOnMembers(ctx context.Context, q *peerpb.StageRequest, members engine.Membership) error {
-	_, refusal := co.everyMember(ctx, engine.UUID(q.Group), members, func(m engine.NodeID) error {
-		_, err := others.Call(ctx, co.others, m, (*peer.Peer).Stage, q)
-		return err
-	})
-	if refusal != nil {
-		return engine.ErrInvalid.Because("node %s refuses the backup: %s; nothing was changed", refusal.node, refusal.error)
-	}
-	return nil
 }

@@ -16,6 +16,8 @@ type coordinator struct {
 	survey    *survey
 	catalogue *catalogueClient
 	depot     *depot
+
+	suspending sync.Map // has the ids of the groups in which a follower may be suspended (node_stage.go)
 }
 
 // memberError is the refusal of one member.

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"io"
 	"slices"
@@ -109,6 +110,9 @@ func (co *coordinator) revert(ctx context.Context, info *service.GroupInfo, g *r
 			err = co.commitRevert(ctx, info, g, &r, hash)
 			return r.RevertReport, err
 		}
+		if errors.Is(err, engine.ErrNoRoom) { // another member's file is no smaller
+			return none, err
+		}
 		why := engine.AsError(err).Message
 		if nodesWith[why] == nil {
 			reasons = append(reasons, why)
@@ -164,7 +168,8 @@ func (co *coordinator) commitRevert(ctx context.Context, info *service.GroupInfo
 		return err
 	}
 	q := &peerpb.StageRequest{Group: info.ID[:], Hash: hash[:], Machine: r.To}
-	if err := co.stageOnMembers(ctx, q, g.EngineStatus().Membership); err != nil {
+	var err error
+	if r.NotTried, err = co.stageOnMembers(ctx, g, q, r.NotTried); err != nil {
 		return err
 	}
 	if err := r.Commit(ctx, g, hash); err != nil {

@@ -49,6 +49,7 @@ func (p *rpc) Revert(ctx context.Context, m *pb.RevertRequest) (*pb.RevertRespon
 	if !m.DryRun {
 		out.Begins = tokenPB(rep.Begins)
 		out.Kept, out.KeptNumber, out.NotKept = service.ValidText(rep.Kept), rep.KeptNumber, service.ValidText(rep.NotKept)
+		out.NotTried = service.ValidText(rep.NotTried)
 	}
 	return out, nil
 }

@@ -7180,9 +7180,11 @@ type RevertResponse struct {
 	Begins *Token `protobuf:"bytes,6,opt,name=begins,proto3" json:"begins,omitempty"`
 	// The backup of the discarded state as NODE:PATH, and its last command; or why there is none.
 	// Not set in a dry run, nor by earlier releases.
-	Kept          string `protobuf:"bytes,7,opt,name=kept,proto3" json:"kept,omitempty"`
-	KeptNumber    uint64 `protobuf:"varint,8,opt,name=kept_number,json=keptNumber,proto3" json:"kept_number,omitempty"`
-	NotKept       string `protobuf:"bytes,9,opt,name=not_kept,json=notKept,proto3" json:"not_kept,omitempty"`
+	Kept       string `protobuf:"bytes,7,opt,name=kept,proto3" json:"kept,omitempty"`
+	KeptNumber uint64 `protobuf:"varint,8,opt,name=kept_number,json=keptNumber,proto3" json:"kept_number,omitempty"`
+	NotKept    string `protobuf:"bytes,9,opt,name=not_kept,json=notKept,proto3" json:"not_kept,omitempty"`
+	// Why the earlier state was restored without a trial. It is usually empty.
+	NotTried      string `protobuf:"bytes,10,opt,name=not_tried,json=notTried,proto3" json:"not_tried,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7276,6 +7278,13 @@ func (x *RevertResponse) GetKeptNumber() uint64 {
 func (x *RevertResponse) GetNotKept() string {
 	if x != nil {
 		return x.NotKept
+	}
+	return ""
+}
+
+func (x *RevertResponse) GetNotTried() string {
+	if x != nil {
+		return x.NotTried
 	}
 	return ""
 }
@@ -11136,7 +11145,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\rRevertRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12!\n" +
-	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\"\x99\x02\n" +
+	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\"\xb6\x02\n" +
 	"\x0eRevertResponse\x12!\n" +
 	"\ffrom_machine\x18\x01 \x01(\tR\vfromMachine\x12\x1d\n" +
 	"\n" +
@@ -11148,7 +11157,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04kept\x18\a \x01(\tR\x04kept\x12\x1f\n" +
 	"\vkept_number\x18\b \x01(\x04R\n" +
 	"keptNumber\x12\x19\n" +
-	"\bnot_kept\x18\t \x01(\tR\anotKept\":\n" +
+	"\bnot_kept\x18\t \x01(\tR\anotKept\x12\x1b\n" +
+	"\tnot_tried\x18\n" +
+	" \x01(\tR\bnotTried\":\n" +
 	"\x0eRebuildRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04node\x18\x02 \x01(\tR\x04node\"\x11\n" +

@@ -81,6 +81,9 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 	if err != nil {
 		return err
 	}
+	if why := r.GetNotTried(); why != "" {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the earlier state was restored without a trial:", why)
+	}
 	return done(cmd, r, "group %s has returned to %s; that has discarded %s. %s", group, revertedTo(r), discarded(r), keptByRevert(r))
 }
 

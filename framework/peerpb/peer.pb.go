@@ -3234,6 +3234,76 @@ func (x *StageRequest) GetMachine() string {
 	return ""
 }
 
+type TryStagedRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Hash  []byte                 `protobuf:"bytes,2,opt,name=hash,proto3" json:"hash,omitempty"`
+	// The machine that must have loaded it; empty for the group's first.
+	Machine string `protobuf:"bytes,3,opt,name=machine,proto3" json:"machine,omitempty"`
+	// The follower may close its own machine to make room for the trial.
+	Suspend       bool `protobuf:"varint,4,opt,name=suspend,proto3" json:"suspend,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *TryStagedRequest) Reset() {
+	*x = TryStagedRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *TryStagedRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*TryStagedRequest) ProtoMessage() {}
+
+func (x *TryStagedRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use TryStagedRequest.ProtoReflect.Descriptor instead.
+func (*TryStagedRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
+}
+
+func (x *TryStagedRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *TryStagedRequest) GetHash() []byte {
+	if x != nil {
+		return x.Hash
+	}
+	return nil
+}
+
+func (x *TryStagedRequest) GetMachine() string {
+	if x != nil {
+		return x.Machine
+	}
+	return ""
+}
+
+func (x *TryStagedRequest) GetSuspend() bool {
+	if x != nil {
+		return x.Suspend
+	}
+	return false
+}
+
 type BackupRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -3247,7 +3317,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3259,7 +3329,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3272,7 +3342,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -3309,7 +3379,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3321,7 +3391,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3334,7 +3404,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -3381,7 +3451,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3393,7 +3463,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3406,7 +3476,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3454,7 +3524,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3466,7 +3536,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3479,7 +3549,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{55}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -3723,7 +3793,12 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\fStageRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x18\n" +
-	"\amachine\x18\x03 \x01(\tR\amachine\"T\n" +
+	"\amachine\x18\x03 \x01(\tR\amachine\"p\n" +
+	"\x10TryStagedRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x18\n" +
+	"\amachine\x18\x03 \x01(\tR\amachine\x12\x18\n" +
+	"\asuspend\x18\x04 \x01(\bR\asuspend\"T\n" +
 	"\rBackupRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05state\x18\x02 \x01(\bR\x05state\x12\x17\n" +
@@ -3742,7 +3817,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xd2\x16\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\x9a\x17\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3773,7 +3848,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\tTakeState\x12!.diarchy.peer.v1.TakeStateRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\aResolve\x12\x1f.diarchy.peer.v1.ResolveRequest\x1a\x16.diarchy.peer.v1.Empty\x12D\n" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
-	"\x05Stage\x12\x1d.diarchy.peer.v1.StageRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
+	"\x05Stage\x12\x1d.diarchy.peer.v1.StageRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
+	"\tTryStaged\x12!.diarchy.peer.v1.TryStagedRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\x06Backup\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12B\n" +
 	"\x06Export\x12\x1e.diarchy.peer.v1.BackupRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
 	"\x04Lend\x12\x1c.diarchy.peer.v1.LendRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12A\n" +
@@ -3801,7 +3877,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 56)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*TakeOverStep)(nil),        // 0: diarchy.peer.v1.TakeOverStep
 	(*ProgramRequest)(nil),      // 1: diarchy.peer.v1.ProgramRequest
@@ -3855,10 +3931,11 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*PayloadRequest)(nil),      // 49: diarchy.peer.v1.PayloadRequest
 	(*RevertRequest)(nil),       // 50: diarchy.peer.v1.RevertRequest
 	(*StageRequest)(nil),        // 51: diarchy.peer.v1.StageRequest
-	(*BackupRequest)(nil),       // 52: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 53: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 54: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 55: diarchy.peer.v1.ReportReply
+	(*TryStagedRequest)(nil),    // 52: diarchy.peer.v1.TryStagedRequest
+	(*BackupRequest)(nil),       // 53: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 54: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 55: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 56: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	8,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
@@ -3900,63 +3977,65 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	48, // 36: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
 	49, // 37: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
 	51, // 38: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	52, // 39: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	52, // 40: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	53, // 41: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	54, // 42: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 43: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
-	11, // 44: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	12, // 45: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	9,  // 46: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	4,  // 47: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	5,  // 48: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	6,  // 49: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	1,  // 50: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	1,  // 51: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 52: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
-	16, // 53: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	21, // 54: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	20, // 55: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	12, // 56: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	30, // 57: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	34, // 58: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	24, // 59: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	27, // 60: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	27, // 61: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	12, // 62: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	36, // 63: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	39, // 64: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	12, // 65: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	55, // 66: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	55, // 67: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	55, // 68: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
-	42, // 69: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	42, // 70: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	55, // 71: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	12, // 72: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	12, // 73: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	55, // 74: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
-	55, // 75: diarchy.peer.v1.Peer.Shrink:output_type -> diarchy.peer.v1.ReportReply
-	12, // 76: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	12, // 77: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	54, // 78: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	12, // 79: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	54, // 80: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	54, // 81: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	54, // 82: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	55, // 83: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 84: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
-	12, // 85: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	12, // 86: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	9,  // 87: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	4,  // 88: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	12, // 89: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	7,  // 90: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	54, // 91: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	12, // 92: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	55, // 93: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
-	53, // [53:94] is the sub-list for method output_type
-	12, // [12:53] is the sub-list for method input_type
+	52, // 39: diarchy.peer.v1.Peer.TryStaged:input_type -> diarchy.peer.v1.TryStagedRequest
+	53, // 40: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	53, // 41: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	54, // 42: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	55, // 43: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 44: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
+	11, // 45: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	12, // 46: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	9,  // 47: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	4,  // 48: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	5,  // 49: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	6,  // 50: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	1,  // 51: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	1,  // 52: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 53: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
+	16, // 54: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	21, // 55: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	20, // 56: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	12, // 57: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	30, // 58: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	34, // 59: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	24, // 60: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	27, // 61: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	27, // 62: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	12, // 63: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	36, // 64: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	39, // 65: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	12, // 66: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	56, // 67: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	56, // 68: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	56, // 69: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	42, // 70: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	42, // 71: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	56, // 72: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	12, // 73: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	12, // 74: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	56, // 75: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
+	56, // 76: diarchy.peer.v1.Peer.Shrink:output_type -> diarchy.peer.v1.ReportReply
+	12, // 77: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	12, // 78: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	55, // 79: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	12, // 80: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	12, // 81: diarchy.peer.v1.Peer.TryStaged:output_type -> diarchy.peer.v1.Empty
+	55, // 82: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	55, // 83: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	55, // 84: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	56, // 85: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 86: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
+	12, // 87: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	12, // 88: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	9,  // 89: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	4,  // 90: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	12, // 91: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	7,  // 92: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	55, // 93: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	12, // 94: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	56, // 95: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
+	54, // [54:96] is the sub-list for method output_type
+	12, // [12:54] is the sub-list for method input_type
 	12, // [12:12] is the sub-list for extension type_name
 	12, // [12:12] is the sub-list for extension extendee
 	0,  // [0:12] is the sub-list for field type_name
@@ -3973,7 +4052,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   56,
+			NumMessages:   57,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -52,6 +52,7 @@ const (
 	Peer_Resolve_FullMethodName       = "/diarchy.peer.v1.Peer/Resolve"
 	Peer_Payload_FullMethodName       = "/diarchy.peer.v1.Peer/Payload"
 	Peer_Stage_FullMethodName         = "/diarchy.peer.v1.Peer/Stage"
+	Peer_TryStaged_FullMethodName     = "/diarchy.peer.v1.Peer/TryStaged"
 	Peer_Backup_FullMethodName        = "/diarchy.peer.v1.Peer/Backup"
 	Peer_Export_FullMethodName        = "/diarchy.peer.v1.Peer/Export"
 	Peer_Lend_FullMethodName          = "/diarchy.peer.v1.Peer/Lend"
@@ -130,6 +131,9 @@ type PeerClient interface {
 	Payload(ctx context.Context, in *PayloadRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
 	// Stage makes this node fetch a staged backup from the caller.
 	Stage(ctx context.Context, in *StageRequest, opts ...grpc.CallOption) (*Empty, error)
+	// TryStaged succeeds if this follower has loaded a staged backup. Older
+	// releases do not have this method.
+	TryStaged(ctx context.Context, in *TryStagedRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Backup streams an archive of the state this node's replica has applied;
 	// the last chunk carries the report.
 	Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error)
@@ -470,6 +474,16 @@ func (c *peerClient) Stage(ctx context.Context, in *StageRequest, opts ...grpc.C
 	return out, nil
 }
 
+func (c *peerClient) TryStaged(ctx context.Context, in *TryStagedRequest, opts ...grpc.CallOption) (*Empty, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(Empty)
+	err := c.cc.Invoke(ctx, Peer_TryStaged_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) Backup(ctx context.Context, in *BackupRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[Chunk], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Peer_ServiceDesc.Streams[4], Peer_Backup_FullMethodName, cOpts...)
@@ -714,6 +728,9 @@ type PeerServer interface {
 	Payload(*PayloadRequest, grpc.ServerStreamingServer[Chunk]) error
 	// Stage makes this node fetch a staged backup from the caller.
 	Stage(context.Context, *StageRequest) (*Empty, error)
+	// TryStaged succeeds if this follower has loaded a staged backup. Older
+	// releases do not have this method.
+	TryStaged(context.Context, *TryStagedRequest) (*Empty, error)
 	// Backup streams an archive of the state this node's replica has applied;
 	// the last chunk carries the report.
 	Backup(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error
@@ -840,6 +857,9 @@ func (UnimplementedPeerServer) Payload(*PayloadRequest, grpc.ServerStreamingServ
 }
 func (UnimplementedPeerServer) Stage(context.Context, *StageRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method Stage not implemented")
+}
+func (UnimplementedPeerServer) TryStaged(context.Context, *TryStagedRequest) (*Empty, error) {
+	return nil, status.Error(codes.Unimplemented, "method TryStaged not implemented")
 }
 func (UnimplementedPeerServer) Backup(*BackupRequest, grpc.ServerStreamingServer[Chunk]) error {
 	return status.Error(codes.Unimplemented, "method Backup not implemented")
@@ -1354,6 +1374,24 @@ func _Peer_Stage_Handler(srv interface{}, ctx context.Context, dec func(interfac
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_TryStaged_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(TryStagedRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).TryStaged(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_TryStaged_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).TryStaged(ctx, req.(*TryStagedRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_Backup_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(BackupRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -1654,6 +1692,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Stage",
 			Handler:    _Peer_Stage_Handler,
+		},
+		{
+			MethodName: "TryStaged",
+			Handler:    _Peer_TryStaged_Handler,
 		},
 		{
 			MethodName: "PrepareLevel",

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"io"
+	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
@@ -14,19 +15,32 @@ import (
 // go on growing, and a replica that dropped it could not vote.
 func (g *Group) CanStandAside() bool { return !g.consensus.volatile() }
 
-// StandAside closes the machine after its present batch, also one that is loading. It does not wait.
-func (g *Group) StandAside() {
-	g.a.state.on(life.AskedAside)
-	g.a.ring.notify()
+// asideRequests says who wants the machine closed. It starts again when nobody does.
+type asideRequests struct {
+	mu              sync.Mutex
+	byNode, byTrial bool
 }
+
+// set changes one of the fields.
+func (r *asideRequests) set(s *shared, field *bool, to bool) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	*field = to
+	if r.byNode || r.byTrial {
+		s.state.on(life.AskedAside)
+	} else {
+		s.state.on(life.AskedBack)
+	}
+	s.ring.notify()
+}
+
+// StandAside closes the machine after its present batch, also one that is loading. It does not wait.
+func (g *Group) StandAside() { g.aside.set(g.a.shared, &g.aside.byNode, true) }
 
 // ComeBack starts a machine again after StandAside. It does not wait.
-func (g *Group) ComeBack() {
-	g.a.state.on(life.AskedBack)
-	g.a.ring.notify()
-}
+func (g *Group) ComeBack() { g.aside.set(g.a.shared, &g.aside.byNode, false) }
 
-// StandsAside reports whether StandAside was called, and ComeBack not since.
+// StandsAside reports whether StandAside was called, and ComeBack not since. It is also true while TryStaged suspends the machine.
 func (g *Group) StandsAside() bool { return g.a.life().MustStandAside() }
 
 // standAside is called whenever the applier wakes while the replica must stand aside.

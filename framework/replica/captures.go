@@ -81,10 +81,11 @@ var (
 	forAcceptCheck  = purpose{name: "a check before the state is accepted", staysHere: true}
 
 	// These only reserve the slot.
-	forKeptState = purpose{name: "the backup from before an upgrade"}
-	forRebuild   = purpose{name: "its own rebuild"}
-	forHash      = purpose{name: "a check of the state"}
-	forSkip      = purpose{name: "a skip"}
+	forKeptState  = purpose{name: "the backup from before an upgrade"}
+	forRebuild    = purpose{name: "its own rebuild"}
+	forHash       = purpose{name: "a check of the state"}
+	forSuspension = purpose{name: "the trial of a restore"}
+	forSkip       = purpose{name: "a skip"}
 )
 
 // A captureFunc gets a captured state, and must release it.

@@ -197,6 +197,7 @@ type Group struct {
 	earlyPause atomic.Int64
 	following  followerReads
 	lookout    lookout
+	aside      asideRequests
 	trials     trial.Board
 	keepers    atomic.Int32                   // see KeepLeading
 	calledOff  atomic.Pointer[upgradeFailure] // the last upgrade that has failed under this leader

@@ -79,7 +79,8 @@ func (r *Revert) countDiscarded(g *Group) {
 
 // Stage is [Group.StageRestore] for the whole of the kept state. It is tried on the earlier machine.
 func (r *Revert) Stage(ctx context.Context, g *Group, kept io.Reader) (hash [32]byte, err error) {
-	hash, _, err = g.a.stage(ctx, kept, beforeTheUpgrade)
+	hash, staged, err := g.a.stage(ctx, kept, beforeTheUpgrade)
+	r.NotTried = staged.NotTried
 	return hash, err
 }
 

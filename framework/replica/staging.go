@@ -64,15 +64,18 @@ func (s *shared) stage(ctx context.Context, r io.Reader, how trialKind) (hash [3
 	if how == onItsOwnMachine {
 		kind = staging.Accepted
 	}
-	var result trialResult
+	var result staging.Trial
 	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader, stateBytes int64) (err error) {
 		result, err = s.tryPayload(ctx, r, stateBytes, how)
 		return err
 	})
 	if err == nil && kind == staging.Restore {
-		s.staged.NoteTrial(hash, result.machine)
+		result.ByLeader = true
+		s.staged.NoteTrial(hash, result)
 	}
-	info.NotTried = result.skipped
+	if result.Skipped != nil {
+		info.NotTried = result.Skipped.Error()
+	}
 	return hash, info.SnapshotReport, stagingError(err)
 }
 
@@ -83,17 +86,22 @@ func (g *Group) StagePayload(ctx context.Context, hash [32]byte, r io.Reader) er
 }
 
 func (g *Group) stagePayload(ctx context.Context, hash [32]byte, r io.Reader, how trialKind) error {
-	return stagingError(g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader, stateBytes int64) error {
-		_, err := g.a.tryPayload(ctx, r, stateBytes, how)
+	var result staging.Trial
+	err := g.a.staged.PutPayload(ctx, r, hash, func(r io.Reader, stateBytes int64) (err error) {
+		result, err = g.a.tryPayload(ctx, r, stateBytes, how)
 		return err
-	}))
+	})
+	if err == nil {
+		g.a.staged.NoteTrial(hash, result)
+	}
+	return stagingError(err)
 }
 
 // triedOn returns the machine that has loaded a staged payload. If the payload was staged before a restart, or
 // for another leader, it is tried now.
 func (g *Group) triedOn(ctx context.Context, hash [32]byte) (machine string, err error) {
-	if machine, ok := g.a.staged.TriedOn(hash); ok {
-		return machine, nil
+	if t, _ := g.a.staged.LastTrial(hash); t.ByLeader {
+		return t.Machine, nil
 	}
 	f, err := g.a.staged.OpenWhole(hash)
 	if err != nil {
@@ -101,7 +109,7 @@ func (g *Group) triedOn(ctx context.Context, hash [32]byte) (machine string, err
 	}
 	defer f.Close()
 	result, err := g.a.tryPayload(ctx, f, 0, whateverItsVersion)
-	return result.machine, stagingError(err)
+	return result.Machine, stagingError(err)
 }
 
 // stagingError adds "nothing was changed" to an error.
@@ -130,20 +138,15 @@ func (g *Group) OpenStaged(hash [32]byte) (io.ReadCloser, error) {
 // trialWait is how long tryPayload waits while this replica's own machine is starting.
 const trialWait = 10 * time.Second
 
-type trialResult struct {
-	machine string // its statefile.ActiveMachine.Name
-	skipped string // why there was no spare machine; "" if one has loaded the payload
-}
-
 // tryPayload restores a whole payload into a temporary machine. So a backup that cannot be
 // restored is refused before the group agrees on it.
-func (s *shared) tryPayload(ctx context.Context, r io.Reader, stateBytes int64, how trialKind) (none trialResult, err error) {
+func (s *shared) tryPayload(ctx context.Context, r io.Reader, stateBytes int64, how trialKind) (none staging.Trial, err error) {
 	if how == onItsOwnMachine && s.life().LacksState() {
-		return none, nil // there is no state to lose, and no machine to compare with
+		return staging.Trial{Skipped: errNoState}, nil // there is no state to lose, and no machine to compare with
 	}
 	if s.life().MustStandAside() { // there is no memory for a machine
 		if !how.isLeaders() {
-			return none, nil
+			return staging.Trial{Skipped: life.ErrAside}, nil
 		}
 		return none, life.ErrAskAnother
 	}
@@ -180,9 +183,9 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, stateBytes int64, 
 	}
 	if errors.Is(err, reuse.ErrInUse) || budget.IsShortage(err) { // a leader would take a refusal for a bad backup
 		s.log.Warn("a state is not tried on this replica: only its checksum is verified", "why", err)
-		return trialResult{machine, err.Error()}, nil
+		return staging.Trial{Machine: machine, Skipped: err}, nil
 	}
-	return trialResult{machine: machine}, refusedBackup(err)
+	return staging.Trial{Machine: machine}, refusedBackup(err)
 }
 
 func errBackupTooLarge(short error) error {

@@ -110,4 +110,6 @@ type RevertReport struct {
 	Kept       string `json:"kept,omitempty"`
 	KeptNumber uint64 `json:"kept_number,omitempty"`
 	NotKept    string `json:"not_kept,omitempty"`
+	// NotTried is as in SnapshotReport.
+	NotTried string `json:"not_tried,omitempty"`
 }

@@ -26,7 +26,7 @@ type Store struct {
 	dir    string
 	mu     sync.Mutex
 	used   map[[32]byte]engine.Position // position of the newest restore entry with this payload
-	tried  map[[32]byte]string          // the machine that has last loaded this payload in a trial
+	tried  map[[32]byte]Trial           // the last trial of this payload
 }
 
 const (
@@ -37,7 +37,7 @@ const (
 
 // New makes the directory, and removes the temporary files of an earlier process. The budget may be nil.
 func New(fsys storage.FS, dir string, budget *Budget) (*Store, error) {
-	s := &Store{budget: budget, fs: fsys, dir: dir, used: map[[32]byte]engine.Position{}, tried: map[[32]byte]string{}}
+	s := &Store{budget: budget, fs: fsys, dir: dir, used: map[[32]byte]engine.Position{}, tried: map[[32]byte]Trial{}}
 	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
 		return s, err
 	}
@@ -167,19 +167,26 @@ func (s *Store) NoteUse(hash [32]byte, at engine.Position) {
 	s.mu.Unlock()
 }
 
-// NoteTrial records that a machine has loaded a payload.
-func (s *Store) NoteTrial(hash [32]byte, machine string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.tried[hash] = machine
+// A Trial is what came of testing a payload that was not refused.
+type Trial struct {
+	Machine  string // its statefile.ActiveMachine.Name
+	Skipped  error  // why that machine has not loaded the payload; nil if it has
+	ByLeader bool
 }
 
-// TriedOn returns what NoteTrial has recorded since the store was opened.
-func (s *Store) TriedOn(hash [32]byte) (machine string, ok bool) {
+// NoteTrial records the last trial of a payload.
+func (s *Store) NoteTrial(hash [32]byte, t Trial) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	machine, ok = s.tried[hash]
-	return machine, ok
+	s.tried[hash] = t
+}
+
+// LastTrial returns what NoteTrial has recorded since the store was opened.
+func (s *Store) LastTrial(hash [32]byte) (t Trial, ok bool) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	t, ok = s.tried[hash]
+	return t, ok
 }
 
 // Remove removes a payload, even if a restore uses it.
