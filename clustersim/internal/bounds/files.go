@@ -86,7 +86,7 @@ func tooMany(dir string, names []string, s service.ReplicaStatus) string {
 		return fmt.Sprintf("files for the entries %d to %d", s.First, s.Last)
 	case count("before-upgrade-*") > 3: // two, and one that a crash has left
 		return "states from before upgrades"
-	case count("machine-*") > 2:
+	case count("machine-*") > 2, count("trial-*") > 0:
 		return "directories of machines"
 	}
 	return ""

@@ -92,6 +92,7 @@ type Ledger struct {
 
 	lengthenings []*lengthening
 	loadings     []*Loading
+	holders      []*Machine               // those that have a state or load one, and are not closed
 	costs        map[string]time.Duration // of a command, by group
 	rejected     map[string]bool          // by command
 }

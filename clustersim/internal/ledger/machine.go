@@ -104,6 +104,7 @@ func (m *Machine) WitnessHistory(group engine.GroupIdentity, id engine.UUID) {
 			m.l.fail(Agree, "%s serves, although its invariant is broken", m)
 		}
 		m.installed.serving = m
+		m.holdState()
 		m.history = m.l.enter(m, group, m.Past.Of(id))
 		m.l.place(m)
 	})

@@ -100,6 +100,7 @@ type overlap struct {
 	saved moment
 	// These are set by the commands that succeed.
 	restored *moment
+	notTried string
 	upgraded *pb.UpgradeResponse
 }
 
@@ -148,7 +149,7 @@ func (v *overlap) restore() command {
 		v.w.Ledger.Expect(ledger.Restore, v.group)
 		report, err := cl.Group(v.group).RestoreSnapshot(ctx, &v.file)
 		if history, none := engine.ParseUUID(report.GetHistory()); none == nil {
-			v.restored = &moment{history, report.GetNumber()}
+			v.restored, v.notTried = &moment{history, report.GetNumber()}, report.GetNotTried()
 			v.checkRestore(v.group, v.saved, history)
 		}
 		return err

@@ -37,7 +37,7 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
 		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(), operator.ThrottleKinds(o),
-		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), operator.UnfitKinds(o), planted)
+		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), operator.UnfitKinds(o), operator.LargeKinds(o), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -54,7 +54,7 @@ func Counters() []string {
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
-	names = append(names, operator.Reverted)
+	names = append(names, operator.Reverted, operator.SuspensionTried)
 	names = append(names, operator.HalfwayCounters()...)
 	names = append(names, operator.ZoneCounters()...)
 	names = append(names, operator.UnfitCounters()...)
@@ -118,6 +118,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Capture,
 		op.Overlap,
 		op.Revert,
+		op.Large,
 		op.Throw,
 		op.Wait,
 		op.TakeOver,

@@ -18,11 +18,18 @@ func (w *World) WasShort() bool {
 	return slices.ContainsFunc(w.Computers, func(c *Computer) bool { return c.WasShort.Load() })
 }
 
-// memory is what the node measures. Nothing that it does changes that.
+// largeStateBytes lets one large state fit, and a second reach into the reserve.
+const largeStateBytes = 2600 << 20
+
+// memory is what the node measures. Of all that it does, only large states change that.
 func (c *Computer) memory() service.Room {
 	r := service.Room{Limit: "the computer's memory", Size: 8 << 30, Free: 7 << 30, Reserve: 2 << 30}
-	if c.hogs.Load() > 0 && !c.BlindToMemory.Load() {
+	switch {
+	case c.BlindToMemory.Load():
+	case c.hogs.Load() > 0:
 		r.Free = 1 << 30
+	default:
+		r.Free -= int64(c.w.Ledger.LargeStates(c.Name)) * largeStateBytes
 	}
 	return r
 }
