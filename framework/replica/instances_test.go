@@ -6,6 +6,8 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"os"
+	"path/filepath"
 	"runtime"
 	"strings"
 	"sync/atomic"
@@ -228,4 +230,44 @@ func TestEveryPurposeEndsCleanly(t *testing.T) {
 	if len(covered) != int(budget.Purposes) {
 		t.Errorf("only these purposes have a case: %v", covered)
 	}
+}
+
+// pagedSum claims to be a database, and records whether it was asked for pages.
+type pagedSum struct {
+	fsm.Machine
+	pages *atomic.Bool
+}
+
+func (m pagedSum) Open(ctx context.Context) (fsm.Opened, error) {
+	o, err := m.Machine.Open(ctx)
+	o.Capabilities.SQL = true
+	return o, errors.Join(err, os.WriteFile(filepath.Join(fsm.Dir(ctx), "state-1.db"), make([]byte, 2<<20), 0o600))
+}
+
+func (m pagedSum) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	m.pages.CompareAndSwap(false, fsm.WantsPages(ctx))
+	return m.Machine.Snapshot(ctx)
+}
+
+func TestTrialOfADatabaseCountsItsFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var pages atomic.Bool
+		b := newBudgetRig(t, func(string) fsm.Machine { return pagedSum{onDiskSum(""), &pages} })
+		for _, want := range []struct {
+			allowedMiB int64
+			pages      bool
+			err        error
+		}{{4, true, nil}, {3, false, nil}, {1, false, engine.ErrNoRoom}} {
+			pages.Store(false)
+			b.disk.Store(2 * want.allowedMiB << 20) // deep in the reserve, half of it may be taken
+			if err := b.try("next", 0); !errors.Is(err, want.err) || pages.Load() != want.pages {
+				t.Errorf("%+v: %v, with pages: %v", want, err, pages.Load())
+			}
+		}
+		b.disk.Store(6 << 20)
+		if _, err := b.g.CommitUpgrade(t.Context(), "next", time.Minute); err != nil || pages.Load() {
+			t.Errorf("at the switch: %v, with pages: %v", err, pages.Load())
+		}
+		b.expectOnlyOwn()
+	})
 }

@@ -318,7 +318,7 @@ func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, ch
 		if !to.Replays {
 			s.state = w.Info
 		}
-		s.Instance, err = s.job.Start(instance.Spec{Version: to.Machine, Succeeds: w.Info.MachineName, Bytes: a.usage.get().Size, Since: since})
+		s.Instance, err = s.job.Start(instance.Spec{Version: to.Machine, Succeeds: w.Info.MachineName, Bytes: a.stateBytes(to), Since: since})
 		if err != nil {
 			return err
 		}
@@ -342,6 +342,14 @@ func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, ch
 	return s, nil
 }
 
+// stateBytes returns the size of the state that a successor gets, or 0 if it is unknown.
+func (s *shared) stateBytes(to codec.Successor) int64 {
+	if opened, _ := s.state.openedAs(); opened.Capabilities.SQL && !to.Replays {
+		return s.launcher.Dirs.DatabaseBytes()
+	}
+	return s.usage.get().Size
+}
+
 // stateFor returns the present state for a successor. The caller must call the result once, from any goroutine.
 func (a *applier) stateFor(job *instance.Job, to codec.Successor, since engine.Position, check bool) (stateSource, error) {
 	if to.Replays {
@@ -350,6 +358,9 @@ func (a *applier) stateFor(job *instance.Job, to codec.Successor, since engine.P
 	}
 	if check && a.lostInHandover == since { // it must live to report this, or no leader would call the upgrade off
 		return nil, errors.New("the old machine was lost when it captured its state")
+	}
+	if a.opened.Capabilities.SQL && !a.launcher.PagesFit(budget.Upgrade, a.stateBytes(to)) {
+		return func(context.Context, captureFunc) error { return instance.ErrNeedsRows }, nil
 	}
 	w, at, err := a.capture(fsm.WithPages(a.ctx), true)
 	if a.machine == nil {

@@ -61,6 +61,12 @@ func (b *Budget) Run(ctx context.Context, p Purpose, work func(context.Context) 
 	return g.Blame(work(g.ctx))
 }
 
+// FitsOnDisk reports whether work that began now could claim so many bytes of the disk.
+func (b *Budget) FitsOnDisk(p Purpose, bytes int64) bool {
+	now := b.disk.measure()
+	return policies[p].disk.allows(now, now, b.disk.claimed.Load()+bytes)
+}
+
 // A Grant is the share of one piece of work, which may run several state machines. It is safe for concurrent use.
 type Grant struct {
 	node         string

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"path/filepath"
+	"slices"
 	"strconv"
 	"strings"
 	"sync"
@@ -201,4 +202,18 @@ func (d *Dirs) RemoveAll(prefix string) error {
 		}
 	}
 	return nil
+}
+
+// DatabaseBytes returns the size of the active machine's SQLite file without its WAL, or 0 if that cannot be found out.
+func (d *Dirs) DatabaseBytes() (largest int64) {
+	dirs, _ := d.List(MachinePrefix)
+	for _, dir := range slices.DeleteFunc(dirs, d.isHidden) {
+		files, _ := d.fs.List(dir)
+		for _, f := range files {
+			if info, err := f.Info(); err == nil && filepath.Ext(f.Name()) == ".db" {
+				largest = max(largest, info.Size())
+			}
+		}
+	}
+	return largest
 }

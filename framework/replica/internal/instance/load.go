@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -20,6 +21,12 @@ func (in *Instance) Load(ctx context.Context, info *statefile.Info, r io.Reader,
 
 // ErrNeedsRows is rare, so pages are captured before it is known who gets them.
 var ErrNeedsRows = errors.New("the new machine is no database, and cannot take pages")
+
+// PagesFit reports whether a database of the given size may be asked for its pages. They pass through a temporary file, which
+// it may begin at the capture, and may finish even if the job ends.
+func (l *Launcher) PagesFit(p budget.Purpose, databaseBytes int64) bool {
+	return l.Budget.FitsOnDisk(p, 2*databaseBytes)
+}
 
 // Succeed is Copy for the state of another version, which may lose the given fields.
 func (in *Instance) Succeed(ctx context.Context, from *statefile.PayloadWriter, dropFields []string) error {

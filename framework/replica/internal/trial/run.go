@@ -149,12 +149,13 @@ func (r *run) copyOld(ctx context.Context) (err error) {
 
 // holdOld makes the state of the old version's copy that for the next machine.
 func (r *run) holdOld(ctx context.Context) error {
-	if r.state.Pages {
+	pages := r.state.Pages && r.pagesFit()
+	if pages {
 		ctx = fsm.WithPages(ctx)
 	}
 	s, err := r.old.Machine.Snapshot(ctx)
 	if err == nil {
-		r.hold(s, r.state.Pages)
+		r.hold(s, pages)
 	}
 	return err
 }

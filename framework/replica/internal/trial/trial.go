@@ -29,7 +29,7 @@ type Trial struct {
 	Progress *Progress
 
 	Launcher    *instance.Launcher
-	StateBytes  int64 // as the running version counts them, or 0
+	StateBytes  int64 // 0 if unknown
 	PassesFiles bool  // the running version can take part in a takeover
 	// Recent returns at most so many of the newest commands.
 	Recent func(int) []fsm.Entry
@@ -52,7 +52,7 @@ type Source func(ctx context.Context, pages bool, use func(context.Context, *sta
 // the new version is at fault, and a budget.Shortage if the node lacks the memory or the disk.
 func (t *Trial) OnPresent(ctx context.Context, state Source) (Result, error) {
 	r := &run{Trial: t, rehearses: t.DryRun}
-	for pages := true; ; {
+	for pages := t.pagesFit(); ; {
 		err := state(ctx, pages, r.on)
 		again := &run{Trial: t, rehearses: r.rehearses}
 		again.rep.Differences = r.rep.Differences
@@ -62,6 +62,8 @@ func (t *Trial) OnPresent(ctx context.Context, state Source) (Result, error) {
 		oneCopyFits := budget.IsShortage(err) && r.old.Machine != nil && !r.oldFailed
 		switch {
 		case pages && errors.Is(err, instance.ErrNeedsRows):
+			pages = false
+		case pages && r.state.Pages && budget.IsShortage(err): // rows are slower, but need no temporary file
 			pages = false
 		case r.rehearses && (oldFailed || oneCopyFits):
 			again.rehearses = false
@@ -74,6 +76,8 @@ func (t *Trial) OnPresent(ctx context.Context, state Source) (Result, error) {
 		r = again
 	}
 }
+
+func (t *Trial) pagesFit() bool { return t.Launcher.PagesFit(budget.UpgradeTrial, t.StateBytes) }
 
 // OnReplayed is OnPresent with the state and the findings of a replay of the log. It releases the state.
 func (t *Trial) OnReplayed(ctx context.Context, w *statefile.PayloadWriter, found service.TrialReport) (Result, error) {
