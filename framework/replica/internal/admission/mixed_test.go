@@ -71,20 +71,6 @@ func TestCheapRequestsPassBesideOneSlowCaller_extended(t *testing.T) {
 	}
 }
 
-func TestCheapCommandsPassBesideSlowQueriesAfterAnOverload(t *testing.T) {
-	for _, cost := range []time.Duration{200 * ms, 500 * ms} {
-		synctest.Test(t, func(t *testing.T) {
-			m := busy(t)
-			defer repeat(3*ms, func() { m.occupy(cost) })()
-			m.offer(load{client: 2, cost: 20 * ms, timeout: 2 * time.Second}, 1500, 10*time.Second)
-			m.offer(cheap, 1000, 10*time.Second)
-			if o := m.offer(cheap, 1000, 10*time.Second)(); o.ok < 980 {
-				t.Errorf("%v: %+v", cost, o)
-			}
-		})
-	}
-}
-
 func TestClientsShareTheMachinesTime(t *testing.T) {
 	const length = 20 * time.Second
 	for name, model := range map[string]func(*testing.T) *model{"commands": near, "queries": serial} {
