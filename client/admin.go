@@ -176,6 +176,13 @@ func (g *Group) PlaceLeader(ctx context.Context, node, zone string) error {
 	return err
 }
 
+// SetLimits changes those of the group's limits that are not zero, and returns when they apply. The limits of results
+// and sessions can rise, and those of idempotency keys can also fall. A higher ResultBytes restarts the state machine.
+func (g *Group) SetLimits(ctx context.Context, change *pb.Limits) error {
+	_, err := unary(ctx, g.c, true, &pb.SetLimitsRequest{Group: g.name, Limits: change}, pb.DiarchyClient.SetLimits)
+	return err
+}
+
 // SetQuota limits the size of the group's state, in bytes; 0 removes the limit. Afterwards, commands
 // that would grow the state beyond it fail with ErrOverQuota. A retry is safe.
 func (g *Group) SetQuota(ctx context.Context, bytes int64) error {

@@ -34,7 +34,7 @@ func (n *Node) CheckSpec(spec service.GroupSpec) error {
 // as if just created. If the existing group differs, the error names the setting and
 // both values.
 func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service.GroupInfo, error) {
-	spec, err := n.resolveNodes(ctx, n.views.Get().KeepResultBytes(spec).WithDefaults())
+	spec, err := n.resolveNodes(ctx, n.views.Get().KeepLimits(spec).WithDefaults())
 	if err != nil {
 		return service.GroupInfo{}, n.router.clientError(err)
 	}
@@ -52,7 +52,9 @@ func (n *Node) CreateGroup(ctx context.Context, spec service.GroupSpec) (service
 	}
 	n.catalogue.renew(ctx) // the candidates come from the newest catalogue
 	if g := n.views.Get().ByName[spec.Name]; g != nil {
-		if what, h, w := catalogue.Difference(g.GroupSpec, spec); what != "" {
+		if what, h, w := catalogue.Difference(g.GroupSpec, spec); what == "limits" && haveSameFixedLimits(spec.Limits, g.Limits) {
+			return service.GroupInfo{}, n.router.clientError(engine.ErrConflict.Because("there is a group %q already, where %s is %v and not %v: 'diarchy group limits' changes them", spec.Name, what, h, w))
+		} else if what != "" {
 			return service.GroupInfo{}, n.router.clientError(engine.ErrConflict.Because("there is a group %q already, where %s is %v and not %v: choose another name, or destroy that group first", spec.Name, what, h, w))
 		}
 		if spec.Quota != 0 && spec.Quota != g.Quota {
@@ -136,6 +138,9 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 		return err
 	}
 	if err := v.NeedsLevel(skipping, level.Skips); err != nil && spec.OnCrash == service.Skip {
+		return err
+	}
+	if err := v.NeedsLevel("a limit for idempotency keys", level.IdempotencyKeys); err != nil && (spec.Limits.Keys != 0 || spec.Limits.KeySeconds != 0) {
 		return err
 	}
 	if check == nil {
@@ -241,7 +246,7 @@ func (n *Node) Ensure(ctx context.Context, spec service.GroupSpec) (service.Grou
 // compareConfigured returns an error if a group differs from its configuration. It only logs the
 // differences that a command of an operator can have made.
 func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, given service.GroupSpec) error {
-	want, err := n.resolveNodes(ctx, n.views.Get().KeepResultBytes(given).WithDefaults())
+	want, err := n.resolveNodes(ctx, n.views.Get().KeepLimits(given).WithDefaults())
 	if err != nil {
 		return err
 	}
@@ -257,6 +262,12 @@ func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, give
 	if want.OnCrash != "" && want.OnCrash.Stored() != g.OnCrash {
 		n.log.Warn("a group has another on_crash than the configuration says, which applies only to a new group: 'diarchy group on-crash' changes it",
 			"group", g.Name, "configured", want.OnCrash)
+	}
+	// A node that was away may have a newer configuration than its catalogue, so this does not ask for LimitsAt.
+	if want.Limits.WithKeyDefaults() != g.Limits.WithKeyDefaults() && haveSameFixedLimits(want.Limits, g.Limits) {
+		n.log.Warn("a group has other limits than the configuration says, which apply only to a new group: 'diarchy group limits' changes them",
+			"group", g.Name, "has", g.Limits.WithKeyDefaults(), "configured", want.Limits.WithKeyDefaults())
+		want.Limits = g.Limits
 	}
 	rest, configured := want, want.EngineSettings()
 	rest.SetEngineSettings(g.EngineSettings())

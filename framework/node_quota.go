@@ -33,21 +33,29 @@ func (n *Node) SetQuota(ctx context.Context, group string, bytes int64) error {
 				group, t.info.Machine)
 		}
 	}
-	known, err := n.catalogue.change(ctx, catalogue.Command{Op: catalogue.OpQuota, ID: t.info.ID, Quota: bytes})
+	return n.changeThroughLog(ctx, group, "the new quota", catalogue.Command{Op: catalogue.OpQuota, ID: t.info.ID, Quota: bytes},
+		func(g *catalogue.Group, u service.Usage) bool { return u.QuotaAt >= g.QuotaAt })
+}
+
+// changeThroughLog changes a setting in the catalogue, and waits until the group's leader has it from its log.
+func (n *Node) changeThroughLog(ctx context.Context, group, what string, c catalogue.Command, has func(*catalogue.Group, service.Usage) bool) error {
+	known, err := n.catalogue.change(ctx, c)
 	if err != nil {
 		return n.router.clientError(err)
 	}
 	for known && ctx.Err() == nil && n.ctx.Err() == nil {
-		g := n.views.Get().ByID[t.info.ID]
+		g := n.views.Get().ByID[c.ID]
 		if g == nil {
 			return engine.ErrNoSuchGroup.Because("group %q was destroyed", group)
 		}
-		if slices.ContainsFunc(n.survey.statusOf(ctx, &g.GroupInfo).Replicas, func(r service.ReplicaStatus) bool { return r.Usage.QuotaAt >= g.QuotaAt }) {
+		// A follower's word is not enough for what the leader checks before the log.
+		status := n.survey.statusOf(ctx, &g.GroupInfo)
+		if slices.ContainsFunc(status.Replicas, func(r service.ReplicaStatus) bool { return r.Node == status.Leader && has(g, r.Usage) }) {
 			return nil
 		}
 		notify.Sleep(ctx, n.cfg.Tick/8)
 	}
-	return engine.ErrMaybe.Because("the new quota is stored, and takes effect as soon as group %q executes commands: see 'diarchy group status %s'", group, group)
+	return engine.ErrMaybe.Because("%s is stored, and takes effect as soon as group %q executes commands: see 'diarchy group status %s'", what, group, group)
 }
 
 // reconcileQuota tells a replica which quota the catalogue has for its group. If the catalogue has lost

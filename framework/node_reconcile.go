@@ -232,6 +232,7 @@ func (rc *reconciler) reconcileReplica(ctx context.Context, v *view.View, r *hos
 	if !g.System {
 		rc.announceUpgrade(ctx, r, g)
 		rc.reconcileQuota(ctx, r, g)
+		rc.reconcileLimits(ctx, r, g)
 	}
 }
 
@@ -324,7 +325,7 @@ func (rc *reconciler) announceGroup(ctx context.Context, v *view.View, r *hosted
 		return
 	}
 	spec, members := info.GroupSpec, service.SortedIDs(memberIDs(status.Membership))
-	spec.Machine, spec.Quota, spec.Nodes = info.OriginalMachine(), info.OriginalQuota(), nil
+	spec.Machine, spec.Quota, spec.Limits, spec.Nodes = info.OriginalMachine(), info.OriginalQuota(), info.OriginalLimits(), nil
 	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
 		return v.Nodes[id] == nil || !v.Nodes[id].MayVote()
 	})

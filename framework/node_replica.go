@@ -211,7 +211,7 @@ func (r *hosted) config(record datadir.Record, fsys storage.FS, dir string) (rep
 		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap, RestoreFirst: info.RestoreFirst,
 		CreatedLevel: info.Level, NodeLevel: r.identity.level(), ClusterLevel: func() int { return r.views.Get().State.FeatureLevel() },
 		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.info().Switch != nil }, EngineOptions: info.Options,
-		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.Limits, FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
+		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.OriginalLimits(), FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.room.Temp,
 		MachineBudget: r.room.Machines,
 		StallAfter:    r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,

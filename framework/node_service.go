@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
@@ -38,6 +39,9 @@ func (n *Node) proposeIn(ctx context.Context, group string, c service.Command) (
 	if err == nil {
 		err = n.links.Refusal(t.info.ID)
 	}
+	if err == nil && hasKey(c) {
+		err = n.CheckKeys(ctx)
+	}
 	if err != nil {
 		return service.Receipt{}, err
 	}
@@ -53,7 +57,8 @@ func (r *router) propose(ctx context.Context, t target, c service.Command) (serv
 func (n *Node) ProposeAsync(ctx context.Context, group string, cs []service.Command, done func(i int, r service.Receipt, err error)) {
 	watched, ended := n.watcher.watchAll(ctx, group, cs, done)
 	b := batch[service.Command, service.Receipt]{watched, ended}
-	if t, ok := n.router.lookup(group); ok && !t.info.System {
+	doubtsKeys := slices.ContainsFunc(cs, hasKey) && !n.HonorsKeys()
+	if t, ok := n.router.lookup(group); ok && !t.info.System && !doubtsKeys {
 		if err := n.links.Refusal(t.info.ID); err != nil {
 			b.fail(err)
 			return
@@ -63,6 +68,9 @@ func (n *Node) ProposeAsync(ctx context.Context, group string, cs []service.Comm
 	}
 	go func() { // rare: the node may have to ask other nodes about the group
 		t, err := n.resolveForCommand(ctx, group)
+		if err == nil && doubtsKeys {
+			err = n.CheckKeys(ctx)
+		}
 		if err != nil {
 			b.fail(err)
 			return

@@ -54,6 +54,7 @@ func (s *peerService) proposeRun(ctx context.Context, f *forwardedCommands, ops 
 	cs := make([]service.Command, len(ops))
 	for i, op := range ops {
 		cs[i].Data, cs[i].Measure, cs[i].Client = op.Data, op.Measure, op.Client
+		cs[i].Key = service.IdempotencyKey{Name: string(op.Key), Owner: service.Owner(op.KeyOwner)}
 		if len(op.Session) == len(service.SessionID{}) {
 			cs[i].Session = service.Session{ID: service.SessionID(op.Session), Seq: op.Seq, AckedBelow: op.AckedBelow, Owner: service.Owner(op.Owner)}
 		} else if len(op.Session) != 0 {

@@ -29,7 +29,9 @@ type adapters struct {
 	finishUpgrade optional[service.Releases]
 	health        optional[service.Health] // also: unreadyByStatus answers the probes
 	inspector     optional[service.Inspector]
+	keys          optional[service.Keys] // but plain HTTP ignores the key
 	leaderPlacer  optional[service.LeaderPlacer]
+	limitSetter   optional[service.LimitSetter]
 	player        optional[service.Player]
 	quotas        optional[service.Quotas]
 	rebalancer    optional[service.Rebalancer]
@@ -68,7 +70,9 @@ func adapt(s service.Service) adapters {
 		finishUpgrade: orRefuse[service.Releases](s, "this node cannot finish an upgrade"),
 		health:        orRefuse[service.Health](s, "this service does not judge the health of its cluster"),
 		inspector:     orRefuse[service.Inspector](s, "this node cannot look into machines"),
+		keys:          orRefuse[service.Keys](s, "this node does not know idempotency keys"),
 		leaderPlacer:  orRefuse[service.LeaderPlacer](s, "this node cannot place leaders"),
+		limitSetter:   orRefuse[service.LimitSetter](s, "this node cannot change limits"),
 		player:        orRefuse[service.Player](s, "this node cannot play exports"),
 		quotas:        orRefuse[service.Quotas](s, "this node cannot set quotas"),
 		rebalancer:    orRefuse[service.Rebalancer](s, "this node cannot rebalance"),

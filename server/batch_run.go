@@ -193,6 +193,10 @@ func (r *run) propose(m *pb.Run) {
 		if err == nil {
 			err = b.s.checkSize(p.Data)
 		}
+		var key service.IdempotencyKey
+		if err == nil {
+			key, err = b.s.keyFromPB(b.who, p.IdempotencyKey)
+		}
 		if err == nil && limited {
 			err = b.s.checkKeys(r.ctx, b.who, r.group, p.Data)
 		}
@@ -203,7 +207,7 @@ func (r *run) propose(m *pb.Run) {
 			r.finish(i, outcome{err: err})
 			continue
 		}
-		commands = append(commands, service.Command{Data: p.Data, Session: session, NoForward: m.NoForward, Client: b.tab.client})
+		commands = append(commands, service.Command{Data: p.Data, Session: session, Key: key, NoForward: m.NoForward, Client: b.tab.client})
 		index, kind = append(index, i), max(kind, kindOf(p.Data))
 	}
 	for len(index) > 0 {

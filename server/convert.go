@@ -119,7 +119,7 @@ func usagePB(u service.Usage) *pb.Usage {
 	if u == (service.Usage{}) {
 		return nil
 	}
-	return &pb.Usage{Counted: u.Counted, Size: u.Size, Quota: u.Quota}
+	return &pb.Usage{Counted: u.Counted, Size: u.Size, Quota: u.Quota, Keys: int64(u.Keys)}
 }
 
 // healthPB returns nil for a group that has not been judged.

@@ -29,6 +29,9 @@ func (s *Server) holdKey(w http.ResponseWriter, r *request) error {
 	case r.Header.Get(headerSession) == "":
 		return engine.ErrInvalid.Because("?hold needs the headers %s and %s: first open a session with ?ttl", headerSession, headerSeq)
 	}
+	if err := s.refuseKey(r, "?hold"); err != nil {
+		return err
+	}
 	session, err := sessionOf(r.Header)
 	if err != nil {
 		return err

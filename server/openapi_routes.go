@@ -51,10 +51,11 @@ func givesNothing(about string) map[int]answer {
 // Sets of headers and of errors that several routes have.
 var (
 	inSession  = []string{headerSession, headerSeq, headerAcked}
+	withKey    = slices.Concat(inSession, []string{headerKey})
 	ofState    = []string{headerIndex, headerHistory}
-	ofCommand  = []string{headerIndex, headerHistory, headerRepeated}
+	ofCommand  = []string{headerIndex, headerHistory, headerRepeated, headerKeyed}
 	ofRead     = []string{headerIndex, headerHistory, headerAge}
-	ofCommands = []string{pb.CodeRefused, pb.CodeOverQuota, pb.CodeSkipped, pb.CodeNoRoom, pb.CodeOutcomeUnknown, pb.CodeSessionExpired, pb.CodeResultGone}
+	ofCommands = []string{pb.CodeRefused, pb.CodeOverQuota, pb.CodeSkipped, pb.CodeNoRoom, pb.CodeKeyReused, pb.CodeTooManyKeys, pb.CodeOutcomeUnknown, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofCalls    = []string{pb.CodeRefused, pb.CodeWaiting, pb.CodeGivenUp, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofStreams  = []string{pb.CodeCompacted, pb.CodeOtherHistory}
 )
@@ -64,7 +65,7 @@ var operations = map[string]operation{
 	"POST /v1/groups/{group}/propose": {
 		tag: "machines", id: "propose", summary: "Execute a command",
 		more:  "Within a session, the machine may answer later. The request then waits for up to `wait`.",
-		sends: inSession, body: asBytes, answers: gives("The machine's answer, unchanged.", asBytes), gets: ofCommand,
+		sends: withKey, body: asBytes, answers: gives("The machine's answer, unchanged.", asBytes), gets: ofCommand,
 		errors: slices.Concat(ofCommands, []string{pb.CodeWaiting, pb.CodeGivenUp}),
 	},
 	"POST /v1/groups/{group}/query": {
@@ -98,12 +99,12 @@ var operations = map[string]operation{
 		more: "`hold` needs a session with `ttl`. The answer's `revision` is then the lock's fencing token. After `waiting`, repeat the request " +
 			"with the same `Diarchy-Seq`, or `GET` the path in `Location`.",
 		params: map[string]parameter{"ttl": {aDuration, "The key expires after this time."}},
-		sends:  inSession, body: asBytes, answers: gives("The key was written.", asJSON(writeResult{})), gets: ofCommand,
+		sends:  withKey, body: asBytes, answers: gives("The key was written.", asJSON(writeResult{})), gets: ofCommand,
 		errors: slices.Concat(ofCommands, []string{pb.CodeConflict, pb.CodeWaiting}),
 	},
 	"DELETE /v1/groups/{group}/kv/{key...}": {
 		tag: "keys", id: "deleteKey", summary: "Delete a key",
-		sends: inSession, answers: gives("`deleted` tells whether the key existed.", asJSON(writeResult{})), gets: ofCommand,
+		sends: withKey, answers: gives("`deleted` tells whether the key existed.", asJSON(writeResult{})), gets: ofCommand,
 		errors: slices.Concat(ofCommands, []string{pb.CodeConflict}),
 	},
 	"GET /v1/groups/{group}/kv": {
@@ -117,7 +118,7 @@ var operations = map[string]operation{
 	"POST /v1/groups/{group}/kv": {
 		tag: "keys", id: "transact", summary: "Execute a transaction",
 		more:  "Executes the operations in `then` if all conditions in `if` hold, and otherwise those in `else`. If one fails, none takes effect.",
-		sends: inSession, body: asJSON(transaction{}), gets: ofCommand, errors: ofCommands,
+		sends: withKey, body: asJSON(transaction{}), gets: ofCommand, errors: ofCommands,
 		answers: gives("`held` tells whether the conditions held. `failed` has those that did not.", asJSON(txnResult{})),
 	},
 	"DELETE /v1/groups/{group}/kv": {
@@ -344,6 +345,7 @@ var requestHeaders = map[string]parameter{
 	headerAcked:      {aCount, "You have the answers to all of the session's commands below this number, so the group may forget them."},
 	headerIndex:      {aCount, "From an earlier answer, with `Diarchy-History`. The request then sees at least that state."},
 	headerHistory:    {anID, "From an earlier answer. If that history has ended, the error is `other_history`."},
+	headerKey:        {aText, "1 to 255 bytes. A repeat of the request with the same key gets the first result, and is not executed again."},
 	headerLastEvent:  {aText, "The id of the last server-sent event, after which the stream continues. It goes before `from` and `after`."},
 	pb.ClusterHeader: {anID, "The cluster that is meant: `cluster` of /v1/health. A node of another one answers `other_cluster`."},
 }
@@ -352,6 +354,7 @@ var answerHeaders = map[string]parameter{
 	headerIndex:    {aCount, "The number of the command, or of the last command that a read includes."},
 	headerHistory:  {anID, "The group's history, within which numbers count. A restore or a recovery begins a new one."},
 	headerRepeated: {aFlag, "The command was executed before, and this is its first answer."},
+	headerKeyed:    {aFlag, "The request's Idempotency-Key was honored. A cluster below feature level 8 ignores it."},
 	headerAge:      {aDuration, "How long ago this replica last heard from its leader."},
 	headerRevision: {aCount, "The number of the last command that wrote the key."},
 	headerExpires:  {aTime, "When the key expires."},

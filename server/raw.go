@@ -115,7 +115,18 @@ func (s *Server) proposeHTTP(ctx context.Context, r *request, command []byte) (s
 	if err := s.checkData(ctx, r.who, writer, r.group, command); err != nil {
 		return service.Receipt{}, err
 	}
-	return s.propose(ctx, r.group, service.Command{Data: command, Session: session, NoForward: noForward})
+	key, err := s.keyFromHeader(r)
+	if err != nil {
+		return service.Receipt{}, err
+	}
+	rec, err := s.propose(ctx, r.group, service.Command{Data: command, Session: session, Key: key, NoForward: noForward})
+	if key.Name != "" { // here, because a rejection must have these headers too
+		r.out.Header().Set(headerKeyed, "true")
+		if rec.Duplicate {
+			r.out.Header().Set(headerRepeated, "true")
+		}
+	}
+	return rec, err
 }
 
 func (s *Server) queryHTTP(ctx context.Context, r *request, q []byte) (service.Answer, error) {

@@ -23,6 +23,8 @@ const (
 	headerRevision = "Diarchy-Revision"
 	headerExpires  = "Diarchy-Expires"
 	headerAge      = "Diarchy-Age"
+	headerKey      = "Idempotency-Key"
+	headerKeyed    = "Diarchy-Idempotent"
 	headerRepeated = "Diarchy-Duplicate"
 	headerSession  = "Diarchy-Session"
 	headerSeq      = "Diarchy-Seq"

@@ -72,6 +72,7 @@ var procedures = map[string]need{
 	pb.DiarchySetTiedProcedure:        {admin, groupData},
 	pb.DiarchyPlaceLeaderProcedure:    {admin, groupData},
 	pb.DiarchySetOnCrashProcedure:     {admin, groupData},
+	pb.DiarchySetLimitsProcedure:      {admin, groupData},
 	pb.DiarchySetQuotaProcedure:       {admin, groupData},
 	pb.DiarchySwitchEngineProcedure:   {admin, groupData},
 
@@ -145,10 +146,14 @@ func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeRes
 	if err == nil {
 		err = p.s.checkSize(m.Data)
 	}
+	var key service.IdempotencyKey
+	if err == nil {
+		key, err = p.s.keyFromPB(callInfoFrom(ctx).sender, m.IdempotencyKey)
+	}
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	rec, err := p.s.propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, NoForward: m.NoForward})
+	rec, err := p.s.propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, Key: key, NoForward: m.NoForward})
 	if err != nil {
 		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 	}

@@ -235,5 +235,5 @@ func (p *rpc) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRespon
 }
 
 func (p *rpc) Version(context.Context, *pb.VersionRequest) (*pb.VersionResponse, error) {
-	return &pb.VersionResponse{Version: p.s.cfg.Version, Go: runtime.Version(), Commit: p.s.cfg.Commit}, nil
+	return &pb.VersionResponse{Version: p.s.cfg.Version, Go: runtime.Version(), Commit: p.s.cfg.Commit, Features: p.s.features()}, nil
 }

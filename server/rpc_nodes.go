@@ -5,6 +5,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
 
 func (p *rpc) ReleaseStatus(ctx context.Context, _ *pb.ReleaseStatusRequest) (*pb.ReleaseStatusResponse, error) {
@@ -54,6 +55,14 @@ func (p *rpc) SetOnCrash(ctx context.Context, m *pb.SetOnCrashRequest) (*pb.SetO
 		return nil, toConnect(err)
 	}
 	return &pb.SetOnCrashResponse{}, toConnect(policies.SetOnCrash(ctx, m.Group, service.OnCrash(m.OnCrash)))
+}
+
+func (p *rpc) SetLimits(ctx context.Context, m *pb.SetLimitsRequest) (*pb.SetLimitsResponse, error) {
+	setter, err := p.opt.limitSetter.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	return &pb.SetLimitsResponse{}, toConnect(setter.SetLimits(ctx, m.Group, specpb.Limits(m.Limits)))
 }
 
 func (p *rpc) SetQuota(ctx context.Context, m *pb.SetQuotaRequest) (*pb.SetQuotaResponse, error) {

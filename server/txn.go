@@ -72,20 +72,20 @@ func (s *Server) resultBytesOf(group string) int {
 // report is too large, the machine refuses the transaction, and transact sends it again without
 // the report.
 //
-// A transaction in a session cannot be sent again: the group would only repeat its first answer.
-// So in a session, transact asks for the report only if OnlyReportIsLarge is true. If the machine
+// A transaction in a session or with an idempotency key cannot be sent again in another form.
+// So there, transact asks for the report only if OnlyReportIsLarge is true. If the machine
 // then refuses the transaction because the report is too large, no harm is done: the conditions
 // did not hold, and there was nothing to execute.
 func (s *Server) transact(r *request, txn kv.Txn) (kv.Outcome, service.Receipt, error) {
-	inSession := r.Header.Get(headerSession) != ""
-	if inSession && !txn.OnlyReportIsLarge() {
+	onlyOnce := r.Header.Get(headerSession) != "" || r.Header.Get(headerKey) != ""
+	if onlyOnce && !txn.OnlyReportIsLarge() {
 		return s.keyCommand(r, txn.Command())
 	}
 	o, rec, err := s.keyCommand(r, txn.Reported().Command())
 	switch {
 	case !kv.IsReportTooLarge(rec.Err):
 		return o, rec, err
-	case inSession:
+	case onlyOnce:
 		return kv.Outcome{Op: kv.OpTxn}, rec, nil
 	}
 	return s.keyCommand(r, txn.Command())

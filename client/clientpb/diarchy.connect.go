@@ -146,6 +146,8 @@ const (
 	DiarchyTakeOverProcedure = "/diarchy.v1.Diarchy/TakeOver"
 	// DiarchySetQuotaProcedure is the fully-qualified name of the Diarchy's SetQuota RPC.
 	DiarchySetQuotaProcedure = "/diarchy.v1.Diarchy/SetQuota"
+	// DiarchySetLimitsProcedure is the fully-qualified name of the Diarchy's SetLimits RPC.
+	DiarchySetLimitsProcedure = "/diarchy.v1.Diarchy/SetLimits"
 	// DiarchySetOnCrashProcedure is the fully-qualified name of the Diarchy's SetOnCrash RPC.
 	DiarchySetOnCrashProcedure = "/diarchy.v1.Diarchy/SetOnCrash"
 	// DiarchySwitchEngineProcedure is the fully-qualified name of the Diarchy's SwitchEngine RPC.
@@ -281,6 +283,8 @@ type DiarchyClient interface {
 	TakeOver(context.Context, *TakeOverRequest) (*TakeOverResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
+	// SetLimits changes limits of a group, and returns when they apply.
+	SetLimits(context.Context, *SetLimitsRequest) (*SetLimitsResponse, error)
 	// SetOnCrash changes what a group does with a command that crashes its state machine.
 	SetOnCrash(context.Context, *SetOnCrashRequest) (*SetOnCrashResponse, error)
 	// SwitchEngine moves a running group to another engine, durability or options, while
@@ -636,6 +640,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("SetQuota")),
 			connect.WithClientOptions(opts...),
 		),
+		setLimits: connect.NewClient[SetLimitsRequest, SetLimitsResponse](
+			httpClient,
+			baseURL+DiarchySetLimitsProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SetLimits")),
+			connect.WithClientOptions(opts...),
+		),
 		setOnCrash: connect.NewClient[SetOnCrashRequest, SetOnCrashResponse](
 			httpClient,
 			baseURL+DiarchySetOnCrashProcedure,
@@ -726,6 +736,7 @@ type diarchyClient struct {
 	setStandby       *connect.Client[SetStandbyRequest, SetStandbyResponse]
 	takeOver         *connect.Client[TakeOverRequest, TakeOverResponse]
 	setQuota         *connect.Client[SetQuotaRequest, SetQuotaResponse]
+	setLimits        *connect.Client[SetLimitsRequest, SetLimitsResponse]
 	setOnCrash       *connect.Client[SetOnCrashRequest, SetOnCrashResponse]
 	switchEngine     *connect.Client[SwitchEngineRequest, SwitchEngineResponse]
 	listAccess       *connect.Client[ListAccessRequest, ListAccessResponse]
@@ -1200,6 +1211,15 @@ func (c *diarchyClient) SetQuota(ctx context.Context, req *SetQuotaRequest) (*Se
 	return nil, err
 }
 
+// SetLimits calls diarchy.v1.Diarchy.SetLimits.
+func (c *diarchyClient) SetLimits(ctx context.Context, req *SetLimitsRequest) (*SetLimitsResponse, error) {
+	response, err := c.setLimits.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // SetOnCrash calls diarchy.v1.Diarchy.SetOnCrash.
 func (c *diarchyClient) SetOnCrash(ctx context.Context, req *SetOnCrashRequest) (*SetOnCrashResponse, error) {
 	response, err := c.setOnCrash.CallUnary(ctx, connect.NewRequest(req))
@@ -1368,6 +1388,8 @@ type DiarchyHandler interface {
 	TakeOver(context.Context, *TakeOverRequest) (*TakeOverResponse, error)
 	// SetQuota changes the limit on the size of a group's state, and returns when it applies.
 	SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error)
+	// SetLimits changes limits of a group, and returns when they apply.
+	SetLimits(context.Context, *SetLimitsRequest) (*SetLimitsResponse, error)
 	// SetOnCrash changes what a group does with a command that crashes its state machine.
 	SetOnCrash(context.Context, *SetOnCrashRequest) (*SetOnCrashResponse, error)
 	// SwitchEngine moves a running group to another engine, durability or options, while
@@ -1719,6 +1741,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("SetQuota")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchySetLimitsHandler := connect.NewUnaryHandlerSimple(
+		DiarchySetLimitsProcedure,
+		svc.SetLimits,
+		connect.WithSchema(diarchyMethods.ByName("SetLimits")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchySetOnCrashHandler := connect.NewUnaryHandlerSimple(
 		DiarchySetOnCrashProcedure,
 		svc.SetOnCrash,
@@ -1861,6 +1889,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyTakeOverHandler.ServeHTTP(w, r)
 		case DiarchySetQuotaProcedure:
 			diarchySetQuotaHandler.ServeHTTP(w, r)
+		case DiarchySetLimitsProcedure:
+			diarchySetLimitsHandler.ServeHTTP(w, r)
 		case DiarchySetOnCrashProcedure:
 			diarchySetOnCrashHandler.ServeHTTP(w, r)
 		case DiarchySwitchEngineProcedure:
@@ -2098,6 +2128,10 @@ func (UnimplementedDiarchyHandler) TakeOver(context.Context, *TakeOverRequest) (
 
 func (UnimplementedDiarchyHandler) SetQuota(context.Context, *SetQuotaRequest) (*SetQuotaResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetQuota is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SetLimits(context.Context, *SetLimitsRequest) (*SetLimitsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SetLimits is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) SetOnCrash(context.Context, *SetOnCrashRequest) (*SetOnCrashResponse, error) {

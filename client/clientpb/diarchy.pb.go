@@ -412,10 +412,12 @@ type Proposal struct {
 	// Chosen by the client; unique among its requests in flight on the stream.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// Sequence number in the session, from 1; unused without a session.
-	Seq           uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
-	Data          []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Seq  uint64 `protobuf:"varint,2,opt,name=seq,proto3" json:"seq,omitempty"`
+	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// As in ProposeRequest.
+	IdempotencyKey string `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Proposal) Reset() {
@@ -469,6 +471,13 @@ func (x *Proposal) GetData() []byte {
 	return nil
 }
 
+func (x *Proposal) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
+}
+
 type ProposeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -479,9 +488,12 @@ type ProposeRequest struct {
 	// The client has received the answers of all commands with a lower seq.
 	AckedBelow uint64 `protobuf:"varint,5,opt,name=acked_below,json=ackedBelow,proto3" json:"acked_below,omitempty"`
 	// Answer not_leader instead of forwarding.
-	NoForward     bool `protobuf:"varint,6,opt,name=no_forward,json=noForward,proto3" json:"no_forward,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	NoForward bool `protobuf:"varint,6,opt,name=no_forward,json=noForward,proto3" json:"no_forward,omitempty"`
+	// Up to 255 bytes; empty for none. A repeat gets the first result. Send it only if VersionResponse has the
+	// feature "idempotency_keys", because earlier releases ignore it.
+	IdempotencyKey string `protobuf:"bytes,7,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ProposeRequest) Reset() {
@@ -554,6 +566,13 @@ func (x *ProposeRequest) GetNoForward() bool {
 		return x.NoForward
 	}
 	return false
+}
+
+func (x *ProposeRequest) GetIdempotencyKey() string {
+	if x != nil {
+		return x.IdempotencyKey
+	}
+	return ""
 }
 
 type ProposeResponse struct {
@@ -2542,8 +2561,11 @@ type Limits struct {
 	SessionWindow      int64                  `protobuf:"varint,4,opt,name=session_window,json=sessionWindow,proto3" json:"session_window,omitempty"`
 	SessionResultBytes int64                  `protobuf:"varint,5,opt,name=session_result_bytes,json=sessionResultBytes,proto3" json:"session_result_bytes,omitempty"`
 	CompareSeconds     int64                  `protobuf:"varint,6,opt,name=compare_seconds,json=compareSeconds,proto3" json:"compare_seconds,omitempty"`
-	unknownFields      protoimpl.UnknownFields
-	sizeCache          protoimpl.SizeCache
+	// How many idempotency keys the group holds, and for how long; 0 for a million, and for an hour.
+	Keys          int64 `protobuf:"varint,7,opt,name=keys,proto3" json:"keys,omitempty"`
+	KeySeconds    int64 `protobuf:"varint,8,opt,name=key_seconds,json=keySeconds,proto3" json:"key_seconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Limits) Reset() {
@@ -2614,6 +2636,20 @@ func (x *Limits) GetSessionResultBytes() int64 {
 func (x *Limits) GetCompareSeconds() int64 {
 	if x != nil {
 		return x.CompareSeconds
+	}
+	return 0
+}
+
+func (x *Limits) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
+	}
+	return 0
+}
+
+func (x *Limits) GetKeySeconds() int64 {
+	if x != nil {
+		return x.KeySeconds
 	}
 	return 0
 }
@@ -4188,7 +4224,9 @@ type Usage struct {
 	Counted bool  `protobuf:"varint,1,opt,name=counted,proto3" json:"counted,omitempty"`
 	Size    int64 `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	// 0 for none.
-	Quota         int64 `protobuf:"varint,3,opt,name=quota,proto3" json:"quota,omitempty"`
+	Quota int64 `protobuf:"varint,3,opt,name=quota,proto3" json:"quota,omitempty"`
+	// The number of idempotency keys.
+	Keys          int64 `protobuf:"varint,4,opt,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -4240,6 +4278,13 @@ func (x *Usage) GetSize() int64 {
 func (x *Usage) GetQuota() int64 {
 	if x != nil {
 		return x.Quota
+	}
+	return 0
+}
+
+func (x *Usage) GetKeys() int64 {
+	if x != nil {
+		return x.Keys
 	}
 	return 0
 }
@@ -6036,6 +6081,96 @@ func (*SetQuotaResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{84}
 }
 
+type SetLimitsRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Those that are 0 stay as they are. result_bytes, sessions and session_result_bytes can rise. keys and
+	// key_seconds can also fall. The others cannot change.
+	Limits        *Limits `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLimitsRequest) Reset() {
+	*x = SetLimitsRequest{}
+	mi := &file_diarchy_proto_msgTypes[85]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLimitsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLimitsRequest) ProtoMessage() {}
+
+func (x *SetLimitsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[85]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLimitsRequest.ProtoReflect.Descriptor instead.
+func (*SetLimitsRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{85}
+}
+
+func (x *SetLimitsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SetLimitsRequest) GetLimits() *Limits {
+	if x != nil {
+		return x.Limits
+	}
+	return nil
+}
+
+type SetLimitsResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SetLimitsResponse) Reset() {
+	*x = SetLimitsResponse{}
+	mi := &file_diarchy_proto_msgTypes[86]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SetLimitsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SetLimitsResponse) ProtoMessage() {}
+
+func (x *SetLimitsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[86]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SetLimitsResponse.ProtoReflect.Descriptor instead.
+func (*SetLimitsResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{86}
+}
+
 type SetOnCrashRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -6047,7 +6182,7 @@ type SetOnCrashRequest struct {
 
 func (x *SetOnCrashRequest) Reset() {
 	*x = SetOnCrashRequest{}
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[87]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6059,7 +6194,7 @@ func (x *SetOnCrashRequest) String() string {
 func (*SetOnCrashRequest) ProtoMessage() {}
 
 func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[85]
+	mi := &file_diarchy_proto_msgTypes[87]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6072,7 +6207,7 @@ func (x *SetOnCrashRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashRequest.ProtoReflect.Descriptor instead.
 func (*SetOnCrashRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{85}
+	return file_diarchy_proto_rawDescGZIP(), []int{87}
 }
 
 func (x *SetOnCrashRequest) GetGroup() string {
@@ -6097,7 +6232,7 @@ type SetOnCrashResponse struct {
 
 func (x *SetOnCrashResponse) Reset() {
 	*x = SetOnCrashResponse{}
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[88]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6109,7 +6244,7 @@ func (x *SetOnCrashResponse) String() string {
 func (*SetOnCrashResponse) ProtoMessage() {}
 
 func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[86]
+	mi := &file_diarchy_proto_msgTypes[88]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6122,7 +6257,7 @@ func (x *SetOnCrashResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetOnCrashResponse.ProtoReflect.Descriptor instead.
 func (*SetOnCrashResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{86}
+	return file_diarchy_proto_rawDescGZIP(), []int{88}
 }
 
 type SwitchEngineRequest struct {
@@ -6143,7 +6278,7 @@ type SwitchEngineRequest struct {
 
 func (x *SwitchEngineRequest) Reset() {
 	*x = SwitchEngineRequest{}
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[89]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6155,7 +6290,7 @@ func (x *SwitchEngineRequest) String() string {
 func (*SwitchEngineRequest) ProtoMessage() {}
 
 func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[87]
+	mi := &file_diarchy_proto_msgTypes[89]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6168,7 +6303,7 @@ func (x *SwitchEngineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineRequest.ProtoReflect.Descriptor instead.
 func (*SwitchEngineRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{87}
+	return file_diarchy_proto_rawDescGZIP(), []int{89}
 }
 
 func (x *SwitchEngineRequest) GetGroup() string {
@@ -6220,7 +6355,7 @@ type SwitchEngineResponse struct {
 
 func (x *SwitchEngineResponse) Reset() {
 	*x = SwitchEngineResponse{}
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[90]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6232,7 +6367,7 @@ func (x *SwitchEngineResponse) String() string {
 func (*SwitchEngineResponse) ProtoMessage() {}
 
 func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[88]
+	mi := &file_diarchy_proto_msgTypes[90]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6245,7 +6380,7 @@ func (x *SwitchEngineResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SwitchEngineResponse.ProtoReflect.Descriptor instead.
 func (*SwitchEngineResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{88}
+	return file_diarchy_proto_rawDescGZIP(), []int{90}
 }
 
 func (x *SwitchEngineResponse) GetFrom() *EngineSettings {
@@ -6290,7 +6425,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[91]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6302,7 +6437,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[89]
+	mi := &file_diarchy_proto_msgTypes[91]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6315,7 +6450,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{89}
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -6355,7 +6490,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[92]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6367,7 +6502,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[90]
+	mi := &file_diarchy_proto_msgTypes[92]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6380,7 +6515,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{90}
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -6423,7 +6558,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[93]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6435,7 +6570,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[93]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6448,7 +6583,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -6487,7 +6622,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[94]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6499,7 +6634,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[94]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6512,7 +6647,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
 }
 
 type TransferRequest struct {
@@ -6526,7 +6661,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6538,7 +6673,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6551,7 +6686,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -6576,7 +6711,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6588,7 +6723,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6601,7 +6736,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 type UpgradeRequest struct {
@@ -6624,7 +6759,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6636,7 +6771,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6649,7 +6784,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -6708,7 +6843,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6720,7 +6855,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6733,7 +6868,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -6810,7 +6945,7 @@ type TrialReport struct {
 
 func (x *TrialReport) Reset() {
 	*x = TrialReport{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6822,7 +6957,7 @@ func (x *TrialReport) String() string {
 func (*TrialReport) ProtoMessage() {}
 
 func (x *TrialReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6835,7 +6970,7 @@ func (x *TrialReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialReport.ProtoReflect.Descriptor instead.
 func (*TrialReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *TrialReport) GetFieldsCompared() bool {
@@ -6936,7 +7071,7 @@ type UpgradePause struct {
 
 func (x *UpgradePause) Reset() {
 	*x = UpgradePause{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6948,7 +7083,7 @@ func (x *UpgradePause) String() string {
 func (*UpgradePause) ProtoMessage() {}
 
 func (x *UpgradePause) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6961,7 +7096,7 @@ func (x *UpgradePause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePause.ProtoReflect.Descriptor instead.
 func (*UpgradePause) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 func (x *UpgradePause) GetCopy() int64 {
@@ -6999,7 +7134,7 @@ type TrialStatus struct {
 
 func (x *TrialStatus) Reset() {
 	*x = TrialStatus{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7011,7 +7146,7 @@ func (x *TrialStatus) String() string {
 func (*TrialStatus) ProtoMessage() {}
 
 func (x *TrialStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7024,7 +7159,7 @@ func (x *TrialStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialStatus.ProtoReflect.Descriptor instead.
 func (*TrialStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *TrialStatus) GetMachine() string {
@@ -7061,7 +7196,7 @@ type KeptStatus struct {
 
 func (x *KeptStatus) Reset() {
 	*x = KeptStatus{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7073,7 +7208,7 @@ func (x *KeptStatus) String() string {
 func (*KeptStatus) ProtoMessage() {}
 
 func (x *KeptStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7086,7 +7221,7 @@ func (x *KeptStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStatus.ProtoReflect.Descriptor instead.
 func (*KeptStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *KeptStatus) GetFile() string {
@@ -7117,7 +7252,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7129,7 +7264,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7142,7 +7277,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *RevertRequest) GetGroup() string {
@@ -7191,7 +7326,7 @@ type RevertResponse struct {
 
 func (x *RevertResponse) Reset() {
 	*x = RevertResponse{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7203,7 +7338,7 @@ func (x *RevertResponse) String() string {
 func (*RevertResponse) ProtoMessage() {}
 
 func (x *RevertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7216,7 +7351,7 @@ func (x *RevertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertResponse.ProtoReflect.Descriptor instead.
 func (*RevertResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *RevertResponse) GetFromMachine() string {
@@ -7299,7 +7434,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7311,7 +7446,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7324,7 +7459,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -7349,7 +7484,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7361,7 +7496,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7374,7 +7509,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 type AcceptRequest struct {
@@ -7386,7 +7521,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7398,7 +7533,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7411,7 +7546,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *AcceptRequest) GetGroup() string {
@@ -7429,7 +7564,7 @@ type AcceptResponse struct {
 
 func (x *AcceptResponse) Reset() {
 	*x = AcceptResponse{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7441,7 +7576,7 @@ func (x *AcceptResponse) String() string {
 func (*AcceptResponse) ProtoMessage() {}
 
 func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7454,7 +7589,7 @@ func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptResponse.ProtoReflect.Descriptor instead.
 func (*AcceptResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 type ShrinkRequest struct {
@@ -7467,7 +7602,7 @@ type ShrinkRequest struct {
 
 func (x *ShrinkRequest) Reset() {
 	*x = ShrinkRequest{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7479,7 +7614,7 @@ func (x *ShrinkRequest) String() string {
 func (*ShrinkRequest) ProtoMessage() {}
 
 func (x *ShrinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7492,7 +7627,7 @@ func (x *ShrinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShrinkRequest.ProtoReflect.Descriptor instead.
 func (*ShrinkRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *ShrinkRequest) GetGroup() string {
@@ -7520,7 +7655,7 @@ type ShrinkResponse struct {
 
 func (x *ShrinkResponse) Reset() {
 	*x = ShrinkResponse{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7532,7 +7667,7 @@ func (x *ShrinkResponse) String() string {
 func (*ShrinkResponse) ProtoMessage() {}
 
 func (x *ShrinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7545,7 +7680,7 @@ func (x *ShrinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShrinkResponse.ProtoReflect.Descriptor instead.
 func (*ShrinkResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 func (x *ShrinkResponse) GetBytesBefore() int64 {
@@ -7571,7 +7706,7 @@ type CheckStatesRequest struct {
 
 func (x *CheckStatesRequest) Reset() {
 	*x = CheckStatesRequest{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7583,7 +7718,7 @@ func (x *CheckStatesRequest) String() string {
 func (*CheckStatesRequest) ProtoMessage() {}
 
 func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7596,7 +7731,7 @@ func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesRequest.ProtoReflect.Descriptor instead.
 func (*CheckStatesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *CheckStatesRequest) GetGroup() string {
@@ -7617,7 +7752,7 @@ type CheckStatesResponse struct {
 
 func (x *CheckStatesResponse) Reset() {
 	*x = CheckStatesResponse{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7629,7 +7764,7 @@ func (x *CheckStatesResponse) String() string {
 func (*CheckStatesResponse) ProtoMessage() {}
 
 func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7642,7 +7777,7 @@ func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesResponse.ProtoReflect.Descriptor instead.
 func (*CheckStatesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 func (x *CheckStatesResponse) GetNumber() uint64 {
@@ -7673,7 +7808,7 @@ type CheckedReplica struct {
 
 func (x *CheckedReplica) Reset() {
 	*x = CheckedReplica{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7685,7 +7820,7 @@ func (x *CheckedReplica) String() string {
 func (*CheckedReplica) ProtoMessage() {}
 
 func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7698,7 +7833,7 @@ func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedReplica.ProtoReflect.Descriptor instead.
 func (*CheckedReplica) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *CheckedReplica) GetNode() string {
@@ -7750,7 +7885,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7762,7 +7897,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7775,7 +7910,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -7828,7 +7963,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7840,7 +7975,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7853,7 +7988,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 type TakeSnapshotRequest struct {
@@ -7865,7 +8000,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7877,7 +8012,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7890,7 +8025,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -7922,7 +8057,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7934,7 +8069,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7947,7 +8082,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -8036,7 +8171,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8048,7 +8183,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8061,7 +8196,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -8108,7 +8243,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8120,7 +8255,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8133,7 +8268,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -8166,7 +8301,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8178,7 +8313,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8191,7 +8326,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -8213,7 +8348,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8225,7 +8360,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8238,7 +8373,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -8277,7 +8412,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8289,7 +8424,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8302,7 +8437,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -8351,7 +8486,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8363,7 +8498,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8376,7 +8511,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -8443,7 +8578,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8455,7 +8590,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8468,7 +8603,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *StateCut) GetPath() string {
@@ -8518,7 +8653,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8530,7 +8665,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8543,7 +8678,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -8582,7 +8717,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8594,7 +8729,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8607,7 +8742,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -8653,7 +8788,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8665,7 +8800,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8678,7 +8813,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -8728,7 +8863,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8740,7 +8875,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8753,7 +8888,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -8779,7 +8914,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8791,7 +8926,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8804,7 +8939,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -8825,7 +8960,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8837,7 +8972,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8850,7 +8985,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -8886,7 +9021,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8898,7 +9033,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8911,7 +9046,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -8969,7 +9104,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8981,7 +9116,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8994,7 +9129,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -9082,7 +9217,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9094,7 +9229,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9107,7 +9242,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 type ListNodesResponse struct {
@@ -9119,7 +9254,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9131,7 +9266,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9144,7 +9279,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -9176,7 +9311,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9188,7 +9323,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9201,7 +9336,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *PoolMember) GetName() string {
@@ -9277,7 +9412,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9289,7 +9424,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9302,7 +9437,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -9341,7 +9476,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9353,7 +9488,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9366,7 +9501,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 type MembersResponse struct {
@@ -9378,7 +9513,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9390,7 +9525,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9403,7 +9538,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -9422,7 +9557,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9434,7 +9569,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9447,7 +9582,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -9467,7 +9602,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9479,7 +9614,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9492,7 +9627,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -9510,7 +9645,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9522,7 +9657,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9535,7 +9670,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 type LeaveResponse struct {
@@ -9546,7 +9681,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9558,7 +9693,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9571,7 +9706,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 type ForceLeaveRequest struct {
@@ -9583,7 +9718,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9595,7 +9730,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9608,7 +9743,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -9626,7 +9761,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9638,7 +9773,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9651,7 +9786,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{142}
+	return file_diarchy_proto_rawDescGZIP(), []int{144}
 }
 
 type Plugin struct {
@@ -9671,7 +9806,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9683,7 +9818,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9696,7 +9831,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{143}
+	return file_diarchy_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *Plugin) GetName() string {
@@ -9765,7 +9900,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9777,7 +9912,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9790,7 +9925,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{144}
+	return file_diarchy_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -9843,7 +9978,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9855,7 +9990,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9868,7 +10003,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{145}
+	return file_diarchy_proto_rawDescGZIP(), []int{147}
 }
 
 type ListPluginsResponse struct {
@@ -9880,7 +10015,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9892,7 +10027,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9905,7 +10040,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{146}
+	return file_diarchy_proto_rawDescGZIP(), []int{148}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -9924,7 +10059,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9936,7 +10071,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9949,7 +10084,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{147}
+	return file_diarchy_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -9968,7 +10103,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9980,7 +10115,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9993,7 +10128,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{148}
+	return file_diarchy_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -10011,7 +10146,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10023,7 +10158,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10036,7 +10171,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{149}
+	return file_diarchy_proto_rawDescGZIP(), []int{151}
 }
 
 type StatusResponse struct {
@@ -10054,7 +10189,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10066,7 +10201,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10079,7 +10214,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{150}
+	return file_diarchy_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -10125,7 +10260,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10137,7 +10272,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10150,7 +10285,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{151}
+	return file_diarchy_proto_rawDescGZIP(), []int{153}
 }
 
 type VersionResponse struct {
@@ -10166,7 +10301,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10178,7 +10313,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10191,7 +10326,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{152}
+	return file_diarchy_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -10236,7 +10371,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10248,7 +10383,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10261,7 +10396,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{153}
+	return file_diarchy_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -10303,7 +10438,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10315,7 +10450,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10328,7 +10463,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{154}
+	return file_diarchy_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *Access) GetName() string {
@@ -10374,7 +10509,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10386,7 +10521,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10399,7 +10534,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{155}
+	return file_diarchy_proto_rawDescGZIP(), []int{157}
 }
 
 type ListAccessResponse struct {
@@ -10411,7 +10546,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10423,7 +10558,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10436,7 +10571,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{156}
+	return file_diarchy_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -10458,7 +10593,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10470,7 +10605,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10483,7 +10618,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{157}
+	return file_diarchy_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -10508,7 +10643,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[158]
+	mi := &file_diarchy_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10520,7 +10655,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[158]
+	mi := &file_diarchy_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10533,7 +10668,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{158}
+	return file_diarchy_proto_rawDescGZIP(), []int{160}
 }
 
 type RemoveAccessRequest struct {
@@ -10545,7 +10680,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[159]
+	mi := &file_diarchy_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10557,7 +10692,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[159]
+	mi := &file_diarchy_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10570,7 +10705,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{159}
+	return file_diarchy_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -10588,7 +10723,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[160]
+	mi := &file_diarchy_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10600,7 +10735,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[160]
+	mi := &file_diarchy_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10613,7 +10748,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{160}
+	return file_diarchy_proto_rawDescGZIP(), []int{162}
 }
 
 var File_diarchy_proto protoreflect.FileDescriptor
@@ -10634,11 +10769,12 @@ const file_diarchy_proto_rawDesc = "" +
 	"\tduplicate\x18\b \x01(\bR\tduplicate\"9\n" +
 	"\x05Token\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\fR\ahistory\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"@\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"i\n" +
 	"\bProposal\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x12\n" +
-	"\x04data\x18\x03 \x01(\fR\x04data\"\xa6\x01\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12'\n" +
+	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\"\xcf\x01\n" +
 	"\x0eProposeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x18\n" +
@@ -10647,7 +10783,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\vacked_below\x18\x05 \x01(\x04R\n" +
 	"ackedBelow\x12\x1d\n" +
 	"\n" +
-	"no_forward\x18\x06 \x01(\bR\tnoForward\"\x84\x01\n" +
+	"no_forward\x18\x06 \x01(\bR\tnoForward\x12'\n" +
+	"\x0fidempotency_key\x18\a \x01(\tR\x0eidempotencyKey\"\x84\x01\n" +
 	"\x0fProposeResponse\x12'\n" +
 	"\x05token\x18\x01 \x01(\v2\x11.diarchy.v1.TokenR\x05token\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\fR\x05value\x12\x14\n" +
@@ -10792,14 +10929,17 @@ const file_diarchy_proto_rawDesc = "" +
 	"\ahistory\x18\x04 \x01(\fR\ahistory\"E\n" +
 	"\x11WaitIndexResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\ahistory\x18\x02 \x01(\fR\ahistory\"\xee\x01\n" +
+	"\ahistory\x18\x02 \x01(\fR\ahistory\"\xa3\x02\n" +
 	"\x06Limits\x12#\n" +
 	"\rcommand_bytes\x18\x01 \x01(\x03R\fcommandBytes\x12!\n" +
 	"\fresult_bytes\x18\x02 \x01(\x03R\vresultBytes\x12\x1a\n" +
 	"\bsessions\x18\x03 \x01(\x03R\bsessions\x12%\n" +
 	"\x0esession_window\x18\x04 \x01(\x03R\rsessionWindow\x120\n" +
 	"\x14session_result_bytes\x18\x05 \x01(\x03R\x12sessionResultBytes\x12'\n" +
-	"\x0fcompare_seconds\x18\x06 \x01(\x03R\x0ecompareSeconds\"\x9b\x03\n" +
+	"\x0fcompare_seconds\x18\x06 \x01(\x03R\x0ecompareSeconds\x12\x12\n" +
+	"\x04keys\x18\a \x01(\x03R\x04keys\x12\x1f\n" +
+	"\vkey_seconds\x18\b \x01(\x03R\n" +
+	"keySeconds\"\x9b\x03\n" +
 	"\tGroupSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06engine\x18\x02 \x01(\tR\x06engine\x12\x18\n" +
@@ -10954,11 +11094,12 @@ const file_diarchy_proto_rawDesc = "" +
 	"\bproblems\x18\x06 \x03(\tR\bproblems\x12/\n" +
 	"\x06health\x18\a \x01(\v2\x17.diarchy.v1.GroupHealthR\x06health\x12'\n" +
 	"\x05usage\x18\b \x01(\v2\x11.diarchy.v1.UsageR\x05usage\x12'\n" +
-	"\x0fswitch_progress\x18\t \x01(\tR\x0eswitchProgress\"K\n" +
+	"\x0fswitch_progress\x18\t \x01(\tR\x0eswitchProgress\"_\n" +
 	"\x05Usage\x12\x18\n" +
 	"\acounted\x18\x01 \x01(\bR\acounted\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x14\n" +
-	"\x05quota\x18\x03 \x01(\x03R\x05quota\"\x98\x02\n" +
+	"\x05quota\x18\x03 \x01(\x03R\x05quota\x12\x12\n" +
+	"\x04keys\x18\x04 \x01(\x03R\x04keys\"\x98\x02\n" +
 	"\vGroupHealth\x12\x16\n" +
 	"\x06serves\x18\x01 \x01(\bR\x06serves\x12\x16\n" +
 	"\x06voters\x18\x02 \x01(\x03R\x06voters\x12\x18\n" +
@@ -11066,7 +11207,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fSetQuotaRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05quota\x18\x02 \x01(\x03R\x05quota\"\x12\n" +
-	"\x10SetQuotaResponse\"D\n" +
+	"\x10SetQuotaResponse\"T\n" +
+	"\x10SetLimitsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12*\n" +
+	"\x06limits\x18\x02 \x01(\v2\x12.diarchy.v1.LimitsR\x06limits\"\x13\n" +
+	"\x11SetLimitsResponse\"D\n" +
 	"\x11SetOnCrashRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x19\n" +
 	"\bon_crash\x18\x02 \x01(\tR\aonCrash\"\x14\n" +
@@ -11401,7 +11546,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\xf1\"\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xbb#\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -11463,7 +11608,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"SetStandby\x12\x1d.diarchy.v1.SetStandbyRequest\x1a\x1e.diarchy.v1.SetStandbyResponse\x12E\n" +
 	"\bTakeOver\x12\x1b.diarchy.v1.TakeOverRequest\x1a\x1c.diarchy.v1.TakeOverResponse\x12E\n" +
-	"\bSetQuota\x12\x1b.diarchy.v1.SetQuotaRequest\x1a\x1c.diarchy.v1.SetQuotaResponse\x12K\n" +
+	"\bSetQuota\x12\x1b.diarchy.v1.SetQuotaRequest\x1a\x1c.diarchy.v1.SetQuotaResponse\x12H\n" +
+	"\tSetLimits\x12\x1c.diarchy.v1.SetLimitsRequest\x1a\x1d.diarchy.v1.SetLimitsResponse\x12K\n" +
 	"\n" +
 	"SetOnCrash\x12\x1d.diarchy.v1.SetOnCrashRequest\x1a\x1e.diarchy.v1.SetOnCrashResponse\x12Q\n" +
 	"\fSwitchEngine\x12\x1f.diarchy.v1.SwitchEngineRequest\x1a .diarchy.v1.SwitchEngineResponse\x12K\n" +
@@ -11485,7 +11631,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 163)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 165)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -11576,84 +11722,86 @@ var file_diarchy_proto_goTypes = []any{
 	(*TakenGroup)(nil),               // 86: diarchy.v1.TakenGroup
 	(*SetQuotaRequest)(nil),          // 87: diarchy.v1.SetQuotaRequest
 	(*SetQuotaResponse)(nil),         // 88: diarchy.v1.SetQuotaResponse
-	(*SetOnCrashRequest)(nil),        // 89: diarchy.v1.SetOnCrashRequest
-	(*SetOnCrashResponse)(nil),       // 90: diarchy.v1.SetOnCrashResponse
-	(*SwitchEngineRequest)(nil),      // 91: diarchy.v1.SwitchEngineRequest
-	(*SwitchEngineResponse)(nil),     // 92: diarchy.v1.SwitchEngineResponse
-	(*DrainNodeRequest)(nil),         // 93: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 94: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 95: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 96: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 97: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 98: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 99: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 100: diarchy.v1.UpgradeResponse
-	(*TrialReport)(nil),              // 101: diarchy.v1.TrialReport
-	(*UpgradePause)(nil),             // 102: diarchy.v1.UpgradePause
-	(*TrialStatus)(nil),              // 103: diarchy.v1.TrialStatus
-	(*KeptStatus)(nil),               // 104: diarchy.v1.KeptStatus
-	(*RevertRequest)(nil),            // 105: diarchy.v1.RevertRequest
-	(*RevertResponse)(nil),           // 106: diarchy.v1.RevertResponse
-	(*RebuildRequest)(nil),           // 107: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 108: diarchy.v1.RebuildResponse
-	(*AcceptRequest)(nil),            // 109: diarchy.v1.AcceptRequest
-	(*AcceptResponse)(nil),           // 110: diarchy.v1.AcceptResponse
-	(*ShrinkRequest)(nil),            // 111: diarchy.v1.ShrinkRequest
-	(*ShrinkResponse)(nil),           // 112: diarchy.v1.ShrinkResponse
-	(*CheckStatesRequest)(nil),       // 113: diarchy.v1.CheckStatesRequest
-	(*CheckStatesResponse)(nil),      // 114: diarchy.v1.CheckStatesResponse
-	(*CheckedReplica)(nil),           // 115: diarchy.v1.CheckedReplica
-	(*ResolveRequest)(nil),           // 116: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 117: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 118: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 119: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 120: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 121: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 122: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 123: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),         // 124: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),        // 125: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                 // 126: diarchy.v1.StateCut
-	(*SelectRequest)(nil),            // 127: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),           // 128: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),              // 129: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),      // 130: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 131: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 132: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 133: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 134: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 135: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 136: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 137: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 138: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 139: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 140: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 141: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 142: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 143: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 144: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 145: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 146: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 147: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 148: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 149: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 150: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 151: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 152: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 153: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 154: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 155: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 156: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 157: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 158: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 159: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 160: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 161: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 162: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 163: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 164: diarchy.v1.RemoveAccessResponse
-	nil,                              // 165: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 166: diarchy.v1.EngineSettings.OptionsEntry
+	(*SetLimitsRequest)(nil),         // 89: diarchy.v1.SetLimitsRequest
+	(*SetLimitsResponse)(nil),        // 90: diarchy.v1.SetLimitsResponse
+	(*SetOnCrashRequest)(nil),        // 91: diarchy.v1.SetOnCrashRequest
+	(*SetOnCrashResponse)(nil),       // 92: diarchy.v1.SetOnCrashResponse
+	(*SwitchEngineRequest)(nil),      // 93: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),     // 94: diarchy.v1.SwitchEngineResponse
+	(*DrainNodeRequest)(nil),         // 95: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),        // 96: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),           // 97: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),          // 98: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),          // 99: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),         // 100: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),           // 101: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),          // 102: diarchy.v1.UpgradeResponse
+	(*TrialReport)(nil),              // 103: diarchy.v1.TrialReport
+	(*UpgradePause)(nil),             // 104: diarchy.v1.UpgradePause
+	(*TrialStatus)(nil),              // 105: diarchy.v1.TrialStatus
+	(*KeptStatus)(nil),               // 106: diarchy.v1.KeptStatus
+	(*RevertRequest)(nil),            // 107: diarchy.v1.RevertRequest
+	(*RevertResponse)(nil),           // 108: diarchy.v1.RevertResponse
+	(*RebuildRequest)(nil),           // 109: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),          // 110: diarchy.v1.RebuildResponse
+	(*AcceptRequest)(nil),            // 111: diarchy.v1.AcceptRequest
+	(*AcceptResponse)(nil),           // 112: diarchy.v1.AcceptResponse
+	(*ShrinkRequest)(nil),            // 113: diarchy.v1.ShrinkRequest
+	(*ShrinkResponse)(nil),           // 114: diarchy.v1.ShrinkResponse
+	(*CheckStatesRequest)(nil),       // 115: diarchy.v1.CheckStatesRequest
+	(*CheckStatesResponse)(nil),      // 116: diarchy.v1.CheckStatesResponse
+	(*CheckedReplica)(nil),           // 117: diarchy.v1.CheckedReplica
+	(*ResolveRequest)(nil),           // 118: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),          // 119: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),      // 120: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),           // 121: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),             // 122: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),          // 123: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),          // 124: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),         // 125: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),         // 126: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),        // 127: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                 // 128: diarchy.v1.StateCut
+	(*SelectRequest)(nil),            // 129: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),           // 130: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),              // 131: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),      // 132: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),            // 133: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),     // 134: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),   // 135: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                 // 136: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),         // 137: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),        // 138: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),               // 139: diarchy.v1.PoolMember
+	(*Certificate)(nil),              // 140: diarchy.v1.Certificate
+	(*MembersRequest)(nil),           // 141: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),          // 142: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),              // 143: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),             // 144: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),             // 145: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),            // 146: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),        // 147: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),       // 148: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                   // 149: diarchy.v1.Plugin
+	(*PluginProcess)(nil),            // 150: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),       // 151: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),      // 152: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),        // 153: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),       // 154: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),            // 155: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),           // 156: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),           // 157: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),          // 158: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),               // 159: diarchy.v1.AccessRule
+	(*Access)(nil),                   // 160: diarchy.v1.Access
+	(*ListAccessRequest)(nil),        // 161: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),       // 162: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),         // 163: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),        // 164: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),      // 165: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),     // 166: diarchy.v1.RemoveAccessResponse
+	nil,                              // 167: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 168: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -11677,16 +11825,16 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	165, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	167, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	166, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	168, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	103, // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
-	104, // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
+	105, // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
+	106, // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
 	48,  // 31: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
 	47,  // 32: diarchy.v1.MachineStatus.timers:type_name -> diarchy.v1.TimerStatus
 	46,  // 33: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
@@ -11706,154 +11854,157 @@ var file_diarchy_proto_depIdxs = []int32{
 	72,  // 47: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
 	73,  // 48: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
 	86,  // 49: diarchy.v1.TakeOverResponse.groups:type_name -> diarchy.v1.TakenGroup
-	41,  // 50: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
-	41,  // 51: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
-	41,  // 52: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	101, // 53: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	102, // 54: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
-	5,   // 55: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
-	115, // 56: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
-	121, // 57: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	120, // 58: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	126, // 59: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	129, // 60: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	119, // 61: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	134, // 62: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	138, // 63: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	137, // 64: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	148, // 65: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	147, // 66: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	147, // 67: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	134, // 68: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	50,  // 69: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	157, // 70: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	158, // 71: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	158, // 72: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 73: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 74: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 75: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 76: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 77: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 78: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 79: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 80: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 81: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 82: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 83: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 84: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	51,  // 85: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	53,  // 86: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	58,  // 87: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	59,  // 88: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
-	61,  // 89: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	63,  // 90: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	95,  // 91: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	97,  // 92: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	99,  // 93: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	99,  // 94: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	105, // 95: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
-	107, // 96: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	109, // 97: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	113, // 98: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
-	111, // 99: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
-	116, // 100: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	118, // 101: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	122, // 102: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	124, // 103: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	127, // 104: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	130, // 105: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	131, // 106: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	133, // 107: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	135, // 108: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	139, // 109: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	141, // 110: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	143, // 111: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	145, // 112: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	149, // 113: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	151, // 114: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	153, // 115: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	155, // 116: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	65,  // 117: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	68,  // 118: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	93,  // 119: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	70,  // 120: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	74,  // 121: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	76,  // 122: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	78,  // 123: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	80,  // 124: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
-	82,  // 125: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
-	84,  // 126: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
-	87,  // 127: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	89,  // 128: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	91,  // 129: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	159, // 130: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	161, // 131: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	163, // 132: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 133: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 134: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 135: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 136: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 137: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 138: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 139: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 140: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 141: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 142: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 143: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 144: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 145: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 146: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	60,  // 147: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 148: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
-	62,  // 149: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	64,  // 150: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	96,  // 151: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	98,  // 152: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	100, // 153: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	100, // 154: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	106, // 155: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	108, // 156: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	110, // 157: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	114, // 158: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
-	112, // 159: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
-	117, // 160: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	119, // 161: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	123, // 162: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	125, // 163: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	128, // 164: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	132, // 165: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	132, // 166: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	119, // 167: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	136, // 168: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	140, // 169: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	142, // 170: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	144, // 171: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	146, // 172: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	150, // 173: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	152, // 174: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	154, // 175: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	156, // 176: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	66,  // 177: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	69,  // 178: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	94,  // 179: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	71,  // 180: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	75,  // 181: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	77,  // 182: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	79,  // 183: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	81,  // 184: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
-	83,  // 185: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
-	85,  // 186: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
-	88,  // 187: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	90,  // 188: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	92,  // 189: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	160, // 190: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	162, // 191: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	164, // 192: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	133, // [133:193] is the sub-list for method output_type
-	73,  // [73:133] is the sub-list for method input_type
-	73,  // [73:73] is the sub-list for extension type_name
-	73,  // [73:73] is the sub-list for extension extendee
-	0,   // [0:73] is the sub-list for field type_name
+	38,  // 50: diarchy.v1.SetLimitsRequest.limits:type_name -> diarchy.v1.Limits
+	41,  // 51: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 52: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 53: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	103, // 54: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	104, // 55: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
+	5,   // 56: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
+	117, // 57: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
+	123, // 58: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	122, // 59: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	128, // 60: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	131, // 61: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	121, // 62: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	136, // 63: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	140, // 64: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	139, // 65: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	150, // 66: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	149, // 67: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	149, // 68: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	136, // 69: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 70: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	159, // 71: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	160, // 72: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	160, // 73: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	7,   // 74: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 75: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 76: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 77: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 78: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 79: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 80: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 81: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 82: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 83: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	33,  // 84: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 85: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 86: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 87: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 88: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	59,  // 89: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
+	61,  // 90: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	63,  // 91: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	97,  // 92: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	99,  // 93: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	101, // 94: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	101, // 95: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	107, // 96: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	109, // 97: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	111, // 98: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	115, // 99: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
+	113, // 100: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
+	118, // 101: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	120, // 102: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	124, // 103: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	126, // 104: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	129, // 105: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	132, // 106: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	133, // 107: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	135, // 108: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	137, // 109: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	141, // 110: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	143, // 111: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	145, // 112: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	147, // 113: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	151, // 114: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	153, // 115: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	155, // 116: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	157, // 117: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	65,  // 118: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	68,  // 119: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	95,  // 120: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	70,  // 121: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	74,  // 122: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	76,  // 123: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	78,  // 124: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	80,  // 125: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	82,  // 126: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	84,  // 127: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	87,  // 128: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	89,  // 129: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
+	91,  // 130: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	93,  // 131: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	161, // 132: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	163, // 133: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	165, // 134: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 135: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 136: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 137: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 138: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 139: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 140: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 141: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 142: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 143: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 144: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	35,  // 145: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 146: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 147: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 148: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	60,  // 149: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 150: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
+	62,  // 151: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	64,  // 152: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	98,  // 153: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	100, // 154: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	102, // 155: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	102, // 156: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	108, // 157: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	110, // 158: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	112, // 159: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	116, // 160: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
+	114, // 161: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
+	119, // 162: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	121, // 163: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	125, // 164: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	127, // 165: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	130, // 166: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	134, // 167: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	134, // 168: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	121, // 169: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	138, // 170: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	142, // 171: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	144, // 172: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	146, // 173: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	148, // 174: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	152, // 175: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	154, // 176: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	156, // 177: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	158, // 178: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	66,  // 179: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	69,  // 180: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	96,  // 181: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	71,  // 182: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	75,  // 183: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	77,  // 184: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	79,  // 185: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	81,  // 186: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	83,  // 187: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	85,  // 188: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	88,  // 189: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	90,  // 190: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
+	92,  // 191: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	94,  // 192: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	162, // 193: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	164, // 194: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	166, // 195: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	135, // [135:196] is the sub-list for method output_type
+	74,  // [74:135] is the sub-list for method input_type
+	74,  // [74:74] is the sub-list for extension type_name
+	74,  // [74:74] is the sub-list for extension extendee
+	0,   // [0:74] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -11861,14 +12012,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[154].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[156].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   163,
+			NumMessages:   165,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

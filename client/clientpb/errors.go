@@ -50,6 +50,9 @@ type Row struct {
 	Meaning string
 }
 
+// FeatureKeys is in VersionResponse.Features once the whole cluster honors idempotency keys. Until then, a node may ignore them.
+const FeatureKeys = "idempotency_keys"
+
 // Codes. The first group comes from the framework, the second from the server's API
 // layer, the third from the client library itself.
 const (
@@ -82,6 +85,8 @@ const (
 	CodeConflict          = "conflict"
 	CodeDenied            = "denied"
 	CodeNoRoom            = "no_room"
+	CodeKeyReused         = "key_reused"
+	CodeTooManyKeys       = "too_many_keys"
 	CodeInternal          = "internal"
 
 	CodeRefused          = "refused"
@@ -171,6 +176,10 @@ var Table = []Row{
 		"The token allows only reads, or the operation is not allowed here."},
 	{CodeNoRoom, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Briefly,
 		"A node of the group is short of memory or disk; the message names it and its limit. Reads and commands that free room still work, and the others do again when there is room."},
+	{CodeKeyReused, no, connect.CodeFailedPrecondition, http.StatusUnprocessableEntity, 1, Return,
+		"A command with other bytes has used this idempotency key. Give each command its own key, and repeat it unchanged."},
+	{CodeTooManyKeys, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Briefly,
+		"The group has no room for a new idempotency key of this caller, until older ones expire or `diarchy group limits` raises the limit. Repeats and commands without a key still work."},
 	{CodeInternal, maybe, connect.CodeInternal, http.StatusInternalServerError, 1, InSession,
 		"An internal error of the server; see its log."},
 
@@ -181,7 +190,7 @@ var Table = []Row{
 	{CodeSkipped, no, connect.CodeFailedPrecondition, http.StatusUnprocessableEntity, 1, Return,
 		"The command crashed the state machine, and its group has skipped it, as number `index`. It had no effect. The message has the exception's text. Do not send it again until the state machine is fixed. Clients report it as a kind of `refused`. Over gRPC the field `error` begins with `the command was skipped:`."},
 	{CodeWaiting, yes, connect.CodeDeadlineExceeded, http.StatusRequestTimeout, 1, Return,
-		"Over HTTP: the command was executed, as number `index`, and its machine has not answered it yet. `GET` the path in `Location` to wait on, or `DELETE` it to give the call up."},
+		"Over HTTP: the command was executed, as number `index`, and its machine has not answered it yet. `GET` the path in `Location` to wait on, or `DELETE` it to give the call up. In any protocol, a repeat by idempotency key gets this while the first command waits: repeat it later."},
 	{CodeGivenUp, yes, connect.CodeCanceled, http.StatusGone, 1, Return,
 		"The command was executed, as number `index`, and had to wait. It was given up before its machine answered, and the machine has been told."},
 	{CodeNotFound, no, connect.CodeNotFound, http.StatusNotFound, 1, Return,

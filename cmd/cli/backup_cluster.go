@@ -134,6 +134,12 @@ func (c clusterClient) Play(ctx context.Context, group string, export io.Reader,
 	return nodeError(c.Group(group).Play(ctx, export, until.String(), backup))
 }
 
+func (c clusterClient) SetLimits(ctx context.Context, group string, change service.Limits) error {
+	ctx, cancel := c.short(ctx)
+	defer cancel()
+	return nodeError(c.Group(group).SetLimits(ctx, specpb.LimitsMessage(change)))
+}
+
 func (c clusterClient) SetQuota(ctx context.Context, group string, bytes int64) error {
 	ctx, cancel := c.short(ctx)
 	defer cancel()

@@ -442,6 +442,16 @@ tests:
   - interval: 1m
     input_series:
       - *scraped
+      - {series: 'diarchy_idempotency_keys_used_ratio{job="diarchy",group="orders",instance="n1"}', values: '0.8+0x20'}
+      - {series: 'diarchy_idempotency_keys_used_ratio{job="diarchy",group="roomy",instance="n1"}', values: '0.79+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyKeysNearlyUsed", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
       - {series: 'diarchy_commands_skipped_total{job="diarchy",group="orders",instance="n1"}', values: '0 0 1+0x20'}
       - {series: 'diarchy_commands_skipped_total{job="diarchy",group="mended",instance="n1"}', values: '70+0x20'}
     promql_expr_test:

@@ -185,6 +185,14 @@ groups:
           summary: 'A replay of group {{ $labels.group }} has other results than its commands first had'
           description: 'Another build or library has executed the log again. ''diarchy group status {{ $labels.group }}'' says what has changed, and the ways out.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/build-changed.md
+      - alert: DiarchyKeysNearlyUsed
+        expr: 'max by (job, group) (diarchy_idempotency_keys_used_ratio) >= 0.8'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Group {{ $labels.group }} is near its limit of idempotency keys'
+          description: 'A caller has used {{ $value | humanizePercentage }} of its share. Beyond that share, its commands with new keys are rejected.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/idempotency-keys.md
       - alert: DiarchyQuotaNearlyUsed
         expr: 'max by (job, group) (diarchy_state_bytes / (diarchy_quota_bytes > 0)) >= 0.8'
         for: 5m

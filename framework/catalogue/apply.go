@@ -36,6 +36,7 @@ const (
 	OpStage       Op = "stage"        // ID, Move, Stage
 	OpVote        Op = "vote"         // ID, Target, Cancel: an operator has promoted the replica; with Cancel, demoted it
 	OpQuota       Op = "quota"        // ID, Quota; QuotaAt, if the group has this quota already
+	OpGroupLimits Op = "group-limits" // ID, Limits; LimitsAt, if the group has these limits already
 	OpOnCrash     Op = "on-crash"     // ID, OnCrash
 	OpSwitch      Op = "switch"       // ID, Incarnation, Eras, Stage: see switch.go
 	OpDeploy      Op = "deploy"       // Program, Nodes: those that have it
@@ -72,6 +73,8 @@ type Command struct {
 	Stage       Stage              `json:"stage,omitempty"`
 	Quota       int64              `json:"quota,omitempty"`
 	QuotaAt     uint64             `json:"quota_at,omitempty"`
+	Limits      service.Limits     `json:"limits,omitzero"`
+	LimitsAt    uint64             `json:"limits_at,omitempty"`
 	OnCrash     service.OnCrash    `json:"on_crash,omitempty"`
 	Eras        *service.Eras      `json:"eras,omitempty"`
 	Program     *Program           `json:"program,omitempty"`
@@ -138,6 +141,10 @@ func (s *State) applyByLevel(c Command) (any, error) {
 	case OpQuota:
 		if s.FeatureLevel() >= level.Quotas {
 			return nil, s.onGroup(c, s.setQuota)
+		}
+	case OpGroupLimits:
+		if s.FeatureLevel() >= level.LimitChanges {
+			return nil, s.onGroup(c, s.setLimits)
 		}
 	case OpOnCrash:
 		if s.FeatureLevel() >= level.Skips {
@@ -286,6 +293,9 @@ func (s *State) create(c Command) (any, error) {
 	}
 	if spec.OnCrash = spec.OnCrash.Stored(); s.FeatureLevel() < level.Skips {
 		spec.OnCrash = "" // likewise
+	}
+	if s.FeatureLevel() < level.IdempotencyKeys {
+		spec.Limits.Keys, spec.Limits.KeySeconds = 0, 0 // likewise
 	}
 	restoreFirst := spec.ForRestore && s.FeatureLevel() >= level.RestoreFirst && spec.Durability != "memory"
 	spec.ForRestore = false // so that a copy of the settings makes an ordinary group

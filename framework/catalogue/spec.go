@@ -54,8 +54,8 @@ func Difference(have, want service.GroupSpec) (what string, h, w any) {
 	case !maps.Equal(have.Options, want.Options):
 		k := firstDifference(have.Options, want.Options)
 		return "option " + k, optionText(have.Options, k), optionText(want.Options, k)
-	case have.Limits != want.Limits:
-		return "limits", fmt.Sprintf("%+v", have.Limits), fmt.Sprintf("%+v", want.Limits)
+	case have.Limits.WithKeyDefaults() != want.Limits.WithKeyDefaults():
+		return "limits", limitsText(have.Limits), limitsText(want.Limits)
 	}
 	return "", nil, nil
 }
@@ -66,6 +66,11 @@ func SameButVersion(a, b string) bool {
 	a, _, _ = strings.Cut(a, "@")
 	b, _, _ = strings.Cut(b, "@")
 	return a == b
+}
+
+// limitsText leaves out what earlier releases do not know, because replicas compare the errors that have it.
+func limitsText(l service.Limits) string {
+	return strings.Replace(fmt.Sprintf("%+v", l), " Keys:0 KeySeconds:0", "", 1)
 }
 
 func quoted(s string) string { return fmt.Sprintf("%q", s) }

@@ -57,6 +57,10 @@ const (
 	CodeConflict          Code = "conflict"
 	CodeDenied            Code = "denied"
 	CodeNoRoom            Code = "no_room"
+	CodeKeyReused         Code = "key_reused"
+	CodeTooManyKeys       Code = "too_many_keys"
+	CodeWaiting           Code = "waiting"
+	CodeGivenUp           Code = "given_up"
 	CodeInternal          Code = "internal"
 )
 
@@ -122,6 +126,8 @@ var (
 	ErrConflict          = &Error{Code: CodeConflict, Message: "conflicts with what exists"}
 	ErrDenied            = &Error{Code: CodeDenied, Message: "not allowed"}
 	ErrNoRoom            = &Error{Code: CodeNoRoom, Message: "a node is short of memory or disk: the group takes only commands that free room"}
+	ErrKeyReused         = &Error{Code: CodeKeyReused, Message: "another command has used this idempotency key, so this one was not executed: give each command its own key"}
+	ErrTooManyKeys       = &Error{Code: CodeTooManyKeys, Message: "the group has no room for another idempotency key"}
 
 	// The request may have happened.
 	ErrMaybe          = &Error{Code: CodeMaybe, Happened: Maybe, Message: "the command may have happened: the answer was lost"}
@@ -130,6 +136,9 @@ var (
 
 	// The request happened.
 	ErrResultGone = &Error{Code: CodeResultGone, Happened: Yes, Message: "the command happened; its result is no longer kept"}
+	// These answer the repeat of a command with an idempotency key, if its result was deferred.
+	ErrWaiting = &Error{Code: CodeWaiting, Happened: Yes, Message: "the command happened, and still waits for its result"}
+	ErrGivenUp = &Error{Code: CodeGivenUp, Happened: Yes, Message: "the command happened, and its caller gave up before there was a result"}
 )
 
 // Because returns a copy of the error with another message.

@@ -61,6 +61,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkSites()
 	e.checkSwitch(leader.SwitchFor)
 	e.checkQuota()
+	e.checkKeys()
 	e.postponeRefused()
 	return e.found
 }

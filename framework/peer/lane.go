@@ -127,6 +127,9 @@ func (c *laneOp) wire(ref uint64) *peerpb.Op {
 	} else {
 		op.Client = c.Client
 	}
+	if c.Key.Name != "" {
+		op.Key, op.KeyOwner = []byte(c.Key.Name), uint64(c.Key.Owner)
+	}
 	if !c.deadline.IsZero() {
 		op.TimeoutNs = max(1, int64(time.Until(c.deadline)))
 	}

@@ -862,7 +862,10 @@ type Op struct {
 	// Who sends the command in its session (service.Owner).
 	Owner uint64 `protobuf:"fixed64,9,opt,name=owner,proto3" json:"owner,omitempty"`
 	// As service.Command.Client.
-	Client        uint64 `protobuf:"fixed64,10,opt,name=client,proto3" json:"client,omitempty"`
+	Client uint64 `protobuf:"fixed64,10,opt,name=client,proto3" json:"client,omitempty"`
+	// As service.Command.Key.
+	Key           []byte `protobuf:"bytes,11,opt,name=key,proto3" json:"key,omitempty"`
+	KeyOwner      uint64 `protobuf:"fixed64,12,opt,name=key_owner,json=keyOwner,proto3" json:"key_owner,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -963,6 +966,20 @@ func (x *Op) GetOwner() uint64 {
 func (x *Op) GetClient() uint64 {
 	if x != nil {
 		return x.Client
+	}
+	return 0
+}
+
+func (x *Op) GetKey() []byte {
+	if x != nil {
+		return x.Key
+	}
+	return nil
+}
+
+func (x *Op) GetKeyOwner() uint64 {
+	if x != nil {
+		return x.KeyOwner
 	}
 	return 0
 }
@@ -3615,7 +3632,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\tduplicate\x18\b \x01(\bR\tduplicate\"J\n" +
 	"\x03Ops\x12%\n" +
 	"\x03ops\x18\x01 \x03(\v2\x13.diarchy.peer.v1.OpR\x03ops\x12\x1c\n" +
-	"\tabandoned\x18\x02 \x03(\x04R\tabandoned\"\xf4\x01\n" +
+	"\tabandoned\x18\x02 \x03(\x04R\tabandoned\"\xa3\x02\n" +
 	"\x02Op\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\x04R\x03ref\x12\x14\n" +
 	"\x05group\x18\x02 \x01(\fR\x05group\x12\x12\n" +
@@ -3629,7 +3646,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\ameasure\x18\b \x01(\bR\ameasure\x12\x14\n" +
 	"\x05owner\x18\t \x01(\x06R\x05owner\x12\x16\n" +
 	"\x06client\x18\n" +
-	" \x01(\x06R\x06client\"@\n" +
+	" \x01(\x06R\x06client\x12\x10\n" +
+	"\x03key\x18\v \x01(\fR\x03key\x12\x1b\n" +
+	"\tkey_owner\x18\f \x01(\x06R\bkeyOwner\"@\n" +
 	"\bOutcomes\x124\n" +
 	"\boutcomes\x18\x01 \x03(\v2\x18.diarchy.peer.v1.OutcomeR\boutcomes\"\xe9\x01\n" +
 	"\aOutcome\x12\x10\n" +

@@ -18,9 +18,11 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
+	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
+	"github.com/diarchy/diarchy/framework/replica/internal/resultlog"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/slot"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
@@ -71,6 +73,8 @@ type applier struct {
 	machineDir   string // where the machine keeps its data
 	opened       fsm.Opened
 	storedCalls  storedCalls
+	stored       storedResults
+	reopens      failedReopens
 	toldOf       map[string]bool // the capabilities that the log has named as missing
 	stepCtx      context.Context // ctx, for Apply: it counts the timers that fire
 	runningSince time.Time       // zero while the machine does not run
@@ -105,7 +109,6 @@ type applier struct {
 type shared struct {
 	*retained
 	cfg      *GroupConfig
-	limits   service.Limits
 	log      *slog.Logger
 	origin   uint64
 	openedAt time.Time // by the clock GroupConfig.Now
@@ -134,8 +137,10 @@ type shared struct {
 	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
 	queried       atomic.Bool // a client has read from this replica since the last call of gather
 	metrics       *groupMetrics
-	level         atomic.Int32             // replicatedState.level
-	skipped       atomic.Pointer[[]uint64] // replicatedState.skipped
+	level         atomic.Int32                 // replicatedState.level
+	skipped       atomic.Pointer[[]uint64]     // replicatedState.skipped
+	limits        atomic.Pointer[codec.Limits] // replicatedState.limits
+	keys          atomic.Pointer[keys.Table]   // replicatedState.keys
 	lastSkip      atomic.Pointer[service.SkippedCommand]
 	putOff        putOffReads
 	retries       retries
@@ -165,6 +170,8 @@ type replicatedState struct {
 	history  engine.UUID // id of the history according to the log; users get another id (historyOf)
 	active   statefile.ActiveMachine
 	sessions *sessions.Table
+	keys     *keys.Table
+	limits   codec.Limits
 	digests  digests.State
 	quota    codec.Quota
 	// newestEvent is the position of the last event, or a later one. Its history is not kept up.
@@ -183,10 +190,10 @@ type replicatedState struct {
 
 func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed func()) *shared {
 	s := &shared{
-		cfg: c, limits: c.Limits, log: c.Logger, origin: origin, openedAt: c.Now(),
+		cfg: c, log: c.Logger, origin: origin, openedAt: c.Now(),
 		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), retained: newRetained(c.Queues),
 		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
-		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(), launcher: newLauncher(c, h),
+		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(),
 		selectSlots: make(chan struct{}, selectsMax), valves: newValves(c),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
@@ -200,12 +207,15 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.state.life.Store(life.New(time.Now()))
 	s.level.Store(int32(max(1, c.CreatedLevel)))
 	s.progress.history = historyOf(c.Identity, FirstHistory(c.Identity.ID))
+	s.limits.Store(&codec.Limits{Limits: c.Limits})
+	s.keys.Store(keys.New(c.Limits))
+	s.launcher = newLauncher(c, h, func() service.Limits { return s.limits.Load().Limits })
 	s.skipped.Store(new([]uint64))
 	s.renumbering.Store(c.Identity.Incarnation != 0)
 	return s
 }
 
-func newLauncher(c *GroupConfig, h home) *instance.Launcher {
+func newLauncher(c *GroupConfig, h home, limits func() service.Limits) *instance.Launcher {
 	l := &instance.Launcher{Dirs: instance.NewDirs(h.fs, h.dir), Budget: c.MachineBudget, First: c.Machine, Later: c.Machines}
 	if l.Budget == nil {
 		var disk budget.Gauge
@@ -215,7 +225,7 @@ func newLauncher(c *GroupConfig, h home) *instance.Launcher {
 		l.Budget = budget.New(string(c.Self), nil, disk)
 	}
 	if c.CreatedLevel >= level.MachineLimits {
-		l.Limits = &c.Limits
+		l.Limits = limits
 	}
 	return l
 }
@@ -236,6 +246,7 @@ func newApplier(s *shared) *applier {
 	a := &applier{shared: s, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
 	s.loadUnsaved()
 	s.loadCopied()
+	a.stored.log = resultlog.Open(s.home.fs, s.home.path(resultsDir))
 	a.openSkipped()
 	a.loadHalt()
 	if a.quarantinedAt != 0 {
@@ -248,6 +259,7 @@ func newApplier(s *shared) *applier {
 func (a *applier) run() {
 	defer close(a.done)
 	defer a.closing.Wait()
+	defer a.stored.log.Close()
 	defer func() { a.runJobs(a.ring.close()) }() // the machine is closed by now, so the waiting jobs (see ring.do) answer with an error
 	defer a.closeMachine(atClose, nil)
 	var spare []engine.Entry

@@ -27,6 +27,8 @@ type batch struct {
 	steps   []step
 	// positions has the position of each of the entries.
 	positions []engine.Position
+	// keys has the idempotency keys of the entries.
+	keys map[codec.KeyID]bool
 	// skipText is the answer of the steps with the verdict sessions.Skipped.
 	skipText string
 	// weight is how large the results of the entries can get. It is counted only for a durable machine
@@ -43,7 +45,7 @@ type batch struct {
 }
 
 // step is what remains to be done for a command after the machine has executed the batch.
-// Only commands with a session or a local caller have a step.
+// Only commands with a session, a key or a local caller have a step.
 type step struct {
 	ref     uint64 // identifies the waiting caller; 0 if the command was proposed elsewhere
 	waiter  waiter // the caller; zero if the caller has given up
@@ -53,19 +55,33 @@ type step struct {
 	verdict sessions.Verdict
 	result  int // index into batch.results, if the command is executed
 	err     error
+	key     *keyUse // nil without a key, or if the session has refused the command
+}
+
+func (b *batch) addKey(id codec.KeyID) {
+	if b.keys == nil {
+		b.keys = map[codec.KeyID]bool{}
+	}
+	b.keys[id] = true
+}
+
+// isFullFor reports whether a command must begin another batch.
+func (b *batch) isFullFor(h *codec.Header) bool {
+	return b.weight >= portion.CallBytes || h.HasKey() && b.keys[h.Key.ID]
 }
 
 func (b *batch) reset() {
 	clear(b.entries)
 	clear(b.results)
 	clear(b.steps)
+	b.keys = nil // clearing would cost as much as the largest batch
 	b.entries, b.results, b.steps, b.positions = b.entries[:0], b.results[:0], b.steps[:0], b.positions[:0]
 	b.began, b.took, b.weight, b.unexecuted, b.doneResults, b.doneSteps = time.Time{}, 0, 0, 0, 0, 0
 }
 
 // applyBatch executes committed entries as one batch. It splits the batch only at control
-// entries, at portion.CallBytes, after the last command that a durable machine has already stored, and
-// around commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
+// entries, at portion.CallBytes, before a key that it has, after the last command that a durable machine
+// has already stored, and around commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
 // an error the machine must be reloaded.
 func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 	defer a.feedApplied(a.at, entries)
@@ -80,7 +96,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 			before = max(before, entries[i-1].Position)
 		}
 		data, err := codec.DecodeEntry(e.Data, &h)
-		if err != nil || e.Kind == engine.KindControl || a.batch.weight >= portion.CallBytes || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
+		if err != nil || e.Kind == engine.KindControl || a.batch.isFullFor(&h) || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
 			// A durable machine has stored the commands up to machineStoredTo: these
 			// commands must not share a batch with new commands.
 			if err := a.flush(before); err != nil {
@@ -124,13 +140,15 @@ func (a *applier) admit(h *codec.Header, data []byte, at engine.Position) {
 	b, number := &a.batch, a.st.number+1
 	local := h.Origin == a.origin && h.Ref != 0
 	hasSession := h.Session.ID != (service.SessionID{})
-	if local || hasSession {
+	if local || hasSession || h.HasKey() {
 		s := extend(&b.steps)
 		s.number, s.seq, s.result = number, h.Session.Seq, len(b.entries)
 		if local {
 			s.ref = h.Ref
 		}
-		if hasSession {
+		if h.HasKey() {
+			a.admitKeyed(s, h)
+		} else if hasSession {
 			s.session, s.verdict, s.err = a.st.sessions.Admit(h.Session, number)
 		}
 		if s.verdict != sessions.Execute {
@@ -175,6 +193,9 @@ func (a *applier) flush(to engine.Position) error {
 			return err
 		}
 	} else if !isNew {
+		if err := a.stored.recall(b, a.audit.Origin.Kept && a.newestSnapshot.Load().At < a.audit.Origin.FormerTo); err != nil {
+			return err
+		}
 		a.recallResults()
 	}
 	a.reviewResults(n)
@@ -234,14 +255,14 @@ func (a *applier) callApply(to engine.Position) error {
 // every replica. The command's change of state remains, so its caller gets another error (see reportLost).
 func (a *applier) limitResult(r *fsm.Result) {
 	n := len(r.Value) + len(r.Err)
-	if n <= a.limits.ResultBytes {
+	if n <= a.st.limits.ResultBytes {
 		return
 	}
 	executed := ""
 	if r.Err == "" && a.cfg.CreatedLevel >= level.SaysExecuted {
 		executed = outcome.Executed
 	}
-	*r = fsm.Result{Due: r.Due, Out: r.Out, Err: fmt.Sprintf(outcome.TooLarge, n, a.limits.ResultBytes) + executed}
+	*r = fsm.Result{Due: r.Due, Out: r.Out, Err: fmt.Sprintf(outcome.TooLarge, n, a.st.limits.ResultBytes) + executed}
 }
 
 // finish records the results in their sessions and answers the local callers. It is called only
@@ -252,6 +273,7 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 	if len(steps) == 0 {
 		return
 	}
+	a.keepKeys(steps, resultsKnown)
 	a.pending.takeAll(steps)
 	now := a.cfg.Now().Sub(a.openedAt)
 	for i := range steps {
@@ -265,7 +287,7 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 		}
 		r, err := a.answer(s, known)
 		if err == nil && r.Err != "" {
-			r, err = reportLost(r, outcome.Source{SQL: a.opened.Capabilities.SQL, SaysExecuted: a.cfg.CreatedLevel >= level.SaysExecuted})
+			r, err = reportLost(r, a.resultSource())
 		}
 		if s.waiter.times != nil {
 			r.Stages = s.waiter.times.stages(&a.batch)
@@ -299,6 +321,8 @@ func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 	switch {
 	case a.isDistrusted():
 		return service.Receipt{}, errQuarantined
+	case s.verdict == sessions.Duplicate && s.key != nil:
+		return a.answerRepeat(s)
 	case s.verdict == sessions.Duplicate:
 		return a.answerRetry(s)
 	case s.verdict == sessions.Skipped:
@@ -336,6 +360,7 @@ func (a *applier) advanceTo(to engine.Position) {
 }
 
 func (a *applier) publish() {
+	a.st.keys.Expire(a.st.time)
 	a.publishUsage()
 	a.reach(a.at, a.st.number)
 	a.progress.set(a.at, a.st.number, a.st.time, a.history)

@@ -86,6 +86,7 @@ var (
 	forHash       = purpose{name: "a check of the state"}
 	forSuspension = purpose{name: "the trial of a restore"}
 	forSkip       = purpose{name: "a skip"}
+	forLimits     = purpose{name: "a change of the limits"}
 )
 
 // A captureFunc gets a captured state, and must release it.

@@ -15,7 +15,7 @@ const firstReportWithin = 2 * time.Second
 
 // compareReplicas proposes a comparison if one is due.
 func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
-	every := l.limits.CompareEvery()
+	every := l.cfg.Limits.CompareEvery()
 	if l.borrower.open.Load() > 0 { // a lender waits for the next point
 		every = min(every, time.Second)
 	}

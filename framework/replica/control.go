@@ -106,6 +106,8 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		return nil, a.raiseLevel(&d, at)
 	case codec.ControlQuota:
 		return nil, a.changeQuota(&d, at)
+	case codec.ControlLimits:
+		return nil, a.changeLimits(&d, at)
 	case codec.ControlRecovered:
 		incarnation := d.Uvarint()
 		if d.Bad {

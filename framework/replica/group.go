@@ -60,7 +60,8 @@ type GroupConfig struct {
 	Machine     fsm.Factory
 	MachineName string
 	Machines    func(name string) (fsm.Factory, error)
-	Limits      service.Limits
+	// Limits are those that the group was created with. WantLimits changes them.
+	Limits service.Limits
 	// FirstQuota is the quota that the group was created with, equal on all replicas; 0 for none.
 	// See Group.WantQuota for later changes.
 	FirstQuota int64

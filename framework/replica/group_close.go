@@ -52,6 +52,7 @@ func (g *Group) Close(ctx context.Context) error {
 		g.transferBeforeClose(ctx)
 	}
 	err := g.consensus.close(ctx)
+	g.finishBatch(ctx)
 	g.a.state.on(life.Closed)
 	g.a.cancel()
 	g.a.ring.notify()
@@ -71,6 +72,17 @@ func (g *Group) drain(ctx context.Context) {
 	case <-g.a.pending.drained():
 	case <-ctx.Done():
 	}
+}
+
+// finishBatch lets a durable machine return the results of commands with keys. It would store them all the same, and the
+// next start would have to load the snapshot (see storedResults).
+func (g *Group) finishBatch(ctx context.Context) {
+	if opened, _ := g.a.state.openedAs(); !opened.Capabilities.Durable || g.Usage().Keys == 0 || !g.a.life().IsSound() || g.destroyed.Load() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, closeDrain)
+	defer cancel()
+	_ = g.a.progress.waitAt(ctx, g.a.ring.committed())
 }
 
 // transferBeforeClose hands leadership over, if there is another voter.

@@ -76,6 +76,8 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.compareReplicas(ctx, s)
 	l.proposeIfHealthy(ctx, l.nextLevel())
 	l.proposeIfHealthy(ctx, l.nextQuota())
+	l.proposeIfHealthy(ctx, l.nextLimits())
+	l.expireKeys(ctx)
 	if !upgrading {
 		l.timers.checks.consider(ctx, l, s)
 	}

@@ -5,11 +5,16 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/machine/outcome"
 )
 
 // A result that is too large, or cannot be encoded, is an application error in digests, sessions and snapshots. A
 // caller would take that for a rejection, so it is translated on its way out.
+
+func (a *applier) resultSource() outcome.Source {
+	return outcome.Source{SQL: a.opened.Capabilities.SQL, SaysExecuted: a.cfg.CreatedLevel >= level.SaysExecuted}
+}
 
 // reportLost returns result_gone in place of such an error. The receipt keeps its Token and Duplicate.
 func reportLost(r service.Receipt, from outcome.Source) (service.Receipt, error) {

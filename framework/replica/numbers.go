@@ -93,7 +93,7 @@ func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position)
 	before := a.st.number
 	a.st.number = numberAfterLoss(before, clock)
 	a.tail.Jump(before+1, a.st.number+1)
-	a.st.sessions = sessions.New(a.limits) // an ordered session would wait for ever for its lost commands
+	a.st.sessions = sessions.New(a.st.limits.Limits) // an ordered session would wait for ever for its lost commands
 	a.setIncarnation(incarnation)
 	if a.isNew(at) {
 		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)

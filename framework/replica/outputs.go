@@ -17,7 +17,7 @@ import (
 // reviewResults handles those of the batch's first n results that were not delivered.
 func (a *applier) reviewResults(n int) {
 	for i := a.batch.doneResults; i < n; i++ {
-		if r := &a.batch.results[i]; r.Err != "" || len(r.Out) > 0 || len(r.Value) > a.limits.ResultBytes {
+		if r := &a.batch.results[i]; r.Err != "" || len(r.Out) > 0 || len(r.Value) > a.st.limits.ResultBytes {
 			a.reviewResult(i)
 		}
 	}
@@ -75,7 +75,7 @@ func (a *applier) passOn(out []fsm.Output, at service.EventPosition, groupTime i
 
 // admitOutput limits an output and adds it to the digests. It reports whether the machine has the capability for it.
 func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition) (o fsm.Output, counts bool) {
-	if o = limitOutput(*made, a.limits.ResultBytes); a.st.level >= level.Callers {
+	if o = limitOutput(*made, a.st.limits.ResultBytes); a.st.level >= level.Callers {
 		a.st.digests.AddOutput(at, &o)
 	}
 	switch can := &a.opened.Capabilities; {

@@ -22,7 +22,7 @@ func (a *applier) applyInPortions(b fsm.Batch) error {
 	if a.opened.Capabilities.Durable || a.opened.Process != nil {
 		return portion.Call(a.stepCtx, a.machine, b, a.batch.results)
 	}
-	return portion.Apply(a.stepCtx, a.machine, b, a.batch.results, a.limits.ResultBytes, a.deliver)
+	return portion.Apply(a.stepCtx, a.machine, b, a.batch.results, a.st.limits.ResultBytes, a.deliver)
 }
 
 // applyTick executes the tick at a position, and passes its outputs on. It returns the machine's next deadline.
@@ -65,7 +65,7 @@ func (a *applier) weigh(command []byte) int {
 		return 0 // its results arrive in portions
 	}
 	if m, ok := a.machine.(fsm.Brief); ok {
-		return portion.Weight(m, command, a.limits.ResultBytes)
+		return portion.Weight(m, command, a.st.limits.ResultBytes)
 	}
 	return portion.CallBytes / durableCommandsMax
 }

@@ -36,10 +36,10 @@ func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done fun
 
 // Propose executes a command and returns its result. Errors:
 //   - did not happen: ErrNotLeader, ErrBusy, ErrHalted, ErrTooLarge, ErrDeadline,
-//     ErrStopped, ErrWindow, ErrOutOfOrder, ErrNoRoom
+//     ErrStopped, ErrWindow, ErrOutOfOrder, ErrNoRoom, ErrKeyReused, ErrTooManyKeys
 //   - may have happened: ErrMaybe (also when ctx ends after the command was sent),
 //     ErrSessionExpired
-//   - happened: ErrResultGone
+//   - happened: ErrResultGone, ErrWaiting, ErrGivenUp
 func (g *Group) Propose(ctx context.Context, c service.Command) (service.Receipt, error) {
 	return notify.Await(c, func(cs []service.Command, done func(int, service.Receipt, error)) {
 		g.ProposeAsync(ctx, cs, done)
@@ -146,11 +146,14 @@ func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 	if err := cmp.Or(p.checkRenumbered(), p.checkLoaded()); err != nil {
 		return err
 	}
-	if len(c.Data) > p.cfg.Limits.CommandBytes {
-		return engine.ErrTooLarge.Because("command of %d bytes; this group takes up to %d (limits.command_bytes)", len(c.Data), p.cfg.Limits.CommandBytes)
+	if size := codec.CommandBytes(c); size > p.cfg.Limits.CommandBytes {
+		return engine.ErrTooLarge.Because("command of %d bytes; this group takes up to %d (limits.command_bytes)", size, p.cfg.Limits.CommandBytes)
 	}
 	if c.Session.ID != (service.SessionID{}) && c.Session.Seq == 0 {
 		return engine.ErrInvalid.Because("sequence numbers of a session start at 1")
+	}
+	if c.Key.Name != "" {
+		return p.checkKey(c.Key)
 	}
 	return nil
 }

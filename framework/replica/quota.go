@@ -13,15 +13,20 @@ import (
 // of the replicated state. It begins as GroupConfig.FirstQuota and changes at a codec.ControlQuota, so at
 // the same command on all replicas. A restored backup does not change it.
 
-// usage is what other goroutines know of the quota.
+// usage is what other goroutines know of the quota and the limits.
 type usage struct {
-	mu     sync.Mutex
-	now    service.Usage
-	wanted codec.Quota
+	mu           sync.Mutex
+	now          service.Usage
+	wanted       codec.Quota
+	wantedLimits codec.Limits
 }
 
 // Usage returns the size of this replica's state and its quota, as far as it has applied the log.
-func (g *Group) Usage() service.Usage { return g.a.usage.get() }
+func (g *Group) Usage() service.Usage {
+	u := g.a.usage.get()
+	u.Keys, u.KeysPercent = g.a.keys.Load().Usage()
+	return u
+}
 
 func (u *usage) get() service.Usage {
 	u.mu.Lock()
@@ -75,7 +80,8 @@ func (a *applier) publishUsage() {
 	if a.machine == nil || a.at < a.progress.position() {
 		return
 	}
-	now := service.Usage{Quota: a.st.quota.Bytes, QuotaAt: a.st.quota.At}
+	a.keys.Store(a.st.keys)
+	now := service.Usage{Quota: a.st.quota.Bytes, QuotaAt: a.st.quota.At, LimitsAt: a.st.limits.At}
 	if size := a.opened.Size; size != nil {
 		now.Counted, now.Size = true, size()
 	}

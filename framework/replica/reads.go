@@ -392,8 +392,8 @@ func (q *question) answer(k int, value []byte, err error) {
 // returned. The argument "room" is ReadQuery.AnswerBytes.
 func (b *readBatch) checkAnswer(value []byte, err error, room int) error {
 	switch {
-	case err == nil && len(value) > b.g.cfg.Limits.ResultBytes:
-		return engine.ErrTooLarge.Because("the answer has %d bytes; this group gives up to %d (limits.result_bytes)", len(value), b.g.cfg.Limits.ResultBytes)
+	case err == nil && len(value) > b.g.a.limits.Load().ResultBytes:
+		return engine.ErrTooLarge.Because("the answer has %d bytes; this group gives up to %d (limits.result_bytes)", len(value), b.g.a.limits.Load().ResultBytes)
 	case err == nil && room > 0 && len(value) > room:
 		return engine.ErrTooLarge.Because("the answer has %d bytes, and its caller has room for %d", len(value), room)
 	case err == nil:

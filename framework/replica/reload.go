@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
+	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
@@ -28,6 +29,10 @@ func (a *applier) reload() error {
 	}
 	at, err := a.restoreNewest()
 	if err != nil {
+		a.stored.noteFailedReplay()
+		return err
+	}
+	if err := a.stored.begin(a.machineStoredTo != 0); err != nil {
 		return err
 	}
 	foreign := at > max(a.progress.position(), a.snapshotAtOpen)
@@ -108,11 +113,15 @@ func (a *applier) open(purpose reuse.Purpose) error {
 // that was active at that snapshot. It also restores the machine from the snapshot, unless
 // the machine itself has stored a state that is at least as new and can be used.
 func (a *applier) restoreNewest() (engine.Position, error) {
-	a.st = replicatedState{sessions: sessions.New(a.limits), quota: codec.Quota{Bytes: a.cfg.FirstQuota}}
+	a.st = replicatedState{sessions: sessions.New(a.cfg.Limits), keys: keys.New(a.cfg.Limits), quota: codec.Quota{Bytes: a.cfg.FirstQuota}}
+	a.setLimits(codec.Limits{Limits: a.cfg.Limits})
 	a.setLevel(max(1, a.cfg.CreatedLevel))
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
 	at, r, err := a.source.openSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
+		if a.stored.mustReplay { // the log has all of it
+			a.launcher.Dirs.Abandon(a.machineDir)()
+		}
 		if err = a.open(reuse.Replays); err == nil {
 			a.machineStoredTo, err = a.machinePosition()
 		}
@@ -140,7 +149,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	if a.machineStoredTo, err = a.machinePosition(); err != nil {
 		a.log.Warn("the machine's own data is not used", "err", err)
 	}
-	if !a.life().IgnoresData() && a.machineHasStateOf(at) {
+	if !a.life().IgnoresData() && !a.stored.mustReplay && a.machineHasStateOf(at) {
 		return at, nil
 	}
 	a.machineStoredTo = 0
@@ -192,7 +201,9 @@ func (a *applier) adoptState(info *statefile.Info, at engine.Position) error {
 	if info.Quota.At != 0 {
 		a.st.quota = info.Quota
 	}
-	err := a.st.sessions.Decode(info.Sessions)
+	a.setLimits(a.st.limits.After(info.Limits))
+	err := errors.Join(a.st.sessions.Decode(info.Sessions), a.st.keys.Load(info.Keys))
+	info.Keys = nil                                             // the table has a copy
 	if a.st.newestEvent = info.NewestEvent; info.Calls == nil { // an earlier format does not tell
 		a.st.newestEvent = service.EventPosition{Number: info.Number, Tick: at, Count: service.AllOutputs}
 	}

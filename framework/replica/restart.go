@@ -17,6 +17,8 @@ type closeCause uint8
 const (
 	toLoad       closeCause = iota // the applier is about to start a machine: the first, the next, or one for an installed snapshot
 	toRestore                      // the log restores a backup, which needs a fresh machine
+	toReopen                       // the log raises a limit, which only a fresh machine can get
+	toReplay                       // the results of commands that it has stored are needed, and lost
 	toSkip                         // a command has thrown, and may have left some of its effects
 	toUndo                         // the machine has executed a command that the group has skipped
 	toRebuild                      // another replica's state replaces this one's
@@ -63,6 +65,8 @@ const (
 var closeRules = [...]closeRule{
 	toLoad:       {event: life.Started},
 	toRestore:    {inPlace: true},
+	toReopen:     {inPlace: true},
+	toReplay:     {event: life.Started, pause: pauseNone},
 	toSkip:       {pause: pauseNone},
 	toUndo:       {pause: pauseNone, dir: dirDroppedIfDurable, dropsOutputs: true},
 	toRebuild:    {event: life.Rebuilt, pause: pauseNone, dir: dirDropped, dropsOutputs: true},
@@ -150,6 +154,9 @@ func (a *applier) machineLost(err error) {
 	case a.ctx.Err() != nil:
 	case a.life().MustStandAside() || errors.Is(err, life.ErrAside):
 		a.standAside()
+	case errors.Is(err, errResultsMissing) && a.stored.failedReplays == 0:
+		a.log.Warn("the replica loads its snapshot, and executes the log again", "err", err)
+		a.closeMachine(toReplay, nil)
 	case errors.Is(err, errNoState):
 		a.closeMachine(withoutState, nil)
 	default:

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -97,8 +98,8 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 		return err
 	}
 	defer p.Close()
-	if now := int(g.a.level.Load()); p.Info.Level > now {
-		return engine.ErrInvalid.Because("the backup is at feature level %d and the group at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", p.Info.Level, now)
+	if now := int(g.a.level.Load()); p.Info.LevelToRead() > now {
+		return engine.ErrInvalid.Because("the backup is at feature level %d and the group at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", p.Info.LevelToRead(), now)
 	}
 	return nil
 }
@@ -173,7 +174,8 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 	}
 	a.st = replicatedState{
 		level: a.st.level, incarnation: a.st.incarnation, number: max(a.st.number, p.Info.Number), time: max(a.st.time, p.Info.Time),
-		quota: a.st.quota, active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt, sessions: sessions.New(a.limits),
+		quota: a.st.quota, active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt,
+		limits: a.st.limits, sessions: sessions.New(a.st.limits.Limits), keys: keys.New(a.st.limits.Limits),
 	}
 	if a.st.level >= level.NumbersJump {
 		a.st.number = numberAfterLoss(a.st.number, clock)
@@ -181,6 +183,10 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 	if a.st.level >= level.TimeReturns && a.st.time > clock+int64(restoreSetsBack) {
 		a.st.time = clock
 	}
+	if err := a.st.keys.Restore(p.Info.Keys, a.st.time); err != nil {
+		return loadFailure{err}
+	}
+	p.Info.Keys = nil // the table has a copy
 	a.st.digests.Restart(at, a.st.number)
 	a.addSkipped(p.Info.Skipped...)
 	a.setHistory(r.History)

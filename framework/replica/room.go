@@ -175,6 +175,7 @@ func (p *proposer) askMachine(ctx context.Context, why string, cs []service.Comm
 	defer cancel()
 	for i := range cs {
 		switch {
+		case p.knowsKey(cs[i].Key): // a repeat gets its first result
 		case marks && m.FreesRoom(ctx, cs[i].Data):
 		case ctx.Err() != nil:
 			refused[i] = engine.ErrBusy.Because("the machine has not said in time whether the command frees room, and %s", why)

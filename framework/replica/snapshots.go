@@ -123,7 +123,7 @@ func (a *applier) capture(ctx context.Context, handover bool) (*statefile.Payloa
 		Level: a.st.level, Incarnation: a.st.incarnation, Quota: a.st.quota, NewestEvent: a.st.newestEvent, Calls: a.calls.Encode(),
 		Number: a.st.number, Time: a.st.time, History: a.st.history, Active: a.st.active,
 		MachineName: a.opened.Name, MachineVersion: a.opened.Version, Digest: digest, Sessions: table,
-		Skipped: a.st.skipped, SkippedAt: a.st.skippedAt, SwitchedAt: a.st.switchedAt,
+		Skipped: a.st.skipped, SkippedAt: a.st.skippedAt, SwitchedAt: a.st.switchedAt, Limits: a.st.limits, Keys: a.st.keys.Capture(),
 	}}, a.at, nil
 }
 

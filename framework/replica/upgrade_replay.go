@@ -156,6 +156,9 @@ func (r *mendedReplay) run(ctx context.Context, x *Export, mended *replayer) err
 		if err = cmp.Or(old.step(r.through), mended.step(r.through)); err == nil {
 			r.compare(old.answers, mended.answers)
 		}
+		if err == nil && old.a.st.number != mended.a.st.number {
+			return fmt.Errorf("only one version is over the quota for a command with an idempotency key, so they disagree on whether its repeat is executed, near command %d", old.a.st.number)
+		}
 	}
 	if first := r.report.FirstDiffering; err == nil && !r.onlyShows && first != 0 && (r.to.AcceptFrom == 0 || first < r.to.AcceptFrom) {
 		return fmt.Errorf("answers differ from those that clients have got, %d in all. The earliest is that to %s. If you can live with this, add --accept-from %d",
@@ -227,7 +230,7 @@ func (r *mendedReplay) play(ctx context.Context, x *Export, isMended bool) (*rep
 				runs = ""
 			}
 			var err error
-			m.Machine, err = s.launcher.NewOwn(ctx, runs)
+			m.Machine, err = s.launcher.NewUnlimited(ctx, runs)
 			return m, err
 		}, nil
 	}})
@@ -297,6 +300,13 @@ func (m *replayedMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.
 		}
 	}
 	return nil
+}
+
+// SetLimits implements fsm.Limited.
+func (m *replayedMachine) SetLimits(commandBytes, resultBytes int) {
+	if limited, ok := m.Machine.(fsm.Limited); ok {
+		limited.SetLimits(commandBytes, resultBytes)
+	}
 }
 
 func (m *replayedMachine) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {

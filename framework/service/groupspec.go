@@ -139,23 +139,7 @@ func (s GroupSpec) validateSizes() error {
 	if s.Quota < 0 {
 		return engine.ErrInvalid.Because("group %q: quota = %d, expected a number of bytes, or 0 for none", s.Name, s.Quota)
 	}
-	l := s.Limits
-	for _, x := range []struct {
-		name        string
-		v, min, max int
-	}{
-		{"command_bytes", l.CommandBytes, 1, CommandBytesMax},
-		{"result_bytes", l.ResultBytes, 1, CommandBytesMax},
-		{"sessions", l.Sessions, 1, 10_000_000},
-		{"session_window", l.SessionWindow, 1, 65_536},
-		{"session_result_bytes", l.SessionResultBytes, 1, CommandBytesMax},
-		{"compare_seconds", l.CompareSeconds, 1, 86_400},
-	} {
-		if x.v < x.min || x.v > x.max {
-			return engine.ErrInvalid.Because("group %q: limits.%s = %d, expected %d to %d", s.Name, x.name, x.v, x.min, x.max)
-		}
-	}
-	return nil
+	return s.Limits.validate(s.Name)
 }
 
 // SortedIDs returns a sorted copy without repetitions.
@@ -184,7 +168,7 @@ type GroupSpec struct {
 	Options    map[string]string `json:"options,omitempty"`
 	Limits     Limits            `json:"limits"`
 	// Quota limits the size of the group's state, in bytes as its machine counts them; 0 for no limit.
-	// Unlike the limits, it can be changed later: see Quotas.
+	// It can be changed later: see Quotas.
 	Quota int64 `json:"quota,omitempty"`
 	// OnCrash is what the group does with a command that crashes its machine; "" means Halt. It can be
 	// changed later: see CrashPolicies.
@@ -196,7 +180,8 @@ type GroupSpec struct {
 }
 
 // Limits influence the results of commands, so all replicas of a group must use the same
-// limits. A zero field takes the default, which is in the comment next to the field.
+// limits. A zero field takes the default, which is in the comment next to the field. Some can be
+// changed later: see LimitSetter.
 type Limits struct {
 	CommandBytes       int `json:"command_bytes"`        // 1 MiB
 	ResultBytes        int `json:"result_bytes"`         // 1 MiB
@@ -206,6 +191,10 @@ type Limits struct {
 	// CompareSeconds is the interval at which replicas' results are compared while
 	// commands come in. The default is 1.
 	CompareSeconds int `json:"compare_seconds"`
+	// Keys is how many idempotency keys the group holds, and KeySeconds for how long. They stay 0 for
+	// the defaults, which are a million and an hour.
+	Keys       int `json:"keys,omitempty"`
+	KeySeconds int `json:"key_seconds,omitempty"`
 }
 
 // WithDefaults fills the zero fields.
@@ -240,6 +229,9 @@ type GroupInfo struct {
 	// is the quota that the group was created with.
 	QuotaAt    uint64 `json:"quota_at,omitempty"`
 	FirstQuota int64  `json:"first_quota,omitempty"`
+	// LimitsAt and FirstLimits are the same for the limits.
+	LimitsAt    uint64 `json:"limits_at,omitempty"`
+	FirstLimits Limits `json:"first_limits,omitzero"`
 	// RestoreFirst says that the group was created with ForRestore. It stays set after the restore.
 	RestoreFirst bool `json:"restore_first,omitempty"`
 	// Eras is zero until the group first switches its engine.

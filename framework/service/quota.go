@@ -17,6 +17,11 @@ type Usage struct {
 	// Quota is 0 for none. QuotaAt is as in GroupInfo.
 	Quota   int64  `json:"quota,omitempty"`
 	QuotaAt uint64 `json:"quota_at,omitempty"`
+	// LimitsAt is as in GroupInfo too.
+	LimitsAt uint64 `json:"limits_at,omitempty"`
+	// Keys is the number of idempotency keys. At a KeysPercent of 100, some owner can add none.
+	Keys        int `json:"keys,omitempty"`
+	KeysPercent int `json:"keys_percent,omitempty"`
 }
 
 // OriginalQuota is the quota that the group was created with. A replica that replays the whole log

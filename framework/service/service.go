@@ -137,6 +137,8 @@ type Command struct {
 	// Client is any number that tells senders apart. An overloaded group serves them in turns. A session counts
 	// as a sender of its own.
 	Client uint64
+	// Key makes a retry safe from any process, with or without a session. See the interface Keys.
+	Key IdempotencyKey
 }
 
 // Token lets a client read its own writes on any replica.

@@ -128,6 +128,10 @@ const (
 
 	// NewTickTimes: the time of a tick is later than that of every earlier entry.
 	NewTickTimes = 8
+	// IdempotencyKeys: commands in the log may have keys, snapshots have their table, and groups have limits for it.
+	IdempotencyKeys = 8
+	// LimitChanges: the catalogue and a group's log can change its limits, and snapshots have them.
+	LimitChanges = 8
 )
 
 // Check returns an error if this release does not support the given level. The error begins

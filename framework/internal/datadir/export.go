@@ -62,7 +62,7 @@ func (r *recovery) export(ctx context.Context, draft string, w io.Writer) (rep s
 		// The export has the replica's own history, not that of the copy.
 		Identity: engine.GroupIdentity{ID: g.ID, Incarnation: r.record.Group.Incarnation, Name: g.Name},
 		Engine:   eras.Alone(r.c.Engines[g.Engine], g.Incarnation), Era: g.Era, Durability: g.Durability, EngineOptions: g.Options,
-		CreatedLevel: g.Level, NodeLevel: r.node.Format, MachineName: g.OriginalMachine(), Limits: g.Limits, FirstQuota: g.OriginalQuota(),
+		CreatedLevel: g.Level, NodeLevel: r.node.Format, MachineName: g.OriginalMachine(), Limits: g.OriginalLimits(), FirstQuota: g.OriginalQuota(),
 	}, w)
 }
 

@@ -91,11 +91,17 @@ func (v *View) CheckDeployed(group, machine string) error {
 	return cmp.Or(v.NeedsLevel("a deployed program", level.Deploys), catalogue.NotDeployed(group, machine))
 }
 
-// KeepResultBytes fills in result_bytes from the existing group if the spec leaves it out.
-// The group may have been created by an earlier release, with another default.
-func (v *View) KeepResultBytes(spec service.GroupSpec) service.GroupSpec {
-	if g := v.ByName[spec.Name]; g != nil && spec.Limits.ResultBytes == 0 {
-		spec.Limits.ResultBytes = g.Limits.ResultBytes
+// KeepLimits fills in the limits that a spec leaves out from the existing group, as far as those may differ from the
+// defaults: an operator may have changed them, and earlier releases had another default for result_bytes.
+func (v *View) KeepLimits(spec service.GroupSpec) service.GroupSpec {
+	g, l := v.ByName[spec.Name], &spec.Limits
+	if g == nil {
+		return spec
+	}
+	l.ResultBytes = cmp.Or(l.ResultBytes, g.Limits.ResultBytes)
+	if g.LimitsAt != 0 {
+		l.Sessions, l.SessionResultBytes = cmp.Or(l.Sessions, g.Limits.Sessions), cmp.Or(l.SessionResultBytes, g.Limits.SessionResultBytes)
+		l.Keys, l.KeySeconds = cmp.Or(l.Keys, g.Limits.Keys), cmp.Or(l.KeySeconds, g.Limits.KeySeconds)
 	}
 	return spec
 }

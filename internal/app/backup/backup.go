@@ -60,6 +60,7 @@ type Cluster interface {
 	GetProgram(ctx context.Context, group, machine string, w io.Writer) error
 	service.Restorer
 	service.Quotas
+	service.LimitSetter
 }
 
 // Contents is the first file of a backup.

@@ -192,6 +192,13 @@ func (c *cluster) SetQuota(_ context.Context, name string, bytes int64) error {
 	return nil
 }
 
+func (c *cluster) SetLimits(_ context.Context, name string, change service.Limits) error {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.groups[name].Limits = c.groups[name].Limits.With(change)
+	return nil
+}
+
 func mustSave(t *testing.T, c Cluster, w io.Writer, o SaveOptions) *Summary {
 	t.Helper()
 	o.TempDir = t.TempDir()

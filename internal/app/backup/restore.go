@@ -209,6 +209,13 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 			return failed(g.Name, fmt.Errorf("give it the backup's quota: %w", err))
 		}
 	}
+	// Likewise for the limits. With a shorter retention, the backup's idempotency keys would expire early.
+	if limits := have.Limits.With(g.Limits.WithKeyDefaults()); number == 0 && limits != have.Limits.WithKeyDefaults() {
+		err := r.retry(ctx, func() error { return r.SetLimits(ctx, g.Name, limits) })
+		if err != nil && !errors.Is(err, engine.ErrUnsupported) { // such a cluster takes no backup with keys
+			return failed(g.Name, fmt.Errorf("give it the backup's limits: %w", err))
+		}
+	}
 	out := Outcome{Name: g.Name, Result: Restored}
 	// The configuration of a new cluster may have created the group with the machine that it had
 	// before its upgrades. A group with data keeps its machine, because the restore may still fail.

@@ -209,12 +209,12 @@ func TestRestoreIntoOlderVersion(t *testing.T) {
 	}
 }
 
-// TestQuotaIsRestored: a group gets the backup's quota, unless it has data.
+// TestQuotaIsRestored: a group gets the backup's quota and limits, unless it has data.
 func TestQuotaIsRestored(t *testing.T) {
 	old, c := newCluster("missing", "empty", "replaced"), newCluster("replaced")
 	c.add("empty", "")
 	for _, g := range old.groups {
-		g.Quota = 1000
+		g.Quota, g.Limits.KeySeconds = 1000, 1000
 	}
 	var buf bytes.Buffer
 	mustSave(t, old, &buf, SaveOptions{})
@@ -222,8 +222,8 @@ func TestQuotaIsRestored(t *testing.T) {
 		t.Fatal(err)
 	}
 	for name, want := range map[string]int64{"missing": 1000, "empty": 1000, "replaced": 0} {
-		if got := c.groups[name].Quota; got != want {
-			t.Errorf("group %s has the quota %d, want %d", name, got, want)
+		if got := c.groups[name]; got.Quota != want || got.Limits.KeySeconds != int(want) {
+			t.Errorf("group %s has the quota %d and the limits %+v, want %d", name, got.Quota, got.Limits, want)
 		}
 	}
 }

@@ -172,6 +172,7 @@ type Limits struct {
 	Sessions, SessionWindow   int
 	SessionResultBytes        int
 	CompareSeconds            int
+	Keys, KeySeconds          int
 }
 
 // Timing has the timeouts of this node's replicas. Zero fields take defaults.

@@ -112,6 +112,8 @@ var groupSettings = []setting[config.Group]{
 	{"limits.session_window", "", func(g *config.Group) any { return &g.Limits.SessionWindow }},
 	{"limits.session_result_bytes", "", func(g *config.Group) any { return sizeInt{&g.Limits.SessionResultBytes} }},
 	{"limits.compare_seconds", "", func(g *config.Group) any { return &g.Limits.CompareSeconds }},
+	{"limits.keys", "", func(g *config.Group) any { return &g.Limits.Keys }},
+	{"limits.key_seconds", "", func(g *config.Group) any { return &g.Limits.KeySeconds }},
 }
 
 // Flag describes a node setting as a command line flag.

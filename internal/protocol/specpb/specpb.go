@@ -10,16 +10,11 @@ import (
 
 // Spec returns the settings in a message, which may be nil.
 func Spec(m *pb.GroupSpec) service.GroupSpec {
-	l := m.GetLimits()
 	spec := service.GroupSpec{
 		Name: m.GetName(), Engine: m.GetEngine(), Machine: m.GetMachine(), Replicas: int(m.GetReplicas()),
 		Durability: m.GetDurability(), Options: m.GetOptions(), Quota: m.GetQuota(), OnCrash: service.OnCrash(m.GetOnCrash()),
 		ForRestore: m.GetForRestore(),
-		Limits: service.Limits{
-			CommandBytes: int(l.GetCommandBytes()), ResultBytes: int(l.GetResultBytes()), Sessions: int(l.GetSessions()),
-			SessionWindow: int(l.GetSessionWindow()), SessionResultBytes: int(l.GetSessionResultBytes()),
-			CompareSeconds: int(l.GetCompareSeconds()),
-		},
+		Limits:     Limits(m.GetLimits()),
 	}
 	for _, n := range m.GetNodes() {
 		spec.Nodes = append(spec.Nodes, engine.NodeID(n))
@@ -29,19 +24,33 @@ func Spec(m *pb.GroupSpec) service.GroupSpec {
 
 // Message returns a message with the given settings.
 func Message(s service.GroupSpec) *pb.GroupSpec {
-	l := s.Limits
 	m := &pb.GroupSpec{
 		Name: s.Name, Engine: s.Engine, Machine: s.Machine, Replicas: int64(s.Replicas), Durability: s.Durability, Options: s.Options, Quota: s.Quota,
 		OnCrash: string(s.OnCrash), ForRestore: s.ForRestore,
-		Limits: &pb.Limits{
-			CommandBytes: int64(l.CommandBytes), ResultBytes: int64(l.ResultBytes), Sessions: int64(l.Sessions),
-			SessionWindow: int64(l.SessionWindow), SessionResultBytes: int64(l.SessionResultBytes), CompareSeconds: int64(l.CompareSeconds),
-		},
+		Limits: LimitsMessage(s.Limits),
 	}
 	for _, n := range s.Nodes {
 		m.Nodes = append(m.Nodes, string(n))
 	}
 	return m
+}
+
+// Limits returns the limits in a message, which may be nil.
+func Limits(l *pb.Limits) service.Limits {
+	return service.Limits{
+		CommandBytes: int(l.GetCommandBytes()), ResultBytes: int(l.GetResultBytes()), Sessions: int(l.GetSessions()),
+		SessionWindow: int(l.GetSessionWindow()), SessionResultBytes: int(l.GetSessionResultBytes()),
+		CompareSeconds: int(l.GetCompareSeconds()), Keys: int(l.GetKeys()), KeySeconds: int(l.GetKeySeconds()),
+	}
+}
+
+// LimitsMessage returns a message with the given limits.
+func LimitsMessage(l service.Limits) *pb.Limits {
+	return &pb.Limits{
+		CommandBytes: int64(l.CommandBytes), ResultBytes: int64(l.ResultBytes), Sessions: int64(l.Sessions),
+		SessionWindow: int64(l.SessionWindow), SessionResultBytes: int64(l.SessionResultBytes),
+		CompareSeconds: int64(l.CompareSeconds), Keys: int64(l.Keys), KeySeconds: int64(l.KeySeconds),
+	}
 }
 
 // Eras returns a group's spec and what the message has about its eras.

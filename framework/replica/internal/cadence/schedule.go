@@ -54,6 +54,9 @@ func (s *Schedule) Add(bytes int) {
 	s.bytes += int64(bytes)
 }
 
+// AddBytes counts other data that is kept until the next snapshot.
+func (s *Schedule) AddBytes(bytes int) { s.bytes += int64(bytes) }
+
 // Urge makes a snapshot due until one includes a position.
 func (s *Schedule) Urge(at engine.Position) { s.urgentAt = max(s.urgentAt, at) }
 

@@ -10,12 +10,13 @@ import (
 
 // The framework writes these fields into every entry, before the command itself:
 //
-//	byte 0      format (low nibble, 1) and flags (bit 4: has a session; bit 5: has a session and its sender)
+//	byte 0      format (low nibble, 1) and flags (bit 4: has a session; bit 5: has a session and its sender; bit 6: has a key)
 //	8 bytes     origin: a new random number each time a replica opens
 //	8 bytes     ref: the origin's own number for this proposal
 //	8 bytes     time: Unix nanoseconds on the proposing leader
 //	32 bytes    session id, seq, ackedBelow (only if bit 4 is set)
 //	26 or more  session id, 8 bytes owner, uvarint seq, uvarint seq-ackedBelow (only if bit 5 is set)
+//	28 bytes    the idempotency Key (only if bit 6 is set, from level.IdempotencyKeys on); it counts as part of the command
 //	rest        the command; for KindControl one byte of control kind, then its body
 //
 // All integers are little-endian. When the replica that proposed an entry applies the
@@ -29,6 +30,7 @@ const (
 	entryFormat  = 1
 	flagSession  = 0x10
 	flagOwner    = 0x20
+	flagKey      = 0x40
 	headerBytes  = 1 + 3*8
 	sessionBytes = 16 + 2*8
 )
@@ -41,7 +43,11 @@ type Header struct {
 	Origin, Ref uint64
 	Time        int64
 	Session     service.Session
+	Key         Key
 }
+
+// HasKey reports whether the command has an idempotency key.
+func (h *Header) HasKey() bool { return h.Key.ID != KeyID{} }
 
 var errBadEntry = errors.New("entry of an unknown format")
 
@@ -65,6 +71,11 @@ func AppendEntry(dst []byte, origin, ref uint64, time int64, c *service.Command,
 		dst = binary.LittleEndian.AppendUint64(dst, s.Seq)
 		dst = binary.LittleEndian.AppendUint64(dst, s.AckedBelow)
 	}
+	if c.Key.Name != "" {
+		dst[first] |= flagKey
+		key := KeyOf(c)
+		dst = key.Append(dst)
+	}
 	return append(dst, c.Data...)
 }
 
@@ -74,7 +85,7 @@ func uvarintBytes(n uint64) int { return (bits.Len64(n|1) + 6) / 7 }
 
 // EncodedBytes is the length of the entry that AppendEntry writes.
 func EncodedBytes(c *service.Command, withOwner bool) int {
-	switch n, s := headerBytes+len(c.Data), &c.Session; {
+	switch n, s := headerBytes+CommandBytes(c), &c.Session; {
 	case s.ID == service.SessionID{}:
 		return n
 	case withOwner:
@@ -92,9 +103,9 @@ func DecodeEntry(b []byte, h *Header) ([]byte, error) {
 	h.Origin = binary.LittleEndian.Uint64(b[1:])
 	h.Ref = binary.LittleEndian.Uint64(b[9:])
 	h.Time = int64(binary.LittleEndian.Uint64(b[17:]))
-	h.Session = service.Session{}
+	h.Session, h.Key = service.Session{}, Key{}
 	s, d := &h.Session, Decoder{Rest: b[headerBytes:]}
-	switch b[0] {
+	switch b[0] &^ flagKey {
 	case entryFormat:
 	case entryFormat | flagOwner:
 		copy(s.ID[:], d.Take(len(s.ID)))
@@ -105,6 +116,9 @@ func DecodeEntry(b []byte, h *Header) ([]byte, error) {
 		s.Owner, s.Seq, s.AckedBelow = OwnerUnknown, d.Uint64(), d.Uint64()
 	default:
 		d.Fail()
+	}
+	if b[0]&flagKey != 0 {
+		h.Key = d.Key()
 	}
 	if d.Bad {
 		return nil, errBadEntry

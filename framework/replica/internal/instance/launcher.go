@@ -28,14 +28,24 @@ type Launcher struct {
 	// First makes the version that the group was created with. Later finds the others, and may be nil.
 	First fsm.Factory
 	Later func(version string) (fsm.Factory, error)
-	// Limits are for state machines that are fsm.Limited. With nil they keep their own.
-	Limits *service.Limits
+	// Limits returns the present ones, for state machines that are fsm.Limited. With nil they keep their own.
+	Limits func() service.Limits
 
 	mu sync.Mutex // held while a factory is called
 }
 
 // NewOwn makes the state machine of an applier, which opens and closes it. The version is a statefile.ActiveMachine.Name.
 func (l *Launcher) NewOwn(ctx context.Context, version string) (fsm.Machine, error) {
+	m, err := l.NewUnlimited(ctx, version)
+	if limited, ok := m.(fsm.Limited); ok && err == nil && l.Limits != nil {
+		limits := l.Limits()
+		limited.SetLimits(limits.CommandBytes, limits.ResultBytes)
+	}
+	return m, err
+}
+
+// NewUnlimited is NewOwn for a playback, which sets the limits of its own position.
+func (l *Launcher) NewUnlimited(ctx context.Context, version string) (fsm.Machine, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	factory := l.First
@@ -48,9 +58,5 @@ func (l *Launcher) NewOwn(ctx context.Context, version string) (fsm.Machine, err
 			return nil, err
 		}
 	}
-	m, err := factory(ctx)
-	if limited, ok := m.(fsm.Limited); ok && err == nil && l.Limits != nil {
-		limited.SetLimits(l.Limits.CommandBytes, l.Limits.ResultBytes)
-	}
-	return m, err
+	return factory(ctx)
 }

@@ -70,6 +70,11 @@ func New(l service.Limits) *Table {
 	}
 }
 
+// RaiseLimits takes limits that are not below the present ones.
+func (t *Table) RaiseLimits(l service.Limits) {
+	t.limit, t.resultMax = l.Sessions, l.SessionResultBytes
+}
+
 // Open registers a session. If the table is full, it evicts one: see holdings.victim. A session may be
 // opened again, but only with the same options. That does not change its owner or its name.
 func (t *Table) Open(id service.SessionID, o service.SessionOptions) (evicted *Session, _ error) {
@@ -86,7 +91,7 @@ func (t *Table) Open(id service.SessionID, o service.SessionOptions) (evicted *S
 		return nil, nil
 	}
 	if o.Timeout != 0 && !t.hasRoomForTimed(o.Owner) {
-		return nil, engine.ErrBusy.Because("the group has %d sessions with a timeout, and no room for another of this caller: close some, or raise limits.sessions", t.timed.count)
+		return nil, engine.ErrBusy.Because("the group has %d sessions with a timeout, and no room for another of this caller: close some, or raise limits.sessions with 'diarchy group limits'", t.timed.count)
 	}
 	if len(t.byID) >= t.limit {
 		evicted = t.owners.victim(o.Owner)

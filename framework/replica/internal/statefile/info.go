@@ -27,6 +27,17 @@ type Info struct {
 	// These are written from level.Callers on.
 	NewestEvent service.EventPosition // without its history
 	Calls       []byte
+	// These are written only if the limits have changed, or there are keys.
+	Limits codec.Limits
+	Keys   [][]byte // as keys.Table.Capture returns them
+}
+
+// LevelToRead is the feature level that a reader needs. A group takes keys as soon as its cluster has their level.
+func (p *Info) LevelToRead() int {
+	if len(p.Keys) > 0 {
+		return max(p.Level, level.IdempotencyKeys)
+	}
+	return p.Level
 }
 
 func (p *Info) append(b []byte) []byte {
@@ -54,12 +65,17 @@ func (p *Info) append(b []byte) []byte {
 		b = binary.AppendUvarint(binary.AppendUvarint(b, e.Number), uint64(e.Tick))
 		b = codec.AppendBytes(binary.AppendUvarint(b, uint64(e.Count)), p.Calls)
 	}
+	if p.version() >= FormatKeys {
+		b = binary.AppendUvarint(p.Limits.Append(b), uint64(len(p.Keys)))
+	}
 	return b
 }
 
 // version is the oldest format that can hold the description at its level.
 func (p *Info) version() uint16 {
 	switch {
+	case p.Limits.At != 0 || len(p.Keys) > 0:
+		return FormatKeys
 	case p.Level < level.InSnapshots:
 		return FormatFirst
 	case p.Level >= level.Callers:
@@ -93,6 +109,14 @@ func (p *Info) read(b []byte, version uint16) error {
 	if version >= FormatCallers {
 		p.NewestEvent = service.EventPosition{Number: d.Uvarint(), Tick: engine.Position(d.Uvarint()), Count: uint32(d.Uvarint())}
 		p.Calls = bytes.Clone(d.Bytes())
+	}
+	if version >= FormatKeys {
+		p.Limits = d.Limits()
+		if pieces := d.Uvarint(); pieces <= keyPiecesMax {
+			p.Keys = make([][]byte, pieces) // they follow the description
+		} else {
+			d.Fail()
+		}
 	}
 	if !d.Ended() {
 		return codec.Damaged("the snapshot's description")

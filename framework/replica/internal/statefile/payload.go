@@ -21,7 +21,8 @@ import (
 //
 //	8 bytes   magic "DIARCHYP"
 //	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too,
-//	          4 with its quota too, 5 with its calls and the position of its newest event too
+//	          4 with its quota too, 5 with its calls and the position of its newest event too,
+//	          6 with its limits and idempotency keys too
 //	chunks    4 bytes length, 4 bytes CRC-32C of the bytes, then the bytes
 //	end       4 bytes zero, 4 bytes CRC-32C over all chunk checksums
 //
@@ -29,6 +30,7 @@ import (
 //
 //	4 bytes   length of the description, little-endian
 //	          the description (Info)
+//	          in format 6, each piece of Info.Keys after 4 bytes with its length
 //	          the machine's own bytes, to the end
 const (
 	payloadMagic    = "DIARCHYP"
@@ -37,8 +39,11 @@ const (
 	FormatRecovered = 3
 	FormatQuota     = 4
 	FormatCallers   = 5
+	FormatKeys      = 6
 	ChunkBytes      = 256 << 10
 	InfoBytesMax    = 1 << 30
+	// These are well above what the highest limits.keys needs.
+	keyPiecesMax, keyBytesMax = 1 << 17, 2 << 30
 )
 
 // PayloadWriter writes a captured state. Engines get it as an io.WriterTo.
@@ -70,10 +75,9 @@ func (p *PayloadWriter) WriteTo(w io.Writer) (int64, error) {
 	enc := encoders.Get().(*zstd.Encoder)
 	enc.Reset(chunks)
 	defer func() { enc.Reset(nil); encoders.Put(enc) }()
-	info := p.Info.append(nil)
-	var err error
-	if _, err = enc.Write(binary.LittleEndian.AppendUint32(nil, uint32(len(info)))); err == nil {
-		_, err = enc.Write(info)
+	err := writePiece(enc, p.Info.append(nil))
+	for i := 0; i < len(p.Info.Keys) && err == nil; i++ {
+		err = writePiece(enc, p.Info.Keys[i])
 	}
 	if err == nil {
 		_, err = p.Machine.WriteTo(Paced(p.Ctx, enc, p.BytesPerSec))
@@ -85,6 +89,14 @@ func (p *PayloadWriter) WriteTo(w io.Writer) (int64, error) {
 		err = chunks.finish()
 	}
 	return out.written, err
+}
+
+func writePiece(w io.Writer, piece []byte) error {
+	_, err := w.Write(binary.LittleEndian.AppendUint32(nil, uint32(len(piece))))
+	if err == nil {
+		_, err = w.Write(piece)
+	}
+	return err
 }
 
 // PayloadReader reads a payload. Opening a payload reads the description, and Read returns
@@ -108,8 +120,8 @@ func OpenPayload(r io.Reader) (*PayloadReader, error) {
 		return nil, codec.Damaged("this is not a snapshot of a group")
 	}
 	version := binary.LittleEndian.Uint16(head[len(payloadMagic):])
-	if version < FormatFirst || version > FormatCallers {
-		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, FormatCallers)
+	if version < FormatFirst || version > FormatKeys {
+		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, FormatKeys)
 	}
 	p := &PayloadReader{chunks: &chunkReader{r: br}}
 	var err error
@@ -128,20 +140,34 @@ func newDecoder(r io.Reader) (*zstd.Decoder, error) {
 }
 
 func (p *PayloadReader) readInfo(version uint16) error {
+	description, err := p.readPiece()
+	if err == nil {
+		err = p.Info.read(description, version)
+	}
+	for i := 0; i < len(p.Info.Keys) && err == nil; i++ {
+		p.Info.Keys[i], err = p.readPiece()
+		if p.BytesRead.Load() > InfoBytesMax+keyBytesMax {
+			return codec.Damaged("the snapshot's idempotency keys")
+		}
+	}
+	return err
+}
+
+func (p *PayloadReader) readPiece() ([]byte, error) {
 	var size [4]byte
 	if _, err := io.ReadFull(p, size[:]); err != nil {
-		return damaged(err)
+		return nil, damaged(err)
 	}
 	n := binary.LittleEndian.Uint32(size[:])
 	if n > InfoBytesMax {
-		return codec.Damaged("the snapshot's description")
+		return nil, codec.Damaged("the snapshot's description")
 	}
-	// The buffer grows with the bytes that arrive, so a damaged length costs no memory.
-	var b bytes.Buffer
-	if _, err := io.CopyN(&b, p, int64(n)); err != nil {
-		return damaged(err)
+	// The buffer grows with the bytes that arrive, so a damaged length costs little memory.
+	b := bytes.NewBuffer(make([]byte, 0, min(n, ChunkBytes)+bytes.MinRead))
+	if _, err := io.CopyN(b, p, int64(n)); err != nil {
+		return nil, damaged(err)
 	}
-	return p.Info.read(b.Bytes(), version)
+	return b.Bytes(), nil
 }
 
 // Read returns the machine's bytes.

@@ -1,0 +1,70 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/bytesize"
+	"github.com/diarchy/diarchy/internal/protocol/specpb"
+)
+
+func groupLimitsCommand() *cobra.Command {
+	var change service.Limits
+	var retention time.Duration
+	cmd := &cobra.Command{
+		Use: "limits GROUP", Short: "Show or change the limits of a group's results, sessions and idempotency keys",
+		Long: "Show a group's limits, or change them while it runs. The limits of results and sessions can only\n" +
+			"be raised. A higher --result-bytes restarts the state machine, and commands wait meanwhile.\n" +
+			"A shorter --key-retention also applies to the keys that the group holds.",
+		Example: "  diarchy group limits orders\n  diarchy group limits orders --result-bytes 2MiB\n  diarchy group limits orders --keys 3000000 --key-retention 24h",
+		Args:    between([]string{"GROUP"}, nil),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if retention%time.Second != 0 {
+				return usagef("--key-retention %s: expected whole seconds", retention)
+			}
+			change.KeySeconds = int(retention / time.Second)
+			for flag, value := range map[string]int{
+				"result-bytes": change.ResultBytes, "sessions": change.Sessions, "session-result-bytes": change.SessionResultBytes,
+				"keys": change.Keys, "key-retention": change.KeySeconds,
+			} {
+				if cmd.Flags().Changed(flag) && value <= 0 {
+					return usagef("--%s must be above 0", flag)
+				}
+			}
+			return call(cmd, func(ctx context.Context, t *target) error {
+				if change != (service.Limits{}) {
+					if err := t.Group(args[0]).SetLimits(ctx, specpb.LimitsMessage(change)); err != nil {
+						return err
+					}
+				}
+				return showLimits(ctx, cmd, t, args[0], change)
+			})
+		},
+	}
+	f := cmd.Flags()
+	f.Var(bytesize.Flag[int]{To: &change.ResultBytes}, "result-bytes", "maximum size of a result, an event or the answer to a query")
+	f.IntVar(&change.Sessions, "sessions", 0, "maximum number of sessions")
+	f.Var(bytesize.Flag[int]{To: &change.SessionResultBytes}, "session-result-bytes", "size of the results that each session keeps for retries")
+	f.IntVar(&change.Keys, "keys", 0, "maximum number of idempotency keys")
+	f.DurationVar(&retention, "key-retention", 0, "how long an idempotency key is kept")
+	return cmd
+}
+
+// showLimits includes a change that was just made, because the node that answers may not have heard of it yet.
+func showLimits(ctx context.Context, cmd *cobra.Command, t *target, group string, changed service.Limits) error {
+	s, err := t.Group(group).Status(ctx)
+	if err != nil && changed != (service.Limits{}) {
+		return done(cmd, map[string]any{"group": group}, "group %s has the new limits", group)
+	} else if err != nil {
+		return err
+	}
+	l := specpb.Limits(s.GetInfo().GetSpec().GetLimits()).With(changed).WithKeyDefaults()
+	held := s.GetUsage().GetKeys()
+	text := fmt.Sprintf("commands: %d bytes (fixed)\nresults: %d bytes\nsessions: %d, each with %d bytes of results\nidempotency keys: %d, each kept for %s; it holds %d",
+		l.CommandBytes, l.ResultBytes, l.Sessions, l.SessionResultBytes, l.Keys, l.KeyRetention(), held)
+	return done(cmd, map[string]any{"group": group, "limits": l, "keys": held}, "group %s has these limits\n%s", group, text)
+}

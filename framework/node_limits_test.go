@@ -1,0 +1,67 @@
+package framework_test
+
+import (
+	"errors"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+func TestKeysAndLimitsNeedTheirLevel(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newOldRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) { c.ManualUpgrade = true }
+		n := r.form(3)[0]
+		r.create(n, "notes", 3)
+		ctx := r.ctx(time.Minute)
+		_, created := n.CreateGroup(ctx, GroupSpec{Name: "limited", Machine: "builtin:notes", Limits: Limits{Keys: 5}})
+		_, proposed := n.Propose(ctx, "notes", service.Command{Key: service.IdempotencyKey{Name: "a"}})
+		for i, err := range []error{created, proposed, n.CheckKeys(ctx), n.SetLimits(ctx, "notes", Limits{Sessions: 20_000})} {
+			if !errors.Is(err, ErrUnsupported) {
+				t.Errorf("%d: %v", i, err)
+			}
+		}
+	})
+}
+
+func TestRaisedLimitsApplyOnEveryNode(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		n, ctx := nodes[0], r.ctx(5*time.Minute)
+		r.atLevel(level.Max, nodes...)
+		configured := GroupSpec{Name: "notes", Machine: "builtin:notes", Limits: Limits{Keys: 1, Sessions: 50}}
+		_, err := n.Ensure(ctx, configured)
+		r.must(err)
+		expect := func(key string, want error) {
+			t.Helper()
+			for i, n := range nodes {
+				got, err := n.Propose(ctx, "notes", service.Command{Data: []byte(key), Key: service.IdempotencyKey{Name: key, Owner: 7}})
+				if !errors.Is(err, want) || err == nil && got.Duplicate != (i > 0) {
+					t.Fatalf("%s on node %d: %+v, %v", key, i, got, err)
+				}
+			}
+		}
+		expect("a", nil)
+		for _, refused := range []Limits{{Keys: 9, Sessions: 49}, {Keys: 9, CommandBytes: 2 << 20}, {Keys: -1}, {Keys: 9, ResultBytes: 1 << 30}} {
+			if err := n.SetLimits(ctx, "notes", refused); !errors.Is(err, ErrInvalid) {
+				t.Errorf("%+v: %v", refused, err)
+			}
+		}
+		expect("b", engine.ErrTooManyKeys)
+		r.eventually("status warns", func() bool {
+			s, err := n.GroupStatus(ctx, "notes")
+			return err == nil && len(s.Health.Problems) == 1 && s.Health.Problems[0].Command == "diarchy group limits notes --keys 2"
+		})
+		r.must(n.SetLimits(ctx, "notes", Limits{Keys: 2, Sessions: 60}))
+		expect("b", nil)
+		if g, err := n.Ensure(ctx, configured); err != nil || g.Limits.Sessions != 60 || g.OriginalLimits().Sessions != 50 {
+			t.Errorf("with the old configuration: %+v, %v", g, err)
+		}
+	})
+}

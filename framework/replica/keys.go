@@ -1,0 +1,188 @@
+package replica
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/keys"
+	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/machine/outcome"
+)
+
+// This file connects the table of idempotency keys (package keys) with the path of a write.
+
+// checkKey is the leader's check of a command with a key, before the log.
+func (p *proposer) checkKey(k service.IdempotencyKey) error {
+	if err := k.Validate(); err != nil {
+		return err
+	}
+	if !p.allRead(level.IdempotencyKeys) {
+		return engine.ErrUnsupported.Because("an idempotency key needs feature level %d, which the cluster has not reached: see 'diarchy upgrade status'", level.IdempotencyKeys)
+	}
+	if p.keys.Load().HasRoom(k.Owner) || p.knowsKey(k) {
+		return nil
+	}
+	p.office.wake() // for expireKeys
+	group := p.cfg.Identity.Name
+	return cmp.Or(p.consensus.mustLead(), error(engine.ErrTooManyKeys.Because(
+		"group %q has no room for another idempotency key of this caller: retry when older keys have expired, or raise the limit with 'diarchy group limits %s --keys N'", group, group)))
+}
+
+// knowsKey reports whether a command with this key would not be executed.
+func (s *shared) knowsKey(k service.IdempotencyKey) bool {
+	_, found := s.keys.Load().Find(codec.IDOf(k))
+	return found
+}
+
+// expireKeysWithin is how long a quiet group may keep expired keys, unless it needs their room.
+const expireKeysWithin = time.Minute
+
+// expireKeys moves the group's time if no commands do.
+func (l *leader) expireKeys(ctx context.Context) {
+	table := l.keys.Load()
+	now, ok := l.cfg.now()
+	if _, percent := table.Usage(); percent < service.KeysWarnPercent {
+		now = now.Add(-expireKeysWithin)
+	}
+	if ok && table.NextExpiry() <= now.UnixNano() {
+		l.proposeIfHealthy(ctx, codec.Tick(0))
+	}
+}
+
+// A keyUse is the part of a step for a command with a key.
+type keyUse struct {
+	// record is that of the key's first command. If that is this one, it gets its Result when the batch has been executed.
+	record keys.Record
+	// isRepeat: the table had the key. isReused: for another command.
+	isRepeat, isReused bool
+	// isRetry: the session had this command too.
+	isRetry bool
+}
+
+// admitKeyed decides a step's verdict by its key and its session. The batch must not have the key, because only a
+// command's result tells whether it has used its key up.
+func (a *applier) admitKeyed(s *step, h *codec.Header) {
+	a.st.keys.Expire(a.st.time)
+	k := &keyUse{record: keys.Record{Key: h.Key, Number: s.number, Time: a.st.time}}
+	if first, found := a.st.keys.Find(h.Key.ID); found {
+		k.record, k.isRepeat, k.isReused = first, true, first.Key != h.Key
+	}
+	if h.Session.ID != (service.SessionID{}) { // a repeat takes its place there too, or an ordered session would wait for it
+		s.session, s.verdict, s.err = a.st.sessions.Admit(h.Session, k.record.Number)
+	}
+	k.isRetry = s.verdict == sessions.Duplicate
+	switch {
+	case s.verdict == sessions.Refused:
+		return
+	case k.isRepeat:
+		s.verdict = sessions.Duplicate
+	case !k.isRetry:
+		a.batch.addKey(h.Key.ID)
+	}
+	s.key = k
+}
+
+func (a *applier) keepKeys(steps []step, resultsKnown bool) {
+	if len(a.batch.keys) == 0 {
+		return
+	}
+	for i := range steps {
+		if s := &steps[i]; s.key != nil && s.verdict != sessions.Duplicate {
+			a.keepKey(s, resultsKnown)
+		}
+	}
+	a.flushResults()
+}
+
+// keepKey adds the key of an executed or skipped command to the table. For a command that a durable machine had stored,
+// storedResults.recall has set the result.
+func (a *applier) keepKey(s *step, resultsKnown bool) {
+	r := &s.key.record
+	switch {
+	case s.verdict == sessions.Skipped:
+		r.Result = keys.Result{Outcome: keys.Skipped, Err: []byte(a.batch.skipText)}
+	case resultsKnown:
+		result := &a.batch.results[s.result]
+		r.Result = keys.Result{Outcome: outcomeOf(result.Err, a.resultSource()), Value: result.Value, Err: []byte(result.Err)}
+		if a.opened.Capabilities.Durable {
+			a.stored.add(a.batch.positions[s.result], r)
+		}
+	}
+	if r.Outcome != keys.Unused {
+		a.st.keys.Add(r)
+	}
+}
+
+func outcomeOf(errText string, from outcome.Source) keys.Outcome {
+	switch {
+	case errText == "" || from.IsLost(errText):
+		return keys.Succeeded
+	case errText == fsm.Later:
+		return keys.Deferred
+	case fsm.IsOverQuota(errText):
+		return keys.Unused
+	}
+	return keys.Rejected
+}
+
+var errKeyNotInSession = engine.ErrSessionExpired.Because("the session has used this sequence number, but not with a key that the group still keeps; " +
+	"whether the command happened earlier is not known")
+
+// answerRepeat answers a command with a key that was not executed, because the table or its session had it.
+func (a *applier) answerRepeat(s *step) (service.Receipt, error) {
+	k := s.key
+	if k.isReused {
+		return service.Receipt{}, engine.ErrKeyReused
+	}
+	if k.isRetry {
+		r, err := a.answerRetry(s)
+		if err == nil && (k.isRepeat && r.Token.Number == k.record.Number || !k.isRepeat && fsm.IsOverQuota(r.Err)) {
+			return r, nil
+		}
+	}
+	if !k.isRepeat { // the session's result may be that of another command, from a copy of the client's process
+		return service.Receipt{}, errKeyNotInSession
+	}
+	return a.answerFrom(&k.record)
+}
+
+// answerFrom answers with what is kept of a command.
+func (a *applier) answerFrom(first *keys.Record) (service.Receipt, error) {
+	r := service.Receipt{Token: service.Token{History: a.history, Number: first.Number}, Value: bytes.Clone(first.Value), Err: string(first.Err), Duplicate: true}
+	executed := func(kind *engine.Error, what string) (service.Receipt, error) {
+		err := kind.Because("the command with this idempotency key was executed, as number %d, and %s", first.Number, what)
+		err.Index, err.Duplicate = first.Number, true
+		return service.Receipt{}, err
+	}
+	switch {
+	case first.Outcome == keys.Deferred:
+		switch end, known := a.calls.EndOf(first.Number); {
+		case !known || end.How == service.Unknown:
+			return executed(engine.ErrResultGone, "had to wait; how its call has ended is no longer known")
+		case end.How == 0:
+			return executed(engine.ErrWaiting, "still waits for its result: repeat it later")
+		case end.How != service.Answered:
+			return executed(engine.ErrGivenUp, "had to wait; its caller gave up before there was a result")
+		default:
+			r.Value, r.Err = bytes.Clone(end.Value), end.Err
+		}
+	case first.Outcome == keys.Unknown:
+		return executed(engine.ErrResultGone, "a crash or a restore has lost its result")
+	case !first.IsDropped:
+	case first.Outcome == keys.Succeeded:
+		return executed(engine.ErrResultGone, "not rejected; its result is no longer kept")
+	case first.Outcome == keys.Skipped:
+		r.Err = poison.SkippedText("")
+	default:
+		r.Err = "the state machine has rejected the command with this idempotency key; the reason is no longer kept"
+	}
+	return r, nil
+}

@@ -1,0 +1,41 @@
+package service
+
+import (
+	"context"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// KeyBytesMax is the size of the longest idempotency key.
+const KeyBytesMax = 255
+
+// KeysLimitMax is the highest Limits.Keys.
+const KeysLimitMax = 10_000_000
+
+// KeysWarnPercent is how much of its share of the keys an owner can use before that is a problem.
+const KeysWarnPercent = 80
+
+// An IdempotencyKey lets a group execute a command once, whichever process repeats it within Limits.KeyRetention.
+// A repeat gets the first result, with Receipt.Duplicate. Another command with the same key gets ErrKeyReused.
+type IdempotencyKey struct {
+	// Name is empty for a command without a key.
+	Name string
+	// Owner is who sends the command. Each owner has its own keys, also the owner 0.
+	Owner Owner
+}
+
+// Validate returns ErrInvalid for a name that is empty or too long.
+func (k IdempotencyKey) Validate() error {
+	if len(k.Name) == 0 || len(k.Name) > KeyBytesMax {
+		return engine.ErrInvalid.Because("an idempotency key must have 1 to %d bytes, and this one has %d; nothing was done", KeyBytesMax, len(k.Name))
+	}
+	return nil
+}
+
+// Keys is for services that honor Command.Key. Others must not get one. framework.Node implements it.
+type Keys interface {
+	// HonorsKeys reports whether this node knows that every node of the cluster does, which then stays so.
+	HonorsKeys() bool
+	// CheckKeys asks the cluster unless HonorsKeys is true. It returns nil, ErrUnsupported, or another error without an answer.
+	CheckKeys(ctx context.Context) error
+}
