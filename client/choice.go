@@ -60,7 +60,7 @@ func (c *Client) probeAvoided() {
 	}
 }
 
-// avoidUnproven is called when an unproven address has kept a call waiting. The others are likely behind the same
+// avoidUnproven is called when an unproven address has cost a call time. The others are likely behind the same
 // firewall, so they are all tested at once.
 func (c *Client) avoidUnproven() {
 	for _, n := range c.nodesWhere(func(n *node) bool { return !n.isProven() }) {

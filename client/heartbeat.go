@@ -23,7 +23,26 @@ type heartbeat struct {
 
 // expectHeartbeat begins the wait for a call's first message. The caller must call stop in the end.
 func (c *Client) expectHeartbeat(end context.CancelCauseFunc) heartbeat {
-	limit := heartbeatEvery + 5*time.Second + 5*c.cfg.DeadAfter // time for a read on the node, and for the network
+	return expectWithin(c.heartbeatMax(), end)
+}
+
+// heartbeatMax leaves time for a read on the node, and for the network.
+func (c *Client) heartbeatMax() time.Duration {
+	return heartbeatEvery + 5*time.Second + 5*c.cfg.DeadAfter
+}
+
+// attemptMax is how long an attempt of a unary call waits for its answer; 0 for as long as the caller does.
+func (t *try) attemptMax(n *node) time.Duration {
+	switch {
+	case t.polls:
+		return n.c.heartbeatMax()
+	case t.quick && n.proxied.Load():
+		return 2 * n.c.cfg.DeadAfter * time.Duration(1+t.tries)
+	}
+	return 0
+}
+
+func expectWithin(limit time.Duration, end context.CancelCauseFunc) heartbeat {
 	return heartbeat{time.AfterFunc(limit, func() { end(lost(errNoHeartbeat)) }), limit}
 }
 

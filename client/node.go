@@ -85,6 +85,14 @@ const hedgeAfter = 250 * time.Millisecond
 // the attempt to connect ends. Otherwise it waits for hedgeAfter at most. On error nothing was
 // sent.
 func (n *node) stream(ctx context.Context, patient bool) (*stream, *Error) {
+	s, e := n.awaitStream(ctx, patient)
+	if e != nil && !n.isProven() && !e.permanent && ctx.Err() == nil { // a wrong setting costs no pause
+		n.c.avoidUnproven()
+	}
+	return s, e
+}
+
+func (n *node) awaitStream(ctx context.Context, patient bool) (*stream, *Error) {
 	var late <-chan time.Time
 	for {
 		n.mu.Lock()
@@ -114,9 +122,6 @@ func (n *node) stream(ctx context.Context, patient bool) (*stream, *Error) {
 		case <-connecting:
 		case <-late:
 			n.markSilent()
-			if !n.isProven() {
-				n.c.avoidUnproven()
-			}
 			return nil, stillConnecting(n.addr)
 		case <-ctx.Done():
 			return nil, noAnswer(n.addr, ctx.Err())

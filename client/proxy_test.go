@@ -8,6 +8,8 @@ import (
 	"net/http/httputil"
 	"net/url"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -80,6 +82,52 @@ func TestThroughAProxyForGRPC(t *testing.T) {
 			}
 		})
 	}
+}
+
+// The proxy has no node for its first streams, and passes the first call of each other method to a node that hangs.
+func TestThroughAProxyWithFailingNodes(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, c *cluster) {
+		c.Node(0).SetClientAddr("")
+		transport := &http.Transport{Protocols: new(http.Protocols), DialContext: c.dial}
+		transport.Protocols.SetUnencryptedHTTP2(true)
+		pass := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: c.addrs()[0]})
+		pass.Transport, pass.FlushInterval = transport, -1
+		var streams atomic.Int32
+		var called sync.Map
+		proxy := &http.Server{Protocols: new(http.Protocols), Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			_, isRetry := called.LoadOrStore(r.URL.Path, true)
+			switch {
+			case r.ProtoMajor == 1:
+				http.NotFound(w, r)
+			case r.URL.Path == pb.DiarchyStreamProcedure && streams.Add(1) <= 3:
+				w.WriteHeader(http.StatusBadGateway)
+			case !isRetry:
+				<-r.Context().Done()
+			default:
+				pass.ServeHTTP(w, r)
+			}
+		})}
+		proxy.Protocols.SetHTTP1(true)
+		proxy.Protocols.SetUnencryptedHTTP2(true)
+		l, err := c.listen("127.0.0.1:0")
+		if err != nil {
+			t.Fatal(err)
+		}
+		go func() { _ = proxy.Serve(l) }()
+		t.Cleanup(func() { proxy.Close() })
+
+		g := c.group(func(cfg *client.Config) { cfg.Addresses = []string{l.Addr().String()} })
+		mustWrite(t, g)
+		if _, err := g.Propose(within(t, 10*time.Second), kv.Put("k", nil, 0)); err != nil {
+			t.Errorf("in a session: %v", err)
+		}
+		for _, err := range g.Tail(within(t, time.Minute), 1) { // it begins with a wait
+			if err != nil {
+				t.Errorf("tail: %v", err)
+			}
+			break
+		}
+	})
 }
 
 // Commands and queries also work through a proxy that passes HTTP/1.1 upgrades (the header

@@ -32,6 +32,8 @@ type try struct {
 	follows bool
 	// polls: the node answers each attempt within heartbeatEvery, and the caller may have no deadline.
 	polls bool
+	// quick: a healthy node answers at once, and a second attempt costs little.
+	quick bool
 	// prefer is the address for the first attempt, unless that is silent or unproven; may be empty.
 	prefer string
 
@@ -425,11 +427,11 @@ func unaryWith[Req, Res any](ctx context.Context, c *Client, t *try, req *Req,
 		}
 		var res *Res
 		e = n.callUnary(ctx, t.firstNodeOnly || !c.hasOthers(), func(ctx context.Context) (err error) {
-			if t.polls {
+			if limit := t.attemptMax(n); limit > 0 {
 				var end context.CancelCauseFunc
 				ctx, end = context.WithCancelCause(ctx)
 				defer end(nil)
-				defer c.expectHeartbeat(end).stop()
+				defer expectWithin(limit, end).stop()
 			}
 			res, err = call(n.rpc, ctx, req)
 			return err

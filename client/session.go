@@ -195,7 +195,9 @@ func (s *Session) register(ctx context.Context) *Error {
 		s.opened = time.Now()
 	}
 	req := &pb.OpenSessionRequest{Group: s.g.name, Session: s.id[:], Ordered: s.ordered, TimeoutMs: milliseconds(s.timeout)}
-	res, err := unary(ctx, s.g.c, true, req, pb.DiarchyClient.OpenSession)
+	t := s.g.c.newTry(nil, false, true)
+	t.quick = true
+	res, err := unaryWith(ctx, s.g.c, t, req, pb.DiarchyClient.OpenSession)
 	if err != nil {
 		e := *fromConnect(err)
 		e.Happened = No

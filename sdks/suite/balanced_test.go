@@ -63,11 +63,17 @@ func (g *gateway) Query(ctx context.Context, group string, q service.ReadQuery) 
 
 // The timeout does not suffice to wait for each hidden node.
 func hiddenNodes(t *testing.T, c *cluster) {
-	g := startGateway(t, 60, 0)
-	d := startDriver(t, c.command, settings{Addresses: []string{g.port}})
-	d.do(atSite("put", 20))
-	g.model.LoseAnswers(2)
-	d.do(atSite("put", 20))
+	const nodes = 60
+	silent, closing := startGateway(t, nodes, 0), startGateway(t, nodes, 0)
+	for i := range nodes {
+		closing.model.Node(i).SetClientAddr(startRelay(t, "").addr)
+	}
+	for _, g := range []*gateway{silent, closing} {
+		d := startDriver(t, c.command, settings{Addresses: []string{g.port}})
+		d.do(atSite("put", 15))
+		g.model.LoseAnswers(2)
+		d.do(atSite("put", 15))
+	}
 }
 
 func slowForwardedQuery(t *testing.T, c *cluster) {

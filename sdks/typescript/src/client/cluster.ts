@@ -26,7 +26,7 @@ const REPORT_EVERY_MS = 60_000;
  * All requests name its latest incarnation, so that the old site of a failover refuses them.
  *
  * Behind a load balancer, learned addresses may be unreachable. A request waits for an unproven one only after
- * it has failed elsewhere. If that takes long, all unproven ones count as down, and are tested in the background.
+ * it has failed elsewhere. If that fails too, all unproven ones count as down, and are tested in the background.
  */
 export class Cluster {
   readonly timeoutMs: number;
@@ -145,10 +145,9 @@ export class Cluster {
     // While the request waits for a node that is down, an unproven one may turn out to work.
     const isDoubtful = this.#unproven.has(address) || (this.#down.has(address) && this.#unproven.size > 0);
     await within(link.settled, Math.min(limit.leftMs, this.deadAfterMs / (isDoubtful ? 4 : 1)), limit.signal);
+    if (!limit.signal?.aborted && this.#unproven.has(address)) for (const each of this.#unproven) this.#down.add(each);
     if (link.isSettled) return link;
-    if (!limit.signal?.aborted && this.#knows(address)) {
-      for (const each of this.#unproven.has(address) ? this.#unproven : [address]) this.#down.add(each);
-    }
+    if (!limit.signal?.aborted && this.#knows(address)) this.#down.add(address);
     throw new DiarchyError(`no answer from ${address} yet`, "unavailable");
   }
 

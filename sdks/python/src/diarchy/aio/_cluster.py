@@ -38,7 +38,7 @@ class Cluster:
     All requests name its latest incarnation, so that the old site of a failover refuses them.
 
     Behind a load balancer, learned addresses may be unreachable. A request waits for an unproven one only after
-    it has failed elsewhere. If that takes long, all unproven ones count as down, and are tested in the background.
+    it has failed elsewhere. If that fails too, all unproven ones count as down, and are tested in the background.
     """
 
     def __init__(self, settings: Settings, on_silence: Callable[[], None]) -> None:
@@ -215,6 +215,8 @@ class Cluster:
                     raise Error(f"no answer from {address} yet", "unavailable") from None
             if link.spent:
                 raise Error(f"the connection to {address} takes no more requests", "unavailable")
+        if link.failure and address in self._unproven:
+            self._down |= self._unproven
         return link
 
     def _link(self, address: str) -> Link:
