@@ -37,7 +37,7 @@ func deployProblems(node string, d *service.DeployStatus) (found []service.Probl
 	if d.SignersIgnored != "" {
 		found = append(found, service.Problem{
 			Name: "signers-line-ignored", Severity: service.Warning, Node: node, Command: "diarchy validate --help",
-			Text: fmt.Sprintf("node %s ignores a line of its signers file, which so allows no key: %s", node, d.SignersIgnored),
+			Text: fmt.Sprintf("node %s ignores a line of its signers file: %s", node, d.SignersIgnored),
 		})
 	}
 	for _, p := range d.Disallowed {
