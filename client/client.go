@@ -32,6 +32,9 @@ type Config struct {
 	Token string
 	// TLS, when set, secures the connections to nodes.
 	TLS *tls.Config
+	// ReloadTLS, when set, may change a copy of TLS before each new connection, for example to
+	// replace RootCAs. It is called concurrently. ConfigFromEnv sets it to follow the CA file.
+	ReloadTLS func(*tls.Config)
 	// Zone is the zone that this program runs in, as the nodes name it in their setting "zone".
 	// Linearizable and stale reads then go to a replica in this zone, if the group has one there
 	// and it answers within DeadAfter. Commands always go to the leader.

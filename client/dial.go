@@ -4,7 +4,6 @@ import (
 	"bufio"
 	"bytes"
 	"context"
-	"crypto/tls"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -37,7 +36,7 @@ func dialDirect(ctx context.Context, cfg *Config, addr string, header http.Heade
 	defer stop()
 	conn := dialled
 	if cfg.TLS != nil {
-		if conn, err = tlsOver(ctx, conn, cfg.TLS, addr); err != nil {
+		if conn, err = tlsOver(ctx, conn, cfg, addr, "http/1.1"); err != nil {
 			return nil, orTimeout(ctx, addr, dialError(addr, err))
 		}
 	}
@@ -57,25 +56,6 @@ func orTimeout(ctx context.Context, addr string, e *Error) *Error {
 	}
 	e.answered = true
 	return e
-}
-
-func tlsOver(ctx context.Context, conn net.Conn, c *tls.Config, addr string) (net.Conn, error) {
-	c = c.Clone()
-	c.NextProtos = []string{"http/1.1"}
-	if c.ServerName == "" {
-		host, _, err := net.SplitHostPort(addr)
-		if err != nil {
-			conn.Close()
-			return nil, err
-		}
-		c.ServerName = host
-	}
-	t := tls.Client(conn, c)
-	if err := t.HandshakeContext(ctx); err != nil {
-		conn.Close()
-		return nil, err
-	}
-	return t, nil
 }
 
 // upgrade asks the node to switch the connection to the data path's protocol.

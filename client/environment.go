@@ -10,7 +10,7 @@ import (
 
 // ConfigFromEnv returns the configuration that the command line has from its variables: DIARCHY_ADDR, DIARCHY_TOKEN or
 // DIARCHY_TOKEN_FILE, DIARCHY_CA_FILE, DIARCHY_CERT_FILE and DIARCHY_KEY_FILE. Without any, it is for the first node of
-// "diarchy dev".
+// "diarchy dev". New connections use the current content of the three TLS files.
 func ConfigFromEnv() (c Config, err error) {
 	https := false
 	for address := range strings.SplitSeq(cmp.Or(os.Getenv("DIARCHY_ADDR"), "127.0.0.1:7960"), ",") {
@@ -22,7 +22,7 @@ func ConfigFromEnv() (c Config, err error) {
 	if c.Token, err = sources.ReadToken(); err != nil {
 		return Config{}, err
 	}
-	if c.TLS, err = sources.TLS(https); err != nil {
+	if c.TLS, c.ReloadTLS, err = sources.TLS(https); err != nil {
 		return Config{}, err
 	}
 	return c, nil

@@ -64,14 +64,11 @@ func newNode(c *Client, addr string) *node {
 		p.SetUnencryptedHTTP2(true)
 	}
 	n.transport = &http.Transport{
-		Protocols:           p,
-		DialContext:         c.dial,
-		TLSHandshakeTimeout: c.cfg.DialTimeout,
-		IdleConnTimeout:     idleFor,
-		HTTP2:               &http.HTTP2Config{SendPingTimeout: c.cfg.DeadAfter / 2, PingTimeout: 2 * c.cfg.DeadAfter},
-	}
-	if c.cfg.TLS != nil {
-		n.transport.TLSClientConfig = c.cfg.TLS.Clone()
+		Protocols:       p,
+		DialContext:     c.dial,
+		DialTLSContext:  c.dialTLS,
+		IdleConnTimeout: idleFor,
+		HTTP2:           &http.HTTP2Config{SendPingTimeout: c.cfg.DeadAfter / 2, PingTimeout: 2 * c.cfg.DeadAfter},
 	}
 	n.rpc = pb.NewDiarchyClient(n, n.base, connect.WithGRPC())
 	return n

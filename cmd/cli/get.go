@@ -37,7 +37,10 @@ func (t *target) getIn(ctx context.Context, cluster, addr, path string) ([]byte,
 	if cluster != "" {
 		req.Header.Set(pb.ClusterHeader, cluster)
 	}
-	transport := &http.Transport{TLSClientConfig: t.tls, DialContext: t.dial, DisableKeepAlives: true}
+	transport := &http.Transport{TLSClientConfig: t.tls.Clone(), DialContext: t.dial, DisableKeepAlives: true}
+	if t.reloadTLS != nil {
+		t.reloadTLS(transport.TLSClientConfig)
+	}
 	answer, err := transport.RoundTrip(req)
 	if err != nil {
 		return nil, fmt.Errorf("no answer from %s: %w", addr, err)

@@ -52,11 +52,13 @@ type target struct {
 	dial    dialFunc    // nil for TCP
 	timeout time.Duration
 	given   time.Duration // the timeout if the user has set it, and otherwise 0
+
+	reloadTLS func(*tls.Config) // see client.Config; may be nil
 }
 
 // at returns a target with the same settings and other addresses. It does not connect.
 func (t *target) at(addrs ...string) (*target, error) {
-	c, err := client.New(client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, Zone: t.zone, Dial: t.dial})
+	c, err := client.New(client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, ReloadTLS: t.reloadTLS, Zone: t.zone, Dial: t.dial})
 	if err != nil {
 		return nil, err
 	}
@@ -101,7 +103,7 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 	if token == "" && sources.TokenFile != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no token: it is empty, or has only comments\n", sources.TokenFile)
 	}
-	security, err := sources.TLS(scheme == "https")
+	security, reload, err := sources.TLS(scheme == "https")
 	switch {
 	case errors.Is(err, credentials.ErrNoAuthority):
 		return nil, usagef("TLS needs --ca-file (or DIARCHY_CA_FILE), the certificate authority that signed the node's certificate")
@@ -110,7 +112,7 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 	case scheme == "http" && security != nil:
 		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", addrs[0])
 	}
-	t.token, t.tls = token, security
+	t.token, t.tls, t.reloadTLS = token, security, reload
 	if cmd.Flags().Lookup("consistency") != nil { // see readFlags; other commands mean something else by --zone
 		t.zone, _ = cmd.Flags().GetString("zone")
 	}

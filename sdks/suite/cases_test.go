@@ -31,7 +31,7 @@ var lanes = [][]struct {
 	name string
 	run  func(*testing.T, *cluster)
 }{
-	{{"keys", keys}, {"errors", refusals}, {"skipped", skipped}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"watch", watch}},
+	{{"keys", keys}, {"errors", refusals}, {"skipped", skipped}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"rotation", rotation}, {"watch", watch}},
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}},
 	{{"cloned process", clonedProcess}, {"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"old site", oldSite}, {"replaced server", replacedServer}, {"watch without nodes", watchWithoutNodes}, {"failover elsewhere", failoverElsewhere}},

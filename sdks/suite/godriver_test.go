@@ -37,7 +37,7 @@ func driveGo() error {
 		if err != nil {
 			return err
 		}
-		cfg.TLS = source.Client()
+		cfg.TLS, cfg.ReloadTLS = source.ReloadingClient()
 	}
 	c, err := client.New(cfg)
 	if err != nil {

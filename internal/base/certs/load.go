@@ -262,6 +262,18 @@ func (s *Source) Client() *tls.Config {
 	return c
 }
 
+// ReloadingClient is like Client. The function gives a copy of the settings the current authorities, unless the caller
+// has chosen others. A callback within the settings could not do that: it would not know which IP address to verify.
+func (s *Source) ReloadingClient() (*tls.Config, func(*tls.Config)) {
+	c := s.Client()
+	first := c.RootCAs.Clone()
+	return c, func(next *tls.Config) {
+		if first.Equal(next.RootCAs) {
+			next.RootCAs = s.current().roots
+		}
+	}
+}
+
 // reloading returns server settings that use the newest valid files for each connection.
 func (s *Source) reloading(settings func(*material) *tls.Config) *tls.Config {
 	outer := settings(s.current())

@@ -47,18 +47,20 @@ func (s Sources) ReadToken() (string, error) {
 var ErrNoAuthority = errors.New("TLS needs DIARCHY_CA_FILE, the authority that signed the nodes' certificates")
 
 // TLS returns nil for connections without TLS. An address with https:// needs no files: the system's authorities then count.
-func (s Sources) TLS(https bool) (*tls.Config, error) {
+// The function is for client.Config.ReloadTLS, and nil without files.
+func (s Sources) TLS(https bool) (*tls.Config, func(*tls.Config), error) {
 	switch none := s.Certs == (certs.Files{}); {
 	case none && https:
-		return certs.ClientPortConfig(), nil
+		return certs.ClientPortConfig(), nil, nil
 	case none:
-		return nil, nil
+		return nil, nil, nil
 	case s.Certs.CA == "":
-		return nil, ErrNoAuthority
+		return nil, nil, ErrNoAuthority
 	}
 	source, err := certs.Load(s.Certs, nil)
 	if err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return source.Client(), nil
+	c, reload := source.ReloadingClient()
+	return c, reload, nil
 }

@@ -21,6 +21,7 @@ export type {
   ReadOptions,
   RequestOptions,
   Result,
+  TlsOptions,
   Token,
 } from "./client/values.js";
 export type { Change } from "./client/watch.js";

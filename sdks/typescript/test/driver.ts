@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { once } from "node:events";
-import { readFileSync } from "node:fs";
 import { createInterface } from "node:readline";
 import { inspect } from "node:util";
 
@@ -87,8 +86,7 @@ async function answer(client: Client, request: Request): Promise<void> {
 }
 
 function connect({ addresses, token, ca, cert, key }: Settings): Client {
-  const read = (path: string) => (path ? readFileSync(path) : undefined);
-  return new Client(addresses, { token, timeoutMs: 60_000, tls: !!ca && { ca: read(ca), cert: read(cert), key: read(key) } });
+  return new Client(addresses, { token, timeoutMs: 60_000, tls: !!ca && { caFile: ca, certFile: cert, keyFile: key } });
 }
 
 let client: Client | undefined;

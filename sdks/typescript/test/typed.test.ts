@@ -93,10 +93,9 @@ test("the command line's variables", (t) => {
     writeFileSync(file, bytes);
     assert.equal(read({ DIARCHY_TOKEN_FILE: file }).options.token, "new");
   }
-  writeFileSync(file, "pem");
   assert.deepEqual(read({ DIARCHY_TOKEN_FILE: "none", DIARCHY_CA_FILE: file }, { token: "own" }).options, {
     token: "own",
-    tls: { ca: "pem", cert: undefined, key: undefined },
+    tls: { caFile: file, certFile: undefined, keyFile: undefined },
   });
   assert.throws(() => read({ DIARCHY_ADDR: "http://a:1", DIARCHY_CA_FILE: file }), /http:/);
   assert.throws(() => read({ DIARCHY_CERT_FILE: file, DIARCHY_KEY_FILE: file }), /DIARCHY_CA_FILE/);

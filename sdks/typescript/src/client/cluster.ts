@@ -2,11 +2,11 @@
 
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { createSecureContext, type SecureContext, type SecureContextOptions } from "node:tls";
 import { inspect } from "node:util";
 
 import { DiarchyError } from "../errors.js";
 import { CLUSTER_HEADER, Link } from "./link.js";
+import { Credentials } from "./tls.js";
 import type { ClientOptions, RequestOptions } from "./values.js";
 import { Limit, milliseconds, within } from "./waiting.js";
 
@@ -47,7 +47,7 @@ export class Cluster {
   readonly #down = new Set<string>(); // until a new link works
   readonly #unproven = new Set<string>(); // learned, and no link has worked yet
   readonly #headers: Record<string, string>;
-  readonly #secureContext: SecureContext | undefined;
+  readonly #credentials: Credentials | undefined;
 
   constructor(addresses: string | readonly string[], { token, tls, timeoutMs = 10_000, deadAfterMs = 1000 }: ClientOptions) {
     const given = typeof addresses === "string" ? addresses.trim().split(/\s*,\s*/) : [addresses].flat();
@@ -60,7 +60,7 @@ export class Cluster {
     this.timeoutMs = milliseconds("timeoutMs", timeoutMs, 1);
     this.deadAfterMs = milliseconds("deadAfterMs", deadAfterMs, 1, 600_000);
     this.#headers = token ? { authorization: `Bearer ${token}` } : {};
-    this.#secureContext = tls ? secureContext(tls === true ? {} : tls) : undefined;
+    this.#credentials = tls ? new Credentials(tls === true ? {} : tls) : undefined;
   }
 
   get closed(): AbortSignal {
@@ -245,7 +245,7 @@ export class Cluster {
 
   #newLink(address: string, namesCluster: boolean): Link {
     const headers = this.#id && namesCluster ? { ...this.#headers, [CLUSTER_HEADER]: this.#id } : this.#headers;
-    const link = new Link(address, this.#secureContext, headers);
+    const link = new Link(address, this.#credentials?.current(), headers);
     if (this.#incarnation) link.require(this.#incarnation);
     this.#open.add(link);
     return link;
@@ -307,15 +307,4 @@ export class Cluster {
 
 function isAddress(address: unknown): boolean {
   return typeof address === "string" && /^(\[[\da-f:.]+\]|[\w.-]+):\d{1,5}$/i.test(address) && URL.canParse(`http://${address}`);
-}
-
-function secureContext(options: SecureContextOptions): SecureContext {
-  if (!options.cert !== !options.key) throw new TypeError("tls needs both cert and key, or neither");
-  for (const name of ["ca", "cert", "key"] as const) {
-    // Node would take a path for an empty list of authorities, and later blame the node's certificate.
-    if ([options[name]].flat().some((pem) => (typeof pem === "string" || Buffer.isBuffer(pem)) && !pem.includes("-----BEGIN"))) {
-      throw new TypeError(`tls.${name} is not PEM: pass the content of the file, not its path`);
-    }
-  }
-  return createSecureContext(options);
 }

@@ -1,8 +1,7 @@
 // The variables by which the command line finds a cluster: see docs/developing/clients.md.
 
-import { readFileSync } from "node:fs";
-
-import type { ClientOptions } from "./values.js";
+import { readText } from "./textfile.js";
+import type { ClientOptions, TlsOptions } from "./values.js";
 
 /** It reads no file for what the program has given itself. */
 export function readEnvironment(env: NodeJS.ProcessEnv, own: ClientOptions): { addresses: string[]; options: ClientOptions } {
@@ -27,16 +26,9 @@ function tokenOf({ DIARCHY_TOKEN: token, DIARCHY_TOKEN_FILE: file }: NodeJS.Proc
   return lines.map((line) => line.trim()).find((line) => line !== "" && !line.startsWith("#"));
 }
 
-function tlsOf(env: NodeJS.ProcessEnv): { ca: string; cert: string | undefined; key: string | undefined } | undefined {
+function tlsOf(env: NodeJS.ProcessEnv): TlsOptions | undefined {
   const [ca, cert, key] = [env.DIARCHY_CA_FILE, env.DIARCHY_CERT_FILE, env.DIARCHY_KEY_FILE];
   if (!cert !== !key) throw new TypeError("set both DIARCHY_CERT_FILE and DIARCHY_KEY_FILE, or neither");
   if (cert && !ca) throw new TypeError("TLS needs DIARCHY_CA_FILE, the authority that signed the nodes' certificates");
-  return ca ? { ca: readText(ca), cert: cert ? readText(cert) : undefined, key: key ? readText(key) : undefined } : undefined;
-}
-
-/** Windows writes UTF-16, or a byte order mark. */
-function readText(path: string): string {
-  const bytes = readFileSync(path);
-  const encoding = { fffe: "utf-16le", feff: "utf-16be" }[bytes.toString("hex", 0, 2)];
-  return new TextDecoder(encoding).decode(bytes);
+  return ca ? { caFile: ca, certFile: cert, keyFile: key } : undefined;
 }

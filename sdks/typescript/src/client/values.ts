@@ -4,11 +4,18 @@ import type { SecureContextOptions } from "node:tls";
 
 import { parse, stringify } from "./json.js";
 
+/** The options of node:tls, and paths in place of `ca`, `cert` and `key`. The files are read for each new connection. */
+export interface TlsOptions extends SecureContextOptions {
+  caFile?: string;
+  certFile?: string;
+  keyFile?: string;
+}
+
 export interface ClientOptions {
   /** An access token. */
   token?: string;
   /** `true` trusts Node's default authorities. `ca`, `cert` and `key` are the content of PEM files, as in node:tls. */
-  tls?: boolean | SecureContextOptions;
+  tls?: boolean | TlsOptions;
   /** The limit for a request with all its retries, unless it has its own. The default is 10,000. */
   timeoutMs?: number;
   /** How long a node may leave a ping unanswered before its requests go to another. The default is 1,000. */

@@ -228,7 +228,7 @@ class Cluster:
 
     def _new_link(self, address: str, *, names_cluster: bool) -> Link:
         named = [(CLUSTER_HEADER, self._id)] if self._id and names_cluster else []
-        link = Link(address, self._credentials, self._headers + named, self._connect_timeout)
+        link = Link(address, self._credentials and self._credentials.current(), self._headers + named, self._connect_timeout)
         if self._incarnation:
             link.require(self._incarnation)
         self._open.add(link)

@@ -2,11 +2,9 @@
 
 import re
 from collections.abc import Iterable, Sequence
-from pathlib import Path
-
-import grpc
 
 from .._values import TLS
+from ._tls import Credentials
 
 ADDRESS = re.compile(r"(\[[0-9a-fA-F:.]+\]|[\w.-]+):\d{1,5}")
 
@@ -22,9 +20,7 @@ class Settings:
             raise ValueError("timeout and dead_after must be above 0")
         self.timeout, self.dead_after = timeout, dead_after
         self.headers = [("authorization", f"Bearer {token}")] if token else []
-        self.credentials = tls and grpc.ssl_channel_credentials(
-            *(p and Path(p).read_bytes() for p in (tls.ca, tls.key, tls.cert))
-        )
+        self.credentials = Credentials(tls) if tls else None
 
 
 def _addresses(given: Sequence[object]) -> list[str]:
