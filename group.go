@@ -73,9 +73,10 @@ func (g *Group[C, R]) Propose(ctx context.Context, command C) (answer R, err err
 // ProposeWithIndex is [Group.Propose], and also returns the command's number, which the state machine gets as
 // fsm.Entry.Index. That is 0 unless the command is known to have been executed.
 func (g *Group[C, R]) ProposeWithIndex(ctx context.Context, command C) (answer R, index uint64, err error) {
-	answer, err = propose[R](ctx, g.g.name, command, func(ctx context.Context, data []byte) (value []byte, err error) {
-		value, index, err = g.g.proposeWithIndex(ctx, data)
-		return value, err
+	answer, err = propose[R](ctx, g.g.name, command, func(ctx context.Context, data []byte) ([]byte, error) {
+		r, err := g.g.submit(ctx, service.Command{Data: data})
+		index = r.Token.Number
+		return r.Value, err
 	})
 	return answer, index, err
 }

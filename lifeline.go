@@ -77,25 +77,31 @@ func (s *Session[C, R]) Close(ctx context.Context) error {
 	return err
 }
 
-// propose executes a command in a session that the program has opened.
 func (s *session) propose(ctx context.Context, command []byte) ([]byte, error) {
+	r, err := s.submit(ctx, service.Command{Data: command})
+	return r.Value, err
+}
+
+// submit is group.submit for a session that the program has opened.
+func (s *session) submit(ctx context.Context, c service.Command) (service.Receipt, error) {
 	if f := s.line.Ended(); f != nil {
-		return nil, errorOf(f, engine.No)
+		return service.Receipt{}, errorOf(f, engine.No)
 	}
 	if err := s.g.n.enter(); err != nil {
-		return nil, err
+		return service.Receipt{}, err
 	}
 	defer s.g.n.calls.Done()
 	bound, release := s.line.Bind(ctx)
 	defer release()
-	r, _, err := s.send(bound, command)
+	r, _, err := s.send(bound, c)
 	if err == nil {
-		return s.answer(ctx, r)
+		r.Value, err = s.answer(ctx, r)
+		return r, err
 	}
 	if f := s.line.Ended(); f != nil && errors.Is(err, context.Canceled) && ctx.Err() == nil {
-		return nil, errorOf(f, engine.HappenedOf(err))
+		err = errorOf(f, engine.HappenedOf(err))
 	}
-	return nil, err
+	return service.Receipt{}, err
 }
 
 // answer returns the machine's answer to a command, which may come later than its receipt.
@@ -121,6 +127,8 @@ func (s *session) recall(c service.Command) {
 		switch r, _, err := s.execute(ctx, c); {
 		case err == nil && r.Later():
 			return callOf(r), nil
+		case errors.Is(err, engine.ErrKeyReused), errors.Is(err, engine.ErrWaiting), errors.Is(err, engine.ErrGivenUp): // a call with this key is an earlier command's
+			return lifeline.Call{}, nil
 		case errors.Is(err, engine.ErrResultGone):
 			return lifeline.Call{Number: engine.AsError(err).Index}, nil
 		default:

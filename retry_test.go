@@ -13,7 +13,6 @@ func TestRetriesAreThoseOfTheClient(t *testing.T) {
 	// The client port and the client library have these errors, and no node.
 	outside := []string{
 		clientpb.CodeNotFound, clientpb.CodeUnauthenticated, clientpb.CodeCrossOrigin, clientpb.CodeMediaType, clientpb.CodeMethodNotAllowed, clientpb.CodeClosed,
-		clientpb.CodeWaiting,
 	}
 	codes := []string{"of_a_later_release"}
 	for _, row := range clientpb.Table {

@@ -51,39 +51,48 @@ var programOwner = service.OwnerOf("embedding program")
 const sessionsMax = 3
 
 func (g *group) propose(ctx context.Context, command []byte) ([]byte, error) {
-	value, _, err := g.proposeWithIndex(ctx, command)
-	return value, err
+	r, err := g.submit(ctx, service.Command{Data: command})
+	return r.Value, err
 }
 
-func (g *group) proposeWithIndex(ctx context.Context, command []byte) ([]byte, uint64, error) {
+// submit executes a command in the group's own session. The receipt has the result, even if that was deferred.
+func (g *group) submit(ctx context.Context, c service.Command) (service.Receipt, error) {
 	if err := g.n.enter(); err != nil {
-		return nil, 0, err
+		return service.Receipt{}, err
 	}
 	defer g.n.calls.Done()
+	inDoubt := false // a try in an earlier session may have executed the command
+	fail := func(err error) (service.Receipt, error) {
+		if inDoubt {
+			err = verdict(ctx, engine.AsError(err), true)
+		}
+		return service.Receipt{}, err
+	}
 	for range sessionsMax {
 		s, err := g.open(ctx)
 		if err != nil {
-			return nil, 0, err
+			return fail(err)
 		}
-		r, sentBefore, err := s.send(ctx, command)
+		r, sentBefore, err := s.send(ctx, c)
 		if errors.Is(err, engine.ErrSessionExpired) {
 			g.drop(s)
-			if !sentBefore {
-				continue // no try can have executed the command, so send it again in a new session
+			if !sentBefore || c.Key.Name != "" { // a new session cannot execute the command a second time
+				inDoubt = inDoubt || sentBefore
+				continue
 			}
 		}
 		if err != nil {
-			return nil, 0, err
+			return fail(err)
 		}
-		value, err := s.answer(ctx, r)
-		return value, r.Token.Number, err
+		r.Value, err = s.answer(ctx, r)
+		return r, err
 	}
-	return nil, 0, engine.ErrBusy.Because("group %q: it has too many clients, and evicts sessions as soon as they are opened: raise Limits.Sessions", g.name)
+	return fail(engine.ErrBusy.Because("group %q: it has too many clients, and evicts sessions as soon as they are opened: raise Limits.Sessions", g.name))
 }
 
 // send executes one command in a session. sentBefore is true if a try before the last one may
 // have executed the command.
-func (s *session) send(ctx context.Context, command []byte) (r service.Receipt, sentBefore bool, err error) {
+func (s *session) send(ctx context.Context, c service.Command) (r service.Receipt, sentBefore bool, err error) {
 	g := s.g
 	seq, _, err := s.window.Enter(ctx, g.n.retrying.Done())
 	if errors.Is(err, window.ErrClosed) {
@@ -92,7 +101,7 @@ func (s *session) send(ctx context.Context, command []byte) (r service.Receipt, 
 	if err != nil {
 		return r, false, fmt.Errorf("group %q: %w: %w", g.name, err, engine.ErrDeadline.Because("%d commands are in flight, and this one was not sent", g.window))
 	}
-	c := service.Command{Data: command, Session: service.Session{ID: s.id, Seq: seq, Owner: programOwner}}
+	c.Session = service.Session{ID: s.id, Seq: seq, Owner: programOwner}
 	r, sentBefore, err = s.execute(ctx, c)
 	if errors.Is(err, engine.ErrSessionExpired) {
 		s.line.End(failureOf(err))
@@ -197,7 +206,7 @@ const (
 // ends. For a call that executes a command, inDoubt tells whether a try before the last one
 // may have executed it.
 func (n *Node) persist(ctx context.Context, executes bool, call func() error) (inDoubt bool, err error) {
-	var short time.Duration // the pauses after ErrNoRoom
+	var short time.Duration // the pauses after ErrNoRoom and ErrTooManyKeys
 	deadline, _ := ctx.Deadline()
 	for backoff := pauseMin; ; backoff = min(2*backoff, pauseMax) {
 		err := call()
@@ -212,7 +221,7 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 		if e.RetryAfter > 0 {
 			pause, worthwhile = pacing.AfterRejection(e.RetryAfter, deadline)
 		}
-		if e.Code == engine.CodeNoRoom && !inDoubt {
+		if (e.Code == engine.CodeNoRoom || e.Code == engine.CodeTooManyKeys) && !inDoubt {
 			short += pause
 		}
 		if isFinal(e.Code) || !worthwhile || short > shortageWithin || !notify.SleepWhile(ctx, n.retrying, pause) {

@@ -136,6 +136,7 @@ type Client struct {
 	zone     zone
 	lines    lifeline.Set
 	activity activity
+	keys     keySupport
 	latest   atomic.Pointer[string] // see incarnation.go; changed under mu
 	outages  *slog.Logger           // for reportOutage; nil for the default logger
 
@@ -161,6 +162,7 @@ func New(cfg Config) (*Client, error) {
 	c := &Client{cfg: cfg, outages: outages, nodes: map[string]*node{}, groups: map[string]*Group{}}
 	c.ctx, c.cancel = context.WithCancel(context.Background())
 	c.nextNode.Store(rand.Uint32N(1 << 16))
+	c.keys.turn = make(chan struct{}, 1)
 	c.zone.spread = rand.Uint32()
 	return c, nil
 }

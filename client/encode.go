@@ -72,7 +72,7 @@ func encode(batch []request) *pb.StreamRequest {
 		} else {
 			p := &proposals[0]
 			proposals = proposals[1:]
-			p.Id, p.Seq, p.Data = r.id, r.seq, r.data
+			p.Id, p.Seq, p.Data, p.IdempotencyKey = r.id, r.seq, r.data, r.key
 			run.Proposals = append(run.Proposals, p)
 		}
 		run.TimeoutMs = max(run.TimeoutMs, uint32(timeout.Milliseconds()))

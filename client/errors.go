@@ -35,18 +35,19 @@ type Error struct {
 	Message  string
 	// Leader and LeaderAddr name the group's leader, if it is known.
 	Leader, LeaderAddr string
-	// Index depends on the code: the command's number (result_gone, refused, given_up), the
+	// Index depends on the code: the command's number (result_gone, refused, waiting, given_up), the
 	// oldest command kept (compacted), or the key's current revision (conflict).
 	Index uint64
 	// RetryAfter is set if an overloaded group has rejected the request (busy). It is the least pause before another.
 	RetryAfter time.Duration
+	// Duplicate is true if this is the outcome of an earlier attempt, or of an earlier call with the same idempotency key.
+	Duplicate bool
 
 	cause       error
 	permanent   bool // only a changed setting helps: see reason.go
 	unreachable bool // the network has no route to the host, or connecting timed out
 	slow        bool // the node has not answered yet; another node may be faster
 	answered    bool // something answered at the address, but did not open a stream
-	duplicate   bool // the session already had a command with this sequence number
 }
 
 func (e *Error) Error() string {
@@ -136,6 +137,9 @@ var (
 	ErrOverQuota      = &Error{Code: pb.CodeOverQuota, Happened: Yes}
 	ErrSkipped        = &Error{Code: pb.CodeSkipped}
 	ErrGivenUp        = &Error{Code: pb.CodeGivenUp, Happened: Yes}
+	ErrWaiting        = &Error{Code: pb.CodeWaiting, Happened: Yes}
+	ErrKeyReused      = &Error{Code: pb.CodeKeyReused}
+	ErrTooManyKeys    = &Error{Code: pb.CodeTooManyKeys}
 	ErrDenied         = &Error{Code: pb.CodeDenied}
 	ErrNoRoom         = &Error{Code: pb.CodeNoRoom}
 	ErrRateLimited    = &Error{Code: pb.CodeRateLimited}
@@ -189,7 +193,7 @@ func errorFrom(m *pb.Error) *Error {
 	// Earlier releases lack the field. Only the session table reports result_gone without a number.
 	duplicate := m.Duplicate || m.Code == pb.CodeResultGone && m.Index == 0
 	return &Error{Code: m.Code, Happened: h, Message: m.Message, Leader: m.Leader, LeaderAddr: m.LeaderAddr, Index: m.Index,
-		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond, duplicate: duplicate}
+		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond, Duplicate: duplicate}
 }
 
 // fromConnect converts the error of a call, or that which has ended a stream.

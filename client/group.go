@@ -32,7 +32,7 @@ type Result struct {
 	// answer came later, it is the state in which the machine answered.
 	Token Token
 	Value []byte
-	// Duplicate is true when an earlier attempt had already executed the command.
+	// Duplicate is true when an earlier attempt, or an earlier call with the same idempotency key, had already executed the command.
 	Duplicate bool
 }
 
@@ -148,26 +148,37 @@ func (g *Group) endForwarding() {
 // meanwhile, Propose takes up to a second to give the call up. It then returns ErrGivenUp, or the
 // answer if that came first, or ErrResultGone if it cannot tell.
 func (g *Group) Propose(ctx context.Context, command []byte) (Result, error) {
+	return g.propose(ctx, request{data: command})
+}
+
+func (g *Group) propose(ctx context.Context, r request) (Result, error) {
+	inDoubt := false // an attempt in an earlier session may have executed the command
+	final := func(e *Error) error {
+		if inDoubt {
+			return afterDoubt(e)
+		}
+		return e
+	}
 	for range 3 {
 		s, err := g.ownSession(ctx)
 		if err != nil {
 			return Result{}, err
 		}
-		res, e := s.propose(ctx, command)
+		res, e := s.propose(ctx, r)
 		if e == nil {
 			return res, nil
 		}
 		if e.collided {
 			g.dropSession(s)
 		}
-		if !isExpiry(e.err) || e.maybe {
-			return res, e.err
+		// A new session may send the command again if no attempt can have executed it, or if it has a key.
+		if !isExpiry(e.err) || e.err.Happened == Yes || e.maybe && r.key == "" {
+			return res, final(e.err)
 		}
-		// The session was evicted before any attempt could have executed this command,
-		// so a new session may safely send it again.
+		inDoubt = inDoubt || e.maybe
 		g.dropSession(s)
 	}
-	return Result{}, &Error{Code: pb.CodeSessionExpired, Message: "new sessions are evicted at once: the group has more clients than its session table holds (limits.sessions); the command was not executed"}
+	return Result{}, final(&Error{Code: pb.CodeSessionExpired, Message: "new sessions are evicted at once: the group has more clients than its session table holds (limits.sessions); the command was not executed"})
 }
 
 // ProposeWithoutSession makes the group execute a command without a session. It retries only
@@ -185,14 +196,14 @@ func resultOf(ans answer, e *Error) (Result, error) {
 	}
 	res := Result{Token: ans.token, Value: ans.value, Duplicate: ans.duplicate}
 	if fsm.IsSkipped(ans.refusal) {
-		return res, &Error{Code: pb.CodeSkipped, Message: ans.refusal, Index: ans.token.Number}
+		return res, &Error{Code: pb.CodeSkipped, Message: ans.refusal, Index: ans.token.Number, Duplicate: ans.duplicate}
 	}
 	if ans.refusal != "" {
 		code := pb.CodeRefused
 		if fsm.IsOverQuota(ans.refusal) {
 			code = pb.CodeOverQuota
 		}
-		return res, &Error{Code: code, Happened: Yes, Message: ans.refusal, Index: ans.token.Number}
+		return res, &Error{Code: code, Happened: Yes, Message: ans.refusal, Index: ans.token.Number, Duplicate: ans.duplicate}
 	}
 	return res, nil
 }

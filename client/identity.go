@@ -64,6 +64,7 @@ func (n *node) noteCluster(id string) {
 	if known {
 		c.learned = nil
 		c.latest.Store(nil)
+		c.keys.confirmed.Store(false)
 		for addr := range c.nodes { // their open streams lead into the former cluster
 			if addr != n.addr {
 				c.dropLocked(addr, errFormerCluster)

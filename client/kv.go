@@ -12,10 +12,13 @@ import (
 
 // KV is a client of a group that runs the bundled key-value machine. Changes are
 // executed exactly once; see Group.Propose for errors.
-type KV struct{ g *Group }
+type KV struct {
+	g     *Group
+	keyed *Keyed // nil without an idempotency key
+}
 
 // KV returns the group as a key-value store.
-func (g *Group) KV() KV { return KV{g} }
+func (g *Group) KV() KV { return KV{g: g} }
 
 // Written is the result of changing one key.
 type Written struct {
@@ -28,6 +31,8 @@ type Written struct {
 	Existed bool
 	// Number is the counter's value after Add, the value's length after Append.
 	Number int64
+	// Duplicate is as in [Result].
+	Duplicate bool
 }
 
 // Put sets key to value. If ttl is above zero, the key expires after that time.
@@ -66,45 +71,68 @@ func (k KV) Append(ctx context.Context, key string, value []byte) (Written, erro
 // Txn executes a transaction with conditions. Outcome.OK tells whether the conditions
 // held.
 func (k KV) Txn(ctx context.Context, t kv.Txn) (kv.Outcome, Token, error) {
-	return k.command(ctx, t.Command())
+	o, res, err := k.command(ctx, t.Command())
+	return o, res.Token, err
 }
 
 // Transact is like Txn, and tells which conditions did not hold. A condition that does not
 // hold is no error: see kv.Report.
+//
+// With an idempotency key, it tells that only if [kv.Txn.OnlyReportIsLarge] is true.
 func (k KV) Transact(ctx context.Context, t kv.Txn) (kv.Report, Token, error) {
-	o, token, err := k.command(ctx, t.Reported().Command())
-	if errors.Is(err, ErrRefused) && kv.IsReportTooLarge(err.Error()) {
-		o, token, err = k.command(ctx, t.Command())
-	}
+	o, token, err := k.transact(ctx, t)
 	if err != nil {
 		return kv.Report{}, token, err
 	}
 	return t.ReportOf(o), token, nil
 }
 
-func (k KV) change(ctx context.Context, command []byte) (Written, error) {
-	o, t, err := k.command(ctx, command)
-	return Written{Token: t, Revision: o.Revision, Existed: o.OK, Number: o.Number}, err
+// transact sends the transaction again without its report if that is too large. Under one idempotency key it can send
+// only one form, and chooses it as the HTTP API does.
+func (k KV) transact(ctx context.Context, t kv.Txn) (kv.Outcome, Token, error) {
+	if k.keyed != nil && !t.OnlyReportIsLarge() {
+		return k.Txn(ctx, t)
+	}
+	o, token, err := k.Txn(ctx, t.Reported())
+	switch {
+	case !errors.Is(err, ErrRefused) || !kv.IsReportTooLarge(err.Error()):
+		return o, token, err
+	case k.keyed != nil: // the conditions did not hold, and there was nothing to execute
+		return kv.Outcome{Op: kv.OpTxn}, token, nil
+	}
+	return k.Txn(ctx, t)
 }
 
-func (k KV) command(ctx context.Context, command []byte) (kv.Outcome, Token, error) {
-	if err := kv.CheckCommand(command); err != nil {
-		return kv.Outcome{}, Token{}, &Error{Code: pb.CodeInvalid, Message: err.Error()}
+func (k KV) change(ctx context.Context, command []byte) (Written, error) {
+	o, res, err := k.command(ctx, command)
+	return Written{Token: res.Token, Revision: o.Revision, Existed: o.OK, Number: o.Number, Duplicate: res.Duplicate}, err
+}
+
+func (k KV) propose(ctx context.Context, command []byte) (Result, error) {
+	if k.keyed != nil {
+		return k.keyed.Propose(ctx, command)
 	}
-	res, err := k.g.Propose(ctx, command)
+	return k.g.Propose(ctx, command)
+}
+
+func (k KV) command(ctx context.Context, command []byte) (kv.Outcome, Result, error) {
+	if err := kv.CheckCommand(command); err != nil {
+		return kv.Outcome{}, Result{}, &Error{Code: pb.CodeInvalid, Message: err.Error()}
+	}
+	res, err := k.propose(ctx, command)
 	if err != nil && !errors.Is(err, ErrRefused) {
-		return kv.Outcome{}, Token{}, err
+		return kv.Outcome{}, Result{}, err
 	}
 	o, derr := kv.DecodeOutcome(res.Value)
 	switch {
 	case derr == nil && o.Conflict():
-		return o, res.Token, &Error{Code: pb.CodeConflict, Index: o.Revision, Message: "the key's revision is not the given one; nothing was written"}
+		return o, res, &Error{Code: pb.CodeConflict, Index: o.Revision, Duplicate: res.Duplicate, Message: "the key's revision is not the given one; nothing was written"}
 	case err != nil:
-		return o, res.Token, err
+		return o, res, err
 	case derr != nil:
-		return o, res.Token, notKV(derr)
+		return o, res, notKV(derr)
 	}
-	return o, res.Token, nil
+	return o, res, nil
 }
 
 func notKV(err error) error {

@@ -26,6 +26,9 @@ type DeleteOptions struct {
 // that is written meanwhile may stay. After an error the keys of the earlier steps are gone, and the
 // error tells whether the last step happened. Call it again to remove the rest.
 func (k KV) DeletePrefix(ctx context.Context, prefix string, o DeleteOptions) (deleted int, err error) {
+	if err := k.refuseKey("deleting a prefix"); err != nil {
+		return 0, err
+	}
 	if prefix == "" && !o.All {
 		return 0, &Error{Code: pb.CodeInvalid, Message: "the prefix is empty: set DeleteOptions.All to delete all keys"}
 	}

@@ -24,13 +24,13 @@ func (s *Session) await(ctx context.Context, receipt answer) (answer, *Error) {
 }
 
 // sendTimed is the method send for a session with a timeout: the command ends with the session.
-func (s *Session) sendTimed(ctx context.Context, command []byte) (answer, *proposeError) {
+func (s *Session) sendTimed(ctx context.Context, r request) (answer, *proposeError) {
 	if f := s.line.Ended(); f != nil {
 		return answer{}, &proposeError{err: errorOf(f, No)}
 	}
 	bound, release := s.line.Bind(ctx)
 	defer release()
-	ans, e := s.send(bound, command)
+	ans, e := s.send(bound, r)
 	if f := s.line.Ended(); e != nil && f != nil && contextCause(e.err) != nil && ctx.Err() == nil {
 		e.err = errorOf(f, e.err.Happened)
 	}
@@ -49,6 +49,8 @@ func (s *Session) recall(r request) {
 		case e == nil && ans.refusal == fsm.Later:
 			return lifeline.Call(ans.token), nil
 		case e == nil:
+			return lifeline.Call{}, nil
+		case e.Code == pb.CodeKeyReused, e.Code == pb.CodeWaiting, e.Code == pb.CodeGivenUp: // a call with this key is an earlier command's
 			return lifeline.Call{}, nil
 		case e.Code == pb.CodeResultGone:
 			return lifeline.Call{Number: e.Index}, nil

@@ -183,7 +183,7 @@ func (l *Lock) acquire(command []byte) (free bool, _ error) {
 	if !l.ownSession { // the session goes on, so the command's outcome must become known
 		sending = context.Background()
 	}
-	ans, failed := l.session.sendTimed(sending, command)
+	ans, failed := l.session.sendTimed(sending, request{data: command})
 	if failed != nil {
 		if failed.err.Code == pb.CodeResultGone {
 			l.token.Number = failed.err.Index
@@ -253,11 +253,14 @@ func (k KV) PutInSession(ctx context.Context, s *Session, key string, value []by
 	}
 	res, err := s.Propose(ctx, command)
 	o, err := sessionOutcome(res, err)
-	return Written{Token: res.Token, Revision: o.Revision, Existed: o.OK}, err
+	return Written{Token: res.Token, Revision: o.Revision, Existed: o.OK, Duplicate: res.Duplicate}, err
 }
 
 // register checks a command that ties a key to a session, and registers the session.
 func (k KV) register(ctx context.Context, s *Session, command []byte) error {
+	if err := k.refuseKey("a lock, or a key in a session,"); err != nil {
+		return err
+	}
 	if err := kv.CheckCommand(command); err != nil {
 		return &Error{Code: pb.CodeInvalid, Message: err.Error()}
 	}

@@ -315,11 +315,19 @@ func (t *try) finalError(e *Error) *Error {
 		r.Happened = No
 		return &r
 	}
-	if t.maybe && e.Happened == No {
-		e = &Error{Code: e.Code, Happened: Maybe, Message: e.Error() + " (an earlier attempt may have taken effect)",
-			Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, cause: e.cause}
+	if t.maybe {
+		return afterDoubt(e)
 	}
 	return e
+}
+
+// afterDoubt returns the error of a call's last attempt, if an earlier one may have taken effect.
+func afterDoubt(e *Error) *Error {
+	if e.Happened != No || e.Code == pb.CodeSkipped { // that is the outcome of all attempts
+		return e
+	}
+	return &Error{Code: e.Code, Happened: Maybe, Message: e.Error() + " (an earlier attempt may have taken effect)",
+		Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, cause: e.cause}
 }
 
 // giveUp is the error of a call whose context or client has ended.
@@ -356,6 +364,9 @@ func (g *Group) callStream(ctx context.Context, t *try, r request) (answer, *Err
 		}
 		var ans answer
 		s, e := n.stream(ctx, !g.c.hasOthers())
+		if e == nil && r.key != "" { // for each attempt, because a new stream may lead to another cluster
+			e = g.c.keys.require(ctx, g.c)
+		}
 		if e == nil {
 			ans, e = s.do(ctx, r)
 		}

@@ -93,7 +93,7 @@ func (s *Session) Err() error {
 // the session has expired, Propose returns ErrSessionExpired: only the caller knows which
 // commands to repeat in a new session.
 func (s *Session) Propose(ctx context.Context, command []byte) (Result, error) {
-	res, e := s.propose(ctx, command)
+	res, e := s.propose(ctx, request{data: command})
 	if e != nil {
 		return res, e.err
 	}
@@ -108,13 +108,13 @@ type proposeError struct {
 	collided bool
 }
 
-func (s *Session) propose(ctx context.Context, command []byte) (Result, *proposeError) {
+func (s *Session) propose(ctx context.Context, r request) (Result, *proposeError) {
 	var ans answer
 	var failed *proposeError
 	if s.timeout == 0 {
-		ans, failed = s.send(ctx, command)
+		ans, failed = s.send(ctx, r)
 	} else {
-		ans, failed = s.sendTimed(ctx, command)
+		ans, failed = s.sendTimed(ctx, r)
 	}
 	if failed != nil {
 		return Result{}, failed
@@ -130,10 +130,15 @@ func (s *Session) propose(ctx context.Context, command []byte) (Result, *propose
 	return res, nil
 }
 
-// send returns a command's receipt.
-func (s *Session) send(ctx context.Context, command []byte) (answer, *proposeError) {
+// send returns a command's receipt. r needs only its data and key.
+func (s *Session) send(ctx context.Context, r request) (answer, *proposeError) {
 	if err := s.register(ctx); err != nil {
 		return answer{}, &proposeError{err: err}
+	}
+	if r.key != "" { // before it takes a number, which would leave a gap in an ordered session
+		if err := s.g.c.keys.require(ctx, s.g.c); err != nil {
+			return answer{}, &proposeError{err: err}
+		}
 	}
 	seq, acked, err := s.enter(ctx)
 	if err != nil {
@@ -150,10 +155,11 @@ func (s *Session) send(ctx context.Context, command []byte) (answer, *proposeErr
 	}
 	t := s.g.c.newTry(s.g, true, true)
 	t.session = s
-	r := request{data: command, session: s.id, seq: seq, acked: acked}
+	r.session, r.seq, r.acked = s.id, seq, acked
 	ans, e := s.g.callStream(ctx, t, r)
 	// A duplicate is this command only if an earlier attempt may have arrived. It must not be sent again either way.
-	collided := !t.maybe && (ans.duplicate || e != nil && e.duplicate)
+	// With a key, the group itself tells a repeat from a collision, which it reports as session_expired.
+	collided := r.key == "" && !t.maybe && (ans.duplicate || e != nil && e.Duplicate)
 	if collided {
 		e = &Error{Code: pb.CodeOutcomeUnknown, Happened: Maybe, Message: "the session already had a command with this number: " +
 			"a clone of this process has used the session, or a proxy has repeated the request; check the state before you send the command again"}
@@ -235,7 +241,7 @@ func (s *Session) enter(ctx context.Context) (seq, ackedBelow uint64, _ *Error) 
 // leave removes a command from the window. In an ordered session an abandoned command
 // leaves a gap that no later command may pass. So it is never acknowledged, and the session ends.
 func (s *Session) leave(seq uint64, e *Error) {
-	if !s.ordered || e == nil || e.Happened == Yes {
+	if !s.ordered || e == nil || e.Happened == Yes || e.Code == pb.CodeKeyReused { // the command has used its number
 		s.window.Leave(seq)
 		return
 	}
@@ -271,8 +277,11 @@ func (s *Session) afterAttempt(seq uint64, e *Error) *Error {
 	if e.Code == pb.CodeRateLimited {
 		s.limited = max(s.limited, seq)
 	}
-	if s.abandoned != 0 && s.abandoned < seq && (e.Code == pb.CodeRateLimited || e.Code == pb.CodeNoRoom || e.Code == pb.CodeSessionOrder || e.Code == pb.CodeSessionWindow) {
-		return afterGap(s.abandoned)
+	switch e.Code {
+	case pb.CodeRateLimited, pb.CodeNoRoom, pb.CodeTooManyKeys, pb.CodeSessionOrder, pb.CodeSessionWindow:
+		if s.abandoned != 0 && s.abandoned < seq {
+			return afterGap(s.abandoned)
+		}
 	}
 	return e
 }

@@ -48,6 +48,7 @@ type request struct {
 	id        uint64
 	group     string
 	data      []byte
+	key       string // the idempotency key; empty for none
 	session   SessionID
 	seq       uint64
 	acked     uint64
@@ -73,7 +74,7 @@ const (
 	// Messages are split at messageBytes. Every node accepts this much: a node's limit for
 	// a message is its limit for a command plus 1 MiB.
 	messageBytes = 1 << 20
-	// callBytes is an upper bound for a call's overhead, without its data and group name.
+	// callBytes is an upper bound for a call's overhead, without its data, key and group name.
 	callBytes = 128
 )
 
@@ -174,7 +175,7 @@ func (s *stream) send() {
 	ping, size := s.ping.Swap(false), 0
 	s.calls.Take(func(id uint64, queued *request) bool {
 		r := *queued
-		if size += len(r.data) + len(r.group) + callBytes; size > messageBytes && len(s.batch) > 0 {
+		if size += len(r.data) + len(r.key) + len(r.group) + callBytes; size > messageBytes && len(s.batch) > 0 {
 			return false
 		}
 		at := len(s.arena)

@@ -17,6 +17,8 @@ type CallOptions struct {
 	WithoutSession bool
 	// Token, if set, receives the token of each successful call. The target is then not safe for concurrent use.
 	Token *Token
+	// Duplicate, if set, receives [Result.Duplicate] of each command, with the same restriction.
+	Duplicate *bool
 }
 
 // With returns a target for typed calls with options. Without options, the group itself is the target.
@@ -60,6 +62,9 @@ func (t *target) CallCommand(ctx context.Context, name string, args, result any)
 		return &Error{Code: pb.CodeInvalid, Message: err.Error()}
 	}
 	res, err := t.propose(ctx, request)
+	if t.options.Duplicate != nil {
+		*t.options.Duplicate = res.Duplicate
+	}
 	if errors.Is(err, ErrRefused) {
 		return envelope.Refused(err.Error(), err)
 	} else if err != nil {

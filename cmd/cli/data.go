@@ -39,7 +39,7 @@ func proposeCommand(io stdio) *cobra.Command {
 						return usageOf(err)
 					}
 				}
-				r, err := t.Group(args[0]).Propose(ctx, data)
+				r, err := sendCommand(ctx, cmd, t.Group(args[0]), data)
 				if err != nil {
 					return err
 				}
@@ -48,7 +48,7 @@ func proposeCommand(io stdio) *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&raw, "raw", false, "send and print raw bytes, also for the key-value machine")
-	return targetFlags(cmd)
+	return targetFlags(idempotencyFlag(cmd))
 }
 
 func queryCommand(io stdio) *cobra.Command {
@@ -171,7 +171,7 @@ func printResult(cmd *cobra.Command, r client.Result, text bool) error {
 		if err != nil {
 			return err
 		}
-		return printOutcome(cmd, o, r.Token.Number)
+		return printOutcome(cmd, o, r)
 	}
 	if jsonOutput(cmd) {
 		printJSON(cmd.OutOrStdout(), withValue(r.Value, map[string]any{"number": r.Token.Number, "duplicate": r.Duplicate}))

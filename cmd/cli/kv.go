@@ -85,7 +85,7 @@ func change(cmd *cobra.Command, command []byte) error {
 		return &usageError{err.Error()}
 	}
 	return call(cmd, onGroup(cmd, (*target).checkedKVGroup, func(ctx context.Context, g *client.Group) error {
-		r, err := g.Propose(ctx, command)
+		r, err := sendCommand(ctx, cmd, g, command)
 		if err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func kvPutCommand(io stdio) *cobra.Command {
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this long")
 	cmd.Flags().StringVar(&file, "file", "", "read the value from a file")
-	return cmd
+	return idempotencyFlag(cmd)
 }
 
 // valueOf reads a value from an argument, a file or standard input.
@@ -230,7 +230,7 @@ func kvCASCommand(io stdio) *cobra.Command {
 		},
 	}
 	cmd.Flags().DurationVar(&ttl, "ttl", 0, "delete the key after this long")
-	return cmd
+	return idempotencyFlag(cmd)
 }
 
 func kvListCommand() *cobra.Command {
@@ -332,8 +332,12 @@ func printable(s string) string {
 	return s
 }
 
-func printOutcome(cmd *cobra.Command, o kv.Outcome, number uint64) error {
-	return done(cmd, outcomeJSON(o, number), "%s", outcomeText(o))
+func printOutcome(cmd *cobra.Command, o kv.Outcome, r client.Result) error {
+	fields := outcomeJSON(o, r.Token.Number)
+	if _, given := idempotencyKey(cmd); given {
+		fields["duplicate"] = r.Duplicate
+	}
+	return done(cmd, fields, "%s", outcomeText(o))
 }
 
 func outcomeJSON(o kv.Outcome, number uint64) map[string]any {

@@ -31,6 +31,8 @@ func kvDeleteCommand() *cobra.Command {
 				return usagef("--all removes all keys and takes no KEY; --prefix removes those that begin with KEY")
 			case (all || prefix) && cmd.Flags().Changed("revision"):
 				return usagef("--revision is for a single key")
+			case (all || prefix) && cmd.Flags().Changed(idempotencyFlagName):
+				return usagef("--idempotency-key is for a single key: deleting a prefix takes several commands")
 			case all:
 				return deletePrefix(cmd, "")
 			case prefix && key == "":
@@ -51,7 +53,7 @@ func kvDeleteCommand() *cobra.Command {
 	cmd.Flags().Uint64Var(&revision, "revision", 0, "delete only if the key has this revision")
 	cmd.Flags().BoolVar(&prefix, "prefix", false, "delete all keys that begin with KEY")
 	cmd.Flags().BoolVar(&all, "all", false, "delete all keys of the group")
-	return cmd
+	return idempotencyFlag(cmd)
 }
 
 func deletePrefix(cmd *cobra.Command, prefix string) error {

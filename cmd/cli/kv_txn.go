@@ -15,7 +15,7 @@ import (
 )
 
 func kvTxnCommand(io stdio) *cobra.Command {
-	return &cobra.Command{
+	cmd := &cobra.Command{
 		Use: "txn [TRANSACTION]", Short: "Change several keys at once, if conditions hold",
 		Long: "Execute several operations on one state of the store, all or none. If a condition does\n" +
 			"not hold, the operations after 'else' are executed instead. Without 'else' nothing is\n" +
@@ -40,14 +40,19 @@ func kvTxnCommand(io stdio) *cobra.Command {
 				return &usageError{err.Error()}
 			}
 			return call(cmd, onGroup(cmd, (*target).checkedKVGroup, func(ctx context.Context, g *client.Group) error {
-				r, token, err := g.KV().Transact(ctx, txn)
+				store := g.KV()
+				if key, given := idempotencyKey(cmd); given {
+					store = store.WithIdempotencyKey(key)
+				}
+				r, token, err := store.Transact(ctx, txn)
 				if err != nil {
-					return err
+					return adviseRepeat(cmd, err)
 				}
 				return printReport(cmd, txn, r.Within(kv.MaxValueBytes), token.Number)
 			}))
 		},
 	}
+	return idempotencyFlag(cmd)
 }
 
 func printReport(cmd *cobra.Command, txn kv.Txn, r kv.Report, number uint64) error {

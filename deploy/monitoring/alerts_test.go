@@ -49,6 +49,7 @@ func TestAlertsFire_monitoring(t *testing.T) {
 	f.do(os.Rename(backups, backups+"-moved")) // all further backups fail
 
 	f.exceedQuota(c.Group("on-vsr"))
+	f.useUpKeys(c.Group("on-vsr"))
 	f.skipCommand(c.Group("crashing"))
 	f.spoilState(c.Group("differing"))
 	f.causeRepeatedFaults(c)
@@ -285,6 +286,16 @@ func (f *faults) exceedQuota(g *client.Group) {
 	f.awaitAlert("OverQuota")
 	stop()
 	f.do(g.SetQuota(f.t.Context(), 0))
+}
+
+func (f *faults) useUpKeys(g *client.Group) {
+	f.do(g.SetLimits(f.t.Context(), &pb.Limits{Keys: 5}))
+	for _, key := range []string{"a", "b", "c", "d"} {
+		_, err := g.KV().WithIdempotencyKey(key).Add(f.t.Context(), "keyed", 1)
+		f.do(err)
+	}
+	f.awaitAlert("KeysNearlyUsed")
+	f.do(g.SetLimits(f.t.Context(), &pb.Limits{Keys: 1000}))
 }
 
 // slowDisks makes the disks of two nodes slow, so that every majority includes a slow disk. Clients

@@ -64,6 +64,8 @@ type request struct {
 	Timeout float64 `json:"timeout"`
 	Wait    float64 `json:"wait"`
 	TTL     float64 `json:"ttl"`
+	// Idempotency is the idempotency key of a put, cas, delete, add, swap or propose; null for none.
+	Idempotency *string `json:"idempotency"`
 }
 
 // A reply has the same names in lower case, and may leave out what is empty.
@@ -72,6 +74,7 @@ type reply struct {
 	Kind, Key, Value, Position string
 	Number                     int64
 	OK                         bool
+	Duplicate                  bool // of an add or an error
 	// An error, as in docs/reference/errors.md.
 	Code, Happened, Message string
 	Index                   int64

@@ -53,7 +53,7 @@ func driveGo() error {
 		go func() {
 			a, err := d.serve(r)
 			if e, ok := errors.AsType[*client.Error](err); ok {
-				a = reply{Code: e.Code, Happened: e.Happened.String(), Message: e.Message, Index: int64(e.Index)}
+				a = reply{Code: e.Code, Happened: e.Happened.String(), Message: e.Message, Index: int64(e.Index), Duplicate: e.Duplicate}
 			} else if err != nil {
 				panic(err)
 			}
@@ -71,7 +71,10 @@ func (d *goDriver) serve(r request) (reply, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), seconds(cmp.Or(r.Wait, r.Timeout)))
 	defer cancel()
 	g, value := d.Group(r.Group), []byte(r.Value)
-	k := g.KV()
+	k, propose := g.KV(), g.Propose
+	if key := r.Idempotency; key != nil {
+		k, propose = k.WithIdempotencyKey(*key), g.WithIdempotencyKey(*key).Propose
+	}
 	named, _ := d.named.Load(r.Name)
 	switch r.Op {
 	case "put":
@@ -88,7 +91,7 @@ func (d *goDriver) serve(r request) (reply, error) {
 		return reply{}, err
 	case "add":
 		w, err := k.Add(ctx, r.Key, r.Number)
-		return reply{Number: w.Number}, err
+		return reply{Number: w.Number, Duplicate: w.Duplicate}, err
 	case "swap":
 		o, _, err := k.Txn(ctx, kv.Txn{If: []kv.Guard{kv.ValueIs(r.Key, []byte(r.Expect))}, Then: [][]byte{kv.Put(r.Key, value, 0)}})
 		return reply{OK: o.OK}, err
@@ -107,7 +110,7 @@ func (d *goDriver) serve(r request) (reply, error) {
 		_, err := d.CreateGroupFrom(ctx, r.Key, &pb.GroupSpec{Name: r.Group, Replicas: r.Number})
 		return reply{}, err
 	case "propose":
-		res, err := g.Propose(ctx, value)
+		res, err := propose(ctx, value)
 		return reply{Value: string(res.Value)}, err
 	case "query":
 		a, err := g.Query(ctx, value, client.ReadOptions{})

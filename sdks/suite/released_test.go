@@ -71,6 +71,7 @@ func releasedNodes(t *testing.T, command, releases []string) {
 			binary := promises.Build(t, release, t.TempDir())
 			for _, engine := range []string{"vsr", "raft"} {
 				c := subject{command: command, binary: binary, engine: engine, released: true}.start(t, 3, "", nil)
+				t.Run(engine+"/idempotency key", func(t *testing.T) { keyOnReleasedNodes(t, c) })
 				t.Run(engine+"/crowd loses answers", func(t *testing.T) { crowdLosesAnswers(t, c) })
 				t.Run(engine+"/crowd behind a proxy", func(t *testing.T) { crowdBehindProxy(t, c) })
 			}

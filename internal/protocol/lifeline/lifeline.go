@@ -182,7 +182,7 @@ func persist(ctx context.Context, request func() *Failure) *Failure {
 
 // isOutlasted reports whether an error ends an ordinary call, but not a session.
 func isOutlasted(f *Failure) bool {
-	return f.Code == codeDeadline || f.Code == "machine_halted" || f.Code == "group_down" || f.Code == "no_room"
+	return f.Code == codeDeadline || f.Code == "machine_halted" || f.Code == "group_down" || f.Code == "no_room" || f.Code == "too_many_keys"
 }
 
 // persistPause is the time between two attempts.

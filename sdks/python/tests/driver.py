@@ -25,26 +25,26 @@ def interrupt(_, frame):
 
 def serve(client, r):
     group, kv = client.group(r.group), client.kv(r.group)
+    write = {"timeout": r.timeout, "idempotency_key": r.idempotency}
     match r.op:
         case "put" | "cas":
-            return {"number": kv.put(r.key, r.value, revision=r.number if r.op == "cas" else None, timeout=r.timeout).revision}
+            return {"number": kv.put(r.key, r.value, revision=r.number if r.op == "cas" else None, **write).revision}
         case "get":
             item = kv.get(r.key, timeout=r.timeout)
             return item and {"value": item.value, "number": item.revision}
         case "delete":
-            kv.delete(r.key, timeout=r.timeout)
+            kv.delete(r.key, **write)
         case "add":
-            return {"number": kv.add(r.key, r.number, timeout=r.timeout).number}
+            outcome = kv.add(r.key, r.number, **write)
+            return {"number": outcome.number, "duplicate": outcome.duplicate}
         case "swap":
-            return {
-                "ok": kv.transact([diarchy.If.value(r.key, r.expect)], [diarchy.Op.put(r.key, r.value)], timeout=r.timeout).ok
-            }
+            return {"ok": kv.transact([diarchy.If.value(r.key, r.expect)], [diarchy.Op.put(r.key, r.value)], **write).ok}
         case "list":
             return {"value": " ".join(item.key for item in kv.items(r.key))}
         case "create":
             client.create_group_from(r.key, r.group, replicas=r.number, timeout=r.timeout)
         case "propose":
-            return {"value": group.propose(r.value, timeout=r.timeout, wait=r.wait or None).value}
+            return {"value": group.propose(r.value, wait=r.wait or None, **write).value}
         case "query":
             return {"value": group.query(r.value, timeout=r.timeout).value}
         case "lock" | "trylock":
@@ -85,7 +85,7 @@ def answer(client, request):
     try:
         reply = serve(client, request) or {}
     except diarchy.Error as e:
-        reply = {"code": e.code, "happened": e.happened, "message": e.message, "index": e.index}
+        reply = {"code": e.code, "happened": e.happened, "message": e.message, "index": e.index, "duplicate": e.duplicate}
     except BaseException:
         reply = {"code": "exception", "message": traceback.format_exc()}
     with printing:

@@ -104,10 +104,15 @@ class TypedTest(unittest.IsolatedAsyncioTestCase):
 
     async def test_options_reach_the_request(self):
         session = self.group.session(ttl=10)
-        await self.group.typed(Wallet.book, session=session, timeout=3, wait=4)(Credit(1))
+        await self.group.typed(Wallet.book, session=session, timeout=3, wait=4, idempotency_key="k")(Credit(1))
         await self.group.typed(Wallet.times, session=session, consistency="stale")()
         reading = {"consistency": "stale", "after": None, "timeout": None}
-        self.assertEqual(self.sent, [(session, {"timeout": 3, "wait": 4}), (self.group, reading)])
+        self.assertEqual(self.sent, [(session, {"timeout": 3, "wait": 4, "idempotency_key": "k"}), (self.group, reading)])
+
+    def test_blocking_call_has_its_idempotency_key(self):
+        with diarchy.Client("127.0.0.1:1") as client:
+            client.group("wallet").typed(Wallet.book, idempotency_key="k")(Credit(1))
+        self.assertEqual(self.sent[0][1]["idempotency_key"], "k")
 
     async def test_mistakes_send_nothing(self):
         with self.assertRaisesRegex(TypeError, "missing|unexpected"):

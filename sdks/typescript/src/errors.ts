@@ -17,6 +17,7 @@ export type Happened = "no" | "maybe" | "yes";
 interface Details {
   happened?: Happened;
   index?: bigint;
+  duplicate?: boolean;
   cause?: unknown;
 }
 
@@ -29,12 +30,15 @@ export class DiarchyError extends Error {
   readonly happened: Happened;
   /** The number of a command, or 0n. Its meaning depends on `code`. */
   readonly index: bigint;
+  /** This is the outcome of an earlier attempt, or of an earlier call with the same idempotency key. */
+  readonly duplicate: boolean;
 
-  constructor(message: string, code: string, { happened = "no", index = 0n, cause }: Details = {}) {
+  constructor(message: string, code: string, { happened = "no", index = 0n, duplicate = false, cause }: Details = {}) {
     super(message, cause === undefined ? undefined : { cause });
     this.code = code;
     this.happened = happened;
     this.index = index;
+    this.duplicate = duplicate;
   }
 
   /** For loggers: JSON.stringify would leave the message out, and throw at a bigint. */
@@ -52,9 +56,9 @@ export class Refused extends DiarchyError {
   /** What the machine has returned beside its message. */
   readonly value: Uint8Array;
 
-  constructor(message: string, index = 0n, value: Uint8Array = new Uint8Array()) {
+  constructor(message: string, index = 0n, value: Uint8Array = new Uint8Array(), duplicate = false) {
     const code = message.startsWith(OVER_QUOTA) ? "over_quota" : message.startsWith(SKIPPED) ? "skipped" : "refused";
-    super(message, code, { happened: code === "skipped" ? "no" : "yes", index });
+    super(message, code, { happened: code === "skipped" ? "no" : "yes", index, duplicate });
     this.value = value;
   }
 }
@@ -75,8 +79,8 @@ export function queryRefusal(error: unknown): Refused | undefined {
 export class Conflict extends DiarchyError {
   override name = "Conflict";
 
-  constructor(message: string, index = 0n) {
-    super(message, "conflict", { index });
+  constructor(message: string, index = 0n, duplicate = false) {
+    super(message, "conflict", { index, duplicate });
   }
 }
 

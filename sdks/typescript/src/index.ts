@@ -23,6 +23,7 @@ export type {
   Result,
   TlsOptions,
   Token,
+  WriteOptions,
 } from "./client/values.js";
 export type { Change } from "./client/watch.js";
 export { AbortError, Conflict, DiarchyError, type Happened, Refused } from "./errors.js";

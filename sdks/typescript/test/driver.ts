@@ -9,7 +9,7 @@ import { type Change, Client, DiarchyError, If, type Lock, Op, type Progress, ty
 
 type Settings = { addresses: string[] } & Record<"token" | "ca" | "cert" | "key", string>;
 type Request = Record<"op" | "group" | "name" | "key" | "value" | "expect" | "after", string> &
-  Record<"id" | "number" | "timeout" | "wait" | "ttl", number>;
+  Record<"id" | "number" | "timeout" | "wait" | "ttl", number> & { idempotency: string | null };
 
 const locks = new Map<string, Lock>();
 const streams = new Map<string, AsyncIterator<TopicEvent | Change | Progress, void>>();
@@ -17,21 +17,24 @@ const streams = new Map<string, AsyncIterator<TopicEvent | Change | Progress, vo
 async function serve(client: Client, r: Request): Promise<object | void> {
   const [group, kv] = [client.group(r.group), client.kv(r.group)];
   const limit = { timeoutMs: r.timeout * 1000 };
+  const write = { ...limit, idempotencyKey: r.idempotency ?? undefined };
   const [waitMs, after] = [r.wait * 1000 || undefined, r.after || undefined];
   switch (r.op) {
     case "put":
     case "cas":
-      return { number: (await kv.put(r.key, r.value, { ...limit, revision: r.op === "cas" ? r.number : undefined })).revision };
+      return { number: (await kv.put(r.key, r.value, { ...write, revision: r.op === "cas" ? r.number : undefined })).revision };
     case "get": {
       const item = await kv.get(r.key, limit);
       return { value: item?.text(), number: item?.revision };
     }
     case "delete":
-      return void (await kv.delete(r.key, limit));
-    case "add":
-      return { number: (await kv.add(r.key, r.number, limit)).number };
+      return void (await kv.delete(r.key, write));
+    case "add": {
+      const { number, duplicate } = await kv.add(r.key, r.number, write);
+      return { number, duplicate };
+    }
     case "swap":
-      return { ok: (await kv.transact([If.value(r.key, r.expect)], [Op.put(r.key, r.value)], [], limit)).ok };
+      return { ok: (await kv.transact([If.value(r.key, r.expect)], [Op.put(r.key, r.value)], [], write)).ok };
     case "list": {
       const keys = [];
       for await (const item of kv.items(r.key, limit)) keys.push(item.key);
@@ -40,7 +43,7 @@ async function serve(client: Client, r: Request): Promise<object | void> {
     case "create":
       return client.createGroupFrom(r.key, r.group, { ...limit, replicas: r.number });
     case "propose":
-      return { value: (await group.propose(r.value, { ...limit, waitMs })).text() };
+      return { value: (await group.propose(r.value, { ...write, waitMs })).text() };
     case "query":
       return { value: (await group.query(r.value, limit)).text() };
     case "lock":
@@ -80,7 +83,9 @@ async function serve(client: Client, r: Request): Promise<object | void> {
 
 async function answer(client: Client, request: Request): Promise<void> {
   const reply = await serve(client, request).catch((error: unknown) =>
-    error instanceof DiarchyError ? { ...error.toJSON(), index: error.index } : { code: "exception", message: inspect(error) },
+    error instanceof DiarchyError
+      ? { ...error.toJSON(), index: error.index, duplicate: error.duplicate }
+      : { code: "exception", message: inspect(error) },
   );
   console.log(JSON.stringify({ id: request.id, ...reply }, (_, v: unknown) => (typeof v === "bigint" ? Number(v) : v)));
 }

@@ -162,10 +162,19 @@ class Group:
         wait: float | None = None,
         consistency: Consistency = "linearizable",
         after: Token | None = None,
+        idempotency_key: str | None = None,
     ) -> Callable[P, T]:
         """A function that calls a method of the machine's own class, such as Store.add. See `diarchy.aio.Group.typed`."""
         in_session = session._aio if session else None
-        call = self._aio.typed(method, session=in_session, timeout=timeout, wait=wait, consistency=consistency, after=after)
+        call = self._aio.typed(
+            method,
+            session=in_session,
+            timeout=timeout,
+            wait=wait,
+            consistency=consistency,
+            after=after,
+            idempotency_key=idempotency_key,
+        )
         return lambda *args, **kwargs: _Job(lambda: call(*args, **kwargs)).result()
 
 

@@ -1,6 +1,7 @@
 """The errors of docs/reference/errors.md."""
 
 import enum
+from typing import Self
 
 # The refusals of a machine that have a meaning for the node.
 LATER = "the answer comes later: wait for this call"
@@ -21,6 +22,8 @@ class Happened(enum.StrEnum):
 class Error(Exception):
     """A request has failed. `happened` covers all attempts; the meaning of `index` depends on `code`."""
 
+    duplicate = False  # this is the outcome of an earlier attempt, or of an earlier call with the same idempotency key
+
     def __init__(self, message: str, code: str = "internal", happened: Happened = Happened.NO, index: int = 0) -> None:
         super().__init__(message)
         self.message = message
@@ -33,6 +36,11 @@ class Error(Exception):
         """Task queues rebuild an exception as `type(error)(*error.args)`. A subclass may have another constructor."""
         if type(self).__init__ is kind.__init__:
             self.args = args
+
+    def _marked(self, duplicate: bool) -> Self:
+        """For a `raise` statement. An error in a local variable would form a cycle with its traceback."""
+        self.duplicate = duplicate
+        return self
 
     def __str__(self) -> str:
         return f"{self.message} ({self.code}; happened: {self.happened})"

@@ -1,5 +1,6 @@
 """The encoding of the key-value machine, as fsm/kv/doc.go describes it. Nothing here does input or output."""
 
+import dataclasses
 import math
 from collections.abc import Sequence
 from dataclasses import dataclass
@@ -36,6 +37,7 @@ class Outcome:
     number: int = 0
     item: Item | None = None
     results: tuple["Outcome", ...] = ()
+    duplicate: bool = dataclasses.field(default=False, compare=False)  # as in Result
 
 
 ChangeKind = Literal["existing", "written", "deleted", "expired", "progress"]

@@ -2,7 +2,7 @@
 
 import json
 import os
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from datetime import UTC, datetime, timedelta
 from typing import Any, Literal
 
@@ -36,10 +36,14 @@ class Token:
 
 @dataclass(frozen=True)
 class Result:
-    """The machine's answer to a command or query."""
+    """The machine's answer to a command or query.
+
+    `duplicate` says that an earlier attempt, or an earlier call with the same idempotency key, had executed the command.
+    """
 
     value: bytes
     token: Token
+    duplicate: bool = field(default=False, compare=False)
 
     def json(self) -> Any:
         return json.loads(self.value)

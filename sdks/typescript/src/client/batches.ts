@@ -145,6 +145,6 @@ function takeBatch(queue: Set<Pending>): Pending[] {
 }
 
 function bytesOf(request: Command | Query): number {
-  const token = request.session ? undefined : request.after;
-  return REQUEST_BYTES + request.group.length + request.data.length + (token?.history.length ?? 0);
+  const keyOrToken = request.session ? request.idempotencyKey : request.after?.history;
+  return REQUEST_BYTES + request.group.length + request.data.length + (keyOrToken ? Buffer.byteLength(keyOrToken) : 0);
 }

@@ -31,6 +31,8 @@ const REPORT_EVERY_MS = 60_000;
 export class Cluster {
   readonly timeoutMs: number;
   readonly deadAfterMs: number;
+  /** Those that any node has confirmed for the whole cluster. */
+  readonly features = new Set<string>();
   readonly #closing = new AbortController();
   readonly #configured: string[] = [];
   readonly #learned: string[] = []; // oldest first
@@ -256,6 +258,7 @@ export class Cluster {
     const { address } = link;
     try {
       this.#noteId(address, await link.greet(Math.max(CONNECT_TIMEOUT_MS, this.deadAfterMs)));
+      for (const feature of link.features) this.features.add(feature);
       link.onIncarnation = () => this.#noteIncarnation(link);
       this.#noteIncarnation(link);
       await this.#listNodes(link);
@@ -300,6 +303,7 @@ export class Cluster {
       process.emitWarning(warning, "DiarchyWarning");
     }
     this.#id = named;
+    this.features.clear();
     this.#incarnation = "";
     while (this.#learned.length > 0) this.#forget(this.#learned[0]!);
   }

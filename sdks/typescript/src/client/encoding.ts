@@ -58,6 +58,8 @@ export interface Outcome {
   readonly item?: Item;
   /** Of a transaction: one for each operation. */
   readonly results: readonly Outcome[];
+  /** As in Result. It is present only if it is true. */
+  readonly duplicate?: boolean;
 }
 
 /** Numbers become uvarints, and so codes and flags one byte. Bytes follow their length. */
@@ -260,12 +262,13 @@ export class Reader {
 export async function outcomeOf(command: Uint8Array, answer: Promise<Result>): Promise<Outcome> {
   const code: Code = command[0]!;
   try {
-    const { value, token } = await answer;
-    return new Reader(value, "yes").outcome(token, code);
+    const { value, token, duplicate } = await answer;
+    const outcome = new Reader(value, "yes").outcome(token, code);
+    return duplicate ? { ...outcome, duplicate } : outcome;
   } catch (error) {
     const conditional = code === Code.Cas || code === Code.DeleteIf || code === Code.Lock;
     if (conditional && error instanceof Refused && error.value[0] === command[0] && error.value[1] === 0) {
-      throw new Conflict(error.message, new Reader(error.value.subarray(2)).unsigned());
+      throw new Conflict(error.message, new Reader(error.value.subarray(2)).unsigned(), error.duplicate);
     }
     throw error;
   }

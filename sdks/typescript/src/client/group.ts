@@ -2,8 +2,9 @@
 
 import { inspect } from "node:util";
 
-import { DiarchyError, queryRefusal } from "../errors.js";
+import { AbortError, DiarchyError, queryRefusal, Refused } from "../errors.js";
 import * as pb from "../gen/diarchy_pb.js";
+import { checkKey } from "./idempotency.js";
 import { Attempts, type Route } from "./retry.js";
 import { Session } from "./session.js";
 import { typed, type Typed } from "./typed.js";
@@ -74,14 +75,18 @@ export class Group {
 
   /** Executes a command exactly once, or throws a DiarchyError that says whether it has happened. */
   async propose(command: unknown, options: ProposeOptions = {}): Promise<Result> {
-    const [data, limit] = [toBytes(command), this.route.cluster.limit(options)];
+    const [data, key, limit] = [toBytes(command), checkKey(options), this.route.cluster.limit(options)];
+    let inDoubt = false; // an attempt in an earlier session may have executed the command
     for (;;) {
       const session = this.#implicitSession();
       try {
-        return await session.execute(data, limit, options.waitMs);
+        return await session.execute(data, limit, options.waitMs, key);
       } catch (error) {
         if (session.hasCollided) session.retire();
-        if (!(error instanceof DiarchyError && error.code === "session_expired" && error.happened === "no")) throw error;
+        if (!(error instanceof DiarchyError)) throw error;
+        const isSafe = error.happened === "no" || (key !== "" && error.happened === "maybe");
+        if (error.code !== "session_expired" || !isSafe) throw inDoubt ? afterDoubt(error) : error;
+        inDoubt ||= error.happened === "maybe";
       }
     }
   }
@@ -145,6 +150,13 @@ export class Group {
     await session.open(this.route.cluster.limit(options));
     return session;
   }
+}
+
+/** The error of a call's last attempt, if an earlier one may have taken effect. */
+function afterDoubt(error: DiarchyError): DiarchyError {
+  if (error.happened !== "no" || error instanceof Refused) return error;
+  const Kind = error instanceof AbortError ? AbortError : DiarchyError;
+  return new Kind(error.message, error.code, { happened: "maybe", index: error.index, cause: error.cause });
 }
 
 /** Returns a copy. A token that cannot be encoded would spoil the message for other requests too. */

@@ -3,13 +3,14 @@
 import { blob, Code, nanoseconds, Op, outcomeOf, pack, Reader, revisionOf, transaction } from "./encoding.js";
 import type { Bytes, If, Item, Outcome } from "./encoding.js";
 import type { Group, Progress } from "./group.js";
+import { refuseKey } from "./idempotency.js";
 import { Lock, type LockOptions } from "./lock.js";
 import { Attempts } from "./retry.js";
 import type { Session } from "./session.js";
-import type { ReadOptions, RequestOptions } from "./values.js";
+import type { ReadOptions, RequestOptions, WriteOptions } from "./values.js";
 import { type Change, Watch } from "./watch.js";
 
-export interface DeleteOptions extends RequestOptions {
+export interface DeleteOptions extends WriteOptions {
   /** Throw a Conflict unless the key has this revision; 0 means that it is absent. */
   revision?: bigint | number;
 }
@@ -64,6 +65,7 @@ export class KV {
 
   /** Sets a key that is deleted when the session ends. */
   async putInSession(session: Session, key: Bytes, value: Bytes, options?: RequestOptions): Promise<Outcome> {
+    refuseKey("a key in a session", options);
     if (!session.ttlMs || session.route !== this.#group.route)
       throw new TypeError("expected a session of this group, with a ttlMs");
     const command = pack(Code.PutInSession, blob(key), blob(value));
@@ -77,12 +79,12 @@ export class KV {
   }
 
   /** Adds to a counter. The outcome's `number` is the sum. */
-  async add(key: Bytes, by: bigint | number = 1n, options?: RequestOptions): Promise<Outcome> {
+  async add(key: Bytes, by: bigint | number = 1n, options?: WriteOptions): Promise<Outcome> {
     return await this.#execute(Op.add(key, by).encoded, options);
   }
 
   /** Appends to a key's value. */
-  async append(key: Bytes, value: Bytes, options?: RequestOptions): Promise<Outcome> {
+  async append(key: Bytes, value: Bytes, options?: WriteOptions): Promise<Outcome> {
     return await this.#execute(Op.append(key, value).encoded, options);
   }
 
@@ -91,7 +93,7 @@ export class KV {
     conditions: readonly If[],
     then: readonly Op[],
     otherwise: readonly Op[] = [],
-    options?: RequestOptions,
+    options?: WriteOptions,
   ): Promise<Outcome> {
     return await this.#execute(transaction(conditions, then, otherwise), options);
   }
@@ -108,7 +110,7 @@ export class KV {
     return Lock.acquire(this.#group, this, key, options);
   }
 
-  #execute(command: Uint8Array, options?: RequestOptions): Promise<Outcome> {
+  #execute(command: Uint8Array, options?: WriteOptions): Promise<Outcome> {
     return outcomeOf(command, this.#group.propose(command, options));
   }
 }

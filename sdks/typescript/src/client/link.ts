@@ -44,18 +44,16 @@ export class NodeError extends DiarchyError {
   readonly leader: string | undefined;
   /** 0 unless an overloaded group has rejected the request. */
   readonly retryAfterMs: number;
-  /** The session already had a command with this sequence number. */
-  readonly duplicate: boolean;
 
   constructor({ message, code, happened, index, leader, leaderAddr, retryAfterMs, duplicate }: pb.Error) {
     super(message, code, {
       happened: happened === pb.Happened.NO ? "no" : happened === pb.Happened.YES ? "yes" : "maybe",
       index,
+      // Earlier releases lack the field. Only the session table reports result_gone without a number.
+      duplicate: duplicate || (code === "result_gone" && index === 0n),
     });
     this.leader = leader ? leaderAddr : undefined;
     this.retryAfterMs = retryAfterMs;
-    // Earlier releases lack the field. Only the session table reports result_gone without a number.
-    this.duplicate = duplicate || (code === "result_gone" && index === 0n);
   }
 }
 
@@ -68,6 +66,8 @@ export class Link {
   readonly openedAt = performance.now();
   /** Resolves when the node has answered the greeting, or there is a failure. */
   readonly settled: Promise<void>;
+  /** From the response to the greeting. */
+  features: readonly string[] = [];
   /** The cluster's incarnation, as the node has last named it. */
   incarnation = "";
   /** Called when that changes, before the answer is used. */
@@ -163,7 +163,8 @@ export class Link {
 
   /** Returns the id of the node's cluster; earlier releases name none. */
   async greet(timeoutMs: number): Promise<string> {
-    const { headers } = await this.#ask((rpc, options) => rpc.version({}, options), timeoutMs);
+    const { answer, headers } = await this.#ask((rpc, options) => rpc.version({}, options), timeoutMs);
+    this.features = answer.features;
     return headers?.get(CLUSTER_HEADER) ?? "";
   }
 

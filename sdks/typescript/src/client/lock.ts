@@ -5,6 +5,7 @@ import { inspect } from "node:util";
 import { AbortError, Conflict, DiarchyError } from "../errors.js";
 import { blob, type Bytes, Code, If, type Item, outcomeOf, pack } from "./encoding.js";
 import type { Group } from "./group.js";
+import { refuseKey } from "./idempotency.js";
 import { OUTLASTED } from "./retry.js";
 import type { Session } from "./session.js";
 import type { RequestOptions, Token } from "./values.js";
@@ -50,6 +51,7 @@ export class Lock implements AsyncDisposable {
 
   /** @internal A waiter has done nothing under the lock. So when it has lost its place in the queue, it takes a new one. */
   static async acquire(group: Group, kv: Keys, key: Bytes, options: LockOptions): Promise<Lock> {
+    refuseKey("a lock", options);
     const { value = "", ttlMs = 15_000, waitMs = Infinity, signal } = options;
     const command = pack(Code.Lock, blob(key), waitMs !== 0, blob(value));
     const waiting = new Limit(milliseconds("waitMs", waitMs), signal);

@@ -18,9 +18,9 @@ export const ELSEWHERE = new Set([
   "unavailable",
 ]);
 export const AFTER_PAUSE = new Set(["busy", "rate_limited", "session_order", "session_window"]);
-export const BRIEFLY = new Set(["no_room"]);
+export const BRIEFLY = new Set(["no_room", "too_many_keys"]);
 
-export const OUTLASTED = new Set(["group_down", "machine_halted", "no_room"]); // these end a program's request, but not a session
+export const OUTLASTED = new Set(["group_down", "machine_halted", ...BRIEFLY]); // these end a program's request, but not a session
 const UNREACHED = new Set(["other_cluster", "superseded", "unavailable"]);
 const UNREACHED_MAX = 20; // attempts in a row, before a watch is reported
 const BRIEFLY_FOR_MS = 2000;
@@ -55,6 +55,8 @@ export interface Route {
 interface Traits {
   /** A lost answer leaves doubt whether the request has happened. */
   writes?: boolean;
+  /** It has an idempotency key, so the group itself tells a repeat from a collision. */
+  keyed?: boolean;
   /** It is a session's own request. */
   upkeep?: boolean;
   /** It passes `noForward` on, and so goes to the leader itself where it can. */
@@ -108,7 +110,7 @@ export class Attempts {
 
   /** A duplicate is this command only if an earlier attempt may have arrived. It must not be sent again either way. */
   #checkDuplicate(): void {
-    if (!this.#traits.writes || this.maybe) return;
+    if (!this.#traits.writes || this.#traits.keyed || this.maybe) return;
     this.maybe = this.collided = true;
     throw new DiarchyError(COLLIDED, "outcome_unknown", { happened: "maybe" });
   }
@@ -208,10 +210,11 @@ export class Attempts {
     if (this.#limit.leftMs <= 0) throw this.#final(this.#cause, "the time ran out: ");
   }
 
-  #final({ message, code, happened, index }: DiarchyError, prefix = ""): DiarchyError {
+  #final({ message, code, happened, index, duplicate }: DiarchyError, prefix = ""): DiarchyError {
     return new DiarchyError(prefix + message, code, {
       happened: happened === "yes" ? "yes" : this.maybe ? "maybe" : "no",
       index,
+      duplicate,
     });
   }
 }

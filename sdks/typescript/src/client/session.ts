@@ -4,6 +4,7 @@ import { createHash, randomBytes } from "node:crypto";
 
 import { DiarchyError, LATER, Refused } from "../errors.js";
 import { Calls } from "./calls.js";
+import { checkKey, requireKeys } from "./idempotency.js";
 import { Attempts, type Route } from "./retry.js";
 import type { Answer } from "./stream.js";
 import { type ProposeOptions, Result, toBytes, toToken } from "./values.js";
@@ -75,7 +76,7 @@ export class Session implements AsyncDisposable {
 
   /** Like Group.propose, but fails with session_expired once this session has ended. */
   async propose(command: unknown, options: ProposeOptions = {}): Promise<Result> {
-    return await this.execute(toBytes(command), this.route.cluster.limit(options), options.waitMs);
+    return await this.execute(toBytes(command), this.route.cluster.limit(options), options.waitMs, checkKey(options));
   }
 
   /** Ends the session. If the group cannot be told within seconds, the session times out there, or is evicted. */
@@ -94,17 +95,18 @@ export class Session implements AsyncDisposable {
   }
 
   /** @internal */
-  async execute(data: Uint8Array, limit: Limit, waitMs = Infinity): Promise<Result> {
+  async execute(data: Uint8Array, limit: Limit, waitMs = Infinity, key = ""): Promise<Result> {
     milliseconds("waitMs", waitMs);
     this.throwIfEnded();
     this.#commands++;
     try {
       if (!this.#opened) await this.open(limit);
-      const receipt = await this.#send(data, limit);
+      if (key) await requireKeys(this.route, limit); // only now, because opening may have led to another cluster
+      const receipt = await this.#send(data, key, limit);
       const call = receipt.token;
       const answer = receipt.error === LATER ? await this.#calls.answer(call, waitMs, limit.signal) : receipt;
-      if (answer.error) throw new Refused(answer.error, call.number, answer.value);
-      return new Result(answer.value, answer === receipt ? call : toToken(answer.token));
+      if (answer.error) throw new Refused(answer.error, call.number, answer.value, receipt.duplicate);
+      return new Result(answer.value, answer === receipt ? call : toToken(answer.token), receipt.duplicate);
     } catch (error) {
       if (error instanceof DiarchyError && error.code === "session_expired") this.end(error.message);
       throw error;
@@ -193,37 +195,38 @@ export class Session implements AsyncDisposable {
     this.#unclosed.delete(this);
   }
 
-  async #send(data: Uint8Array, limit: Limit): Promise<Answer> {
+  async #send(data: Uint8Array, key: string, limit: Limit): Promise<Answer> {
     const seq = await this.#window.enter(limit);
-    const attempts = new Attempts(this.route, limit, { writes: true, direct: true });
+    const attempts = new Attempts(this.route, limit, { writes: true, keyed: !!key, direct: true });
     try {
-      const receipt = await this.#deliver(seq, data, attempts);
+      const receipt = await this.#deliver(seq, data, key, attempts);
       this.#window.leave(seq);
       return receipt;
     } catch (error) {
       this.hasCollided ||= attempts.collided;
-      if (attempts.maybe && this.ttlMs) void this.#recall(seq, data).finally(() => this.#window.leave(seq));
+      if (attempts.maybe && this.ttlMs) void this.#recall(seq, data, key).finally(() => this.#window.leave(seq));
       else this.#window.leave(seq);
       throw error;
     }
   }
 
-  #deliver(seq: bigint, data: Uint8Array, attempts: Attempts): Promise<Answer> {
+  #deliver(seq: bigint, data: Uint8Array, key: string, attempts: Attempts): Promise<Answer> {
     const { group, session } = this.#names;
     return attempts.send(
-      (noForward) => ({ group, data, noForward, session, seq, ackedBelow: this.#window.oldest }),
+      (noForward) => ({ group, data, noForward, session, seq, ackedBelow: this.#window.oldest, idempotencyKey: key }),
       () => this.throwIfEnded(),
     );
   }
 
   /** An abandoned command may have become a call, which would wait for as long as the session is kept alive. */
-  async #recall(seq: bigint, data: Uint8Array): Promise<void> {
+  async #recall(seq: bigint, data: Uint8Array, key: string): Promise<void> {
     try {
       const attempts = new Attempts(this.route, new Limit(Infinity, this.signal), { upkeep: true, direct: true });
-      const receipt = await this.#deliver(seq, data, attempts);
+      const receipt = await this.#deliver(seq, data, key, attempts);
       if (receipt.error === LATER) await this.#calls.giveUp(receipt.token);
     } catch (thrown) {
       const { code, index, message } = thrown as DiarchyError;
+      if (["key_reused", "waiting", "given_up"].includes(code)) return; // a call with this key is an earlier command's
       if (code === "result_gone") await this.#calls.giveUp({ history: new Uint8Array(), number: index });
       else this.end(`the outcome of an abandoned command cannot be learned: ${message}`);
     }

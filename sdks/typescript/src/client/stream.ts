@@ -41,6 +41,7 @@ export interface Command {
   readonly session: Uint8Array;
   readonly seq: bigint;
   readonly ackedBelow: bigint;
+  readonly idempotencyKey?: string;
 }
 
 export interface Query {
@@ -58,7 +59,7 @@ export interface Answer {
   readonly token: Token;
   /** The machine's refusal of a command, or "". */
   readonly error: string;
-  /** The session already had a command with this sequence number. */
+  /** The session already had a command with this sequence number, or the group had its idempotency key. */
   readonly duplicate: boolean;
 }
 
@@ -261,7 +262,8 @@ function toMessage(batch: readonly Pending[]): pb.StreamRequest {
     }
     if (request.session) {
       run.ackedBelow = request.ackedBelow; // it only grows, and not beyond a command that waits
-      run.proposals.push({ $typeName: "diarchy.v1.Proposal", id: BigInt(id), seq: request.seq, data });
+      const { seq, idempotencyKey = "" } = request;
+      run.proposals.push({ $typeName: "diarchy.v1.Proposal", id: BigInt(id), seq, data, idempotencyKey });
     } else {
       const after = request.after && ({ $typeName: "diarchy.v1.Token", ...request.after } as const);
       run.reads.push({ $typeName: "diarchy.v1.Read", id: BigInt(id), consistency: request.consistency, data, after });

@@ -29,7 +29,12 @@ export interface RequestOptions {
   signal?: AbortSignal;
 }
 
-export interface ProposeOptions extends RequestOptions {
+export interface WriteOptions extends RequestOptions {
+  /** 1 to 255 bytes. Any process can repeat the same command with this key, and gets the first result or refusal. */
+  idempotencyKey?: string;
+}
+
+export interface ProposeOptions extends WriteOptions {
   /** If the machine answers later, the call is given up after this time. `timeoutMs` does not limit that wait. */
   waitMs?: number;
 }
@@ -78,10 +83,13 @@ export class Payload {
 /** The machine's answer to a command or query. */
 export class Result extends Payload {
   readonly token: Token;
+  /** An earlier attempt, or an earlier call with the same idempotency key, had executed the command. */
+  readonly duplicate: boolean;
 
-  constructor(value: Uint8Array, token: Token) {
+  constructor(value: Uint8Array, token: Token, duplicate = false) {
     super(value);
     this.token = token;
+    this.duplicate = duplicate;
   }
 }
 

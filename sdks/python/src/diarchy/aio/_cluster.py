@@ -45,6 +45,7 @@ class Cluster:
         self.timeout, self.dead_after = settings.timeout, settings.dead_after
         self._connect_timeout = max(_CONNECT_TIMEOUT, self.dead_after)
         self.closed = False
+        self.features: set[str] = set()  # those that any node has confirmed for the whole cluster
         self._configured = random.sample(settings.addresses, len(settings.addresses))
         self._learned: list[str] = []  # oldest first
         self._id = ""
@@ -237,6 +238,7 @@ class Cluster:
     async def _run(self, link: Link) -> None:
         try:
             self._note_id(link.address, await link.greet(self._connect_timeout))
+            self.features.update(link.features)
             link.on_incarnation = self._note_incarnation
             self._note_incarnation(link)
             with contextlib.suppress(Error):
@@ -264,6 +266,7 @@ class Cluster:
             if self._id:
                 _log.warning("%s leads to cluster %s now, not to %s; the client goes on with that one", address, named, self._id)
             self._id, self._incarnation = named, ""
+            self.features.clear()
             while self._learned:
                 self._forget(self._learned[0])
 

@@ -3,9 +3,10 @@
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
-from .._errors import Error, Happened, query_refusal
+from .._errors import Error, Happened, Refused, query_refusal
 from .._pb import diarchy_pb2 as pb
 from .._values import Consistency, Event, Result, Token, to_bytes, to_datetime, to_text
+from ._idempotency import check_key
 from ._link import Link
 from ._retry import Attempts
 from ._scope import Scope, Scopes
@@ -31,21 +32,30 @@ class Group:
     def _follow(self, read: Callable[[Link], AsyncGenerator[list[T], None]]) -> AsyncGenerator[T, None]:
         return self._scopes.iterate(lambda scope: Attempts(scope.route(self._name), None).follow(read))
 
-    async def propose(self, command: object, *, timeout: float | None = None, wait: float | None = None) -> Result:
+    async def propose(
+        self, command: object, *, timeout: float | None = None, wait: float | None = None, idempotency_key: str | None = None
+    ) -> Result:
         """Executes a command exactly once, or raises an Error that says whether it has happened.
 
         `timeout` limits the time until it is executed. If the machine answers later, the call is given up after `wait`.
+        With `idempotency_key`, any process can repeat the same command, and gets the first result or refusal.
         """
-        data = to_bytes(command)
-        return await self._scopes.run(lambda scope: self._propose(scope, data, timeout, wait))
+        data, key = to_bytes(command), check_key(idempotency_key)
+        return await self._scopes.run(lambda scope: self._propose(scope, data, key, timeout, wait))
 
-    async def _propose(self, scope: Scope, command: bytes, timeout: float | None, wait: float | None) -> Result:
+    async def _propose(self, scope: Scope, command: bytes, key: str, timeout: float | None, wait: float | None) -> Result:
         limit = Attempts(scope.route(self._name), timeout)
+        in_doubt = False  # an attempt in an earlier session may have executed the command
         while True:
             try:
-                return await scope.implicit_session(self._name)._propose(command, limit.left, wait)
+                return await scope.implicit_session(self._name)._propose(command, key, limit.left, wait)
             except Error as error:
-                if error.code != "session_expired" or error.happened is not Happened.NO:
+                is_safe = error.happened is Happened.NO or (key and error.happened is Happened.MAYBE)
+                if error.code == "session_expired" and is_safe:
+                    in_doubt |= error.happened is Happened.MAYBE
+                elif in_doubt and error.happened is Happened.NO and not isinstance(error, Refused):
+                    raise Error(error.message, error.code, Happened.MAYBE, error.index) from None
+                else:
                     raise
 
     async def query(
@@ -76,10 +86,12 @@ class Group:
         wait: float | None = None,
         consistency: Consistency = "linearizable",
         after: Token | None = None,
+        idempotency_key: str | None = None,
     ) -> Callable[P, Coroutine[Any, Any, T]]:
         """A function that calls a method of the machine's own class, such as Store.add, and has its arguments and its answer.
 
         A command is sent as by `propose`, in the given session if there is one, and a query as by `query`.
+        An `idempotency_key` is for one command, so make a function for each.
         """
         from ..plugin._signature import signature_of  # the class has imported that package, which other clients do without
 
@@ -92,7 +104,7 @@ class Group:
             if signature.kind == "query":
                 result = await self.query(data, consistency=consistency, after=after, timeout=timeout)
             else:
-                result = await (session or self).propose(data, timeout=timeout, wait=wait)
+                result = await (session or self).propose(data, timeout=timeout, wait=wait, idempotency_key=idempotency_key)
             try:
                 answer: T = signature.read(result.value)
             except ValueError as misfit:

@@ -73,6 +73,7 @@ class Link:
         self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
         self.failure: Error | None = None
         self.streams: dict[str, Carrier] = {}  # by group
+        self.features: list[str] = []  # from the response to the greeting
         self.incarnation = ""  # of the cluster, as the node has last named it
         self.on_incarnation: Callable[[Link], None] = lambda _: None  # called when that changes, before the answer is used
         self._headers = tuple(headers)
@@ -115,7 +116,7 @@ class Link:
 
     async def _greet_once(self, timeout: float) -> str:
         with self.call("Version", pb.VersionRequest(), timeout) as call:
-            await self.receive(call)
+            self.features = list((await self.receive(call)).features)
             return (await self._read_headers(call)).get(CLUSTER_HEADER, "")
 
     async def ask(self, method: str, request: Any, timeout: float) -> Any:

@@ -19,8 +19,8 @@ T = TypeVar("T")
 # The rules of docs/reference/errors.md. A test compares them with the node's table.
 ELSEWHERE = {"machine_down", "no_quorum", "not_leader", "not_ready", "other_cluster", "stopped", "superseded", "unavailable"}
 AFTER_PAUSE = {"busy", "rate_limited", "session_order", "session_window"}
-BRIEFLY = {"no_room"}
-OUTLASTED = {"group_down", "machine_halted", "no_room"}  # these end a program's request, but not a session
+BRIEFLY = {"no_room", "too_many_keys"}
+OUTLASTED = {"group_down", "machine_halted", *BRIEFLY}  # these end a program's request, but not a session
 
 _UNREACHED = {"other_cluster", "superseded", "unavailable"}
 _UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
@@ -64,14 +64,19 @@ class Route:
 
 
 class Attempts:
-    """One request with its retries. `writes`: a lost answer leaves doubt. `upkeep`: it is a session's own."""
+    """One request with its retries. `writes`: a lost answer leaves doubt. `upkeep`: it is a session's own.
 
-    def __init__(self, route: Route, timeout: float | None, *, writes: bool = False, upkeep: bool = False) -> None:
+    `keyed`: it has an idempotency key, so the group itself tells a repeat from a collision.
+    """
+
+    def __init__(
+        self, route: Route, timeout: float | None, *, writes: bool = False, upkeep: bool = False, keyed: bool = False
+    ) -> None:
         self.maybe = False  # an attempt may have taken effect
         self.collided = False  # the session had a command with this number already, which may be another process's
         self.sent = time.monotonic()  # the start of the last attempt
         self._route, self._cluster = route, route.cluster
-        self._writes, self._upkeep = writes, upkeep
+        self._writes, self._upkeep, self._keyed = writes, upkeep, keyed
         self._deadline = self.sent + (route.cluster.timeout if timeout is None else timeout)
         self._address = route.address
         self._forward = False  # the client does not reach the leader, but another node may
@@ -124,7 +129,7 @@ class Attempts:
 
     def _check_duplicate(self) -> None:
         """A duplicate is this command only if an earlier attempt may have arrived. It must not be sent again either way."""
-        if self._writes and not self.maybe:
+        if self._writes and not self._keyed and not self.maybe:
             self.maybe = self.collided = True
             raise Error(_COLLIDED, "outcome_unknown", Happened.MAYBE) from None
 
@@ -207,4 +212,4 @@ class Attempts:
 
     def _final(self, error: Error, prefix: str = "") -> Error:
         happened = Happened.YES if error.happened is Happened.YES else Happened.MAYBE if self.maybe else Happened.NO
-        return Error(prefix + error.message, error.code, happened, error.index)
+        return Error(prefix + error.message, error.code, happened, error.index)._marked(error.duplicate)

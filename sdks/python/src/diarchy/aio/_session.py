@@ -13,6 +13,7 @@ from .._errors import LATER, Error, Happened, Refused
 from .._forks import Process, this_process
 from .._pb import diarchy_pb2 as pb
 from .._values import Result, Token, to_bytes
+from ._idempotency import check_key, require_keys
 from ._retry import Attempts, Route
 
 T = TypeVar("T")
@@ -102,10 +103,12 @@ class Session:
         if self.alive:
             await self._run(self._ended.wait)
 
-    async def propose(self, command: object, *, timeout: float | None = None, wait: float | None = None) -> Result:
+    async def propose(
+        self, command: object, *, timeout: float | None = None, wait: float | None = None, idempotency_key: str | None = None
+    ) -> Result:
         """Like Group.propose, but fails with session_expired once this session has ended."""
-        data = to_bytes(command)
-        return await self._run(lambda: self._propose(data, timeout, wait))
+        data, key = to_bytes(command), check_key(idempotency_key)
+        return await self._run(lambda: self._propose(data, key, timeout, wait))
 
     async def close(self) -> None:
         """Ends the session. If the group cannot be told within seconds, the session times out there, or is evicted."""
@@ -149,19 +152,19 @@ class Session:
         if not self._commands:
             self._unclosed.discard(self)
 
-    async def _propose(self, command: bytes, timeout: float | None, wait: float | None) -> Result:
-        attempts = Attempts(self._route, timeout, writes=True)
+    async def _propose(self, command: bytes, key: str, timeout: float | None, wait: float | None) -> Result:
+        attempts = Attempts(self._route, timeout, writes=True, keyed=bool(key))
         self._commands += 1
         try:
-            return await self._execute(command, attempts, wait)
+            return await self._execute(command, key, attempts, wait)
         finally:
             self._commands -= 1
             if self._is_retired or (attempts.collided and not self._scopes):
                 self._retire()
 
-    async def _execute(self, command: bytes, attempts: Attempts, wait: float | None) -> Result:
-        answer = await self._send(command, attempts)
-        number = answer.token.number
+    async def _execute(self, command: bytes, key: str, attempts: Attempts, wait: float | None) -> Result:
+        answer = await self._send(command, key, attempts)
+        number, duplicate = answer.token.number, answer.duplicate
         if answer.error == LATER:
             try:
                 answer = await self._await(answer.token, wait)
@@ -169,8 +172,8 @@ class Session:
                 message = f"command {number} was executed and had to wait; {error.message}"
                 raise Error(message, error.code, Happened.YES, number) from None
         if answer.error:
-            raise Refused(answer.error, number, answer.value)
-        return Result(answer.value, Token(answer.token.history, answer.token.number))
+            raise Refused(answer.error, number, answer.value)._marked(duplicate)
+        return Result(answer.value, Token(answer.token.history, answer.token.number), duplicate)
 
     async def _close(self) -> None:
         self._closed = True
@@ -255,12 +258,14 @@ class Session:
         except Error as error:
             self._end(f"the group has not confirmed the session within its ttl of {ttl} s: {error.message}")
 
-    async def _send(self, command: bytes, attempts: Attempts) -> Any:
+    async def _send(self, command: bytes, key: str, attempts: Attempts) -> Any:
         self._check()
         if not self._opened:
             await self._open(attempts.left)
+        if key:  # only now, because opening may have led to another cluster
+            await require_keys(self._route, attempts.left)
         seq = await self._window.enter(attempts.left)
-        request = pb.ProposeRequest(**self._names, seq=seq, data=command)
+        request = pb.ProposeRequest(**self._names, seq=seq, data=command, idempotency_key=key or None)
         recall = False
         try:
             return await self._deliver(request, attempts)
@@ -294,7 +299,7 @@ class Session:
         except Error as error:
             if error.code == "result_gone":
                 await self._give_up(pb.Token(number=error.index))
-            else:
+            elif error.code not in ("key_reused", "waiting", "given_up"):  # a call with this key is an earlier command's
                 self._end(f"the outcome of an abandoned command cannot be learned: {error.message}")
 
     async def _await(self, call: Any, wait: float | None) -> Any:

@@ -2,6 +2,7 @@
 
 import asyncio
 import contextlib
+import dataclasses
 import math
 import time
 import weakref
@@ -52,12 +53,21 @@ class KV:
                 yield item
 
     async def put(
-        self, key: str, value: str | bytes, *, ttl: float | None = None, revision: int | None = None, timeout: float | None = None
+        self,
+        key: str,
+        value: str | bytes,
+        *,
+        ttl: float | None = None,
+        revision: int | None = None,
+        timeout: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Outcome:
         """Sets a key. With `revision`, it raises Conflict unless the key has that one; 0 means that it is absent."""
         if revision is None:
-            return await _execute(self._group, Op.put(key, value, ttl=ttl).encoded, timeout)
-        return await _execute(self._group, pack(_kv.CAS, blob(key), revision, _kv.nanoseconds(ttl), blob(value)), timeout)
+            return await _execute(self._group, Op.put(key, value, ttl=ttl).encoded, timeout, key=idempotency_key)
+        return await _execute(
+            self._group, pack(_kv.CAS, blob(key), revision, _kv.nanoseconds(ttl), blob(value)), timeout, key=idempotency_key
+        )
 
     async def put_in_session(self, session: Session, key: str, value: str | bytes, *, timeout: float | None = None) -> Outcome:
         """Sets a key that is deleted when the session ends."""
@@ -65,24 +75,34 @@ class KV:
             raise ValueError("expected a session of this group, with a ttl")
         return await _execute(session, pack(_kv.PUT_IN_SESSION, blob(key), blob(value)), timeout)
 
-    async def delete(self, key: str, *, revision: int | None = None, timeout: float | None = None) -> Outcome:
+    async def delete(
+        self, key: str, *, revision: int | None = None, timeout: float | None = None, idempotency_key: str | None = None
+    ) -> Outcome:
         """Removes a key, if it exists. With `revision`, it raises Conflict unless the key has that one."""
         command = Op.delete(key).encoded if revision is None else pack(_kv.DELETE_IF, blob(key), revision)
-        return await _execute(self._group, command, timeout)
+        return await _execute(self._group, command, timeout, key=idempotency_key)
 
-    async def add(self, key: str, by: int = 1, *, timeout: float | None = None) -> Outcome:
+    async def add(self, key: str, by: int = 1, *, timeout: float | None = None, idempotency_key: str | None = None) -> Outcome:
         """Adds to a counter. The outcome's `number` is the sum."""
-        return await _execute(self._group, Op.add(key, by).encoded, timeout)
+        return await _execute(self._group, Op.add(key, by).encoded, timeout, key=idempotency_key)
 
-    async def append(self, key: str, value: str | bytes, *, timeout: float | None = None) -> Outcome:
+    async def append(
+        self, key: str, value: str | bytes, *, timeout: float | None = None, idempotency_key: str | None = None
+    ) -> Outcome:
         """Appends to a key's value."""
-        return await _execute(self._group, Op.append(key, value).encoded, timeout)
+        return await _execute(self._group, Op.append(key, value).encoded, timeout, key=idempotency_key)
 
     async def transact(
-        self, conditions: Sequence[If], then: Sequence[Op], otherwise: Sequence[Op] = (), *, timeout: float | None = None
+        self,
+        conditions: Sequence[If],
+        then: Sequence[Op],
+        otherwise: Sequence[Op] = (),
+        *,
+        timeout: float | None = None,
+        idempotency_key: str | None = None,
     ) -> Outcome:
         """Executes one of two lists of operations, completely or not at all. The outcome's `ok` says that it was `then`."""
-        return await _execute(self._group, _kv.transaction(conditions, then, otherwise), timeout)
+        return await _execute(self._group, _kv.transaction(conditions, then, otherwise), timeout, key=idempotency_key)
 
     def watch(self, prefix: str = "", *, after: str | None = None, keys_only: bool = False) -> AsyncGenerator[Change, None]:
         """Yields the existing items and then every change, or only the changes `after` a position or "now"."""
@@ -253,12 +273,15 @@ class Lock:
             self._session._end(self._deleted.message)
 
 
-async def _execute(sender: Group | Session, command: bytes, timeout: float | None, wait: float | None = None) -> Outcome:
+async def _execute(
+    sender: Group | Session, command: bytes, timeout: float | None, wait: float | None = None, *, key: str | None = None
+) -> Outcome:
     code = command[0]
     try:
-        result = await sender.propose(command, timeout=timeout, wait=wait)
+        result = await sender.propose(command, timeout=timeout, wait=wait, idempotency_key=key)
     except Refused as refusal:
         if code in (_kv.CAS, _kv.DELETE_IF, _kv.LOCK) and refusal.value.startswith(pack(code, False)):
-            raise Conflict(refusal.message, Reader(refusal.value[2:]).number()) from None
+            raise Conflict(refusal.message, Reader(refusal.value[2:]).number())._marked(refusal.duplicate) from None
         raise
-    return Reader(result.value, Happened.YES).outcome(result.token, code)
+    outcome = Reader(result.value, Happened.YES).outcome(result.token, code)
+    return dataclasses.replace(outcome, duplicate=True) if result.duplicate else outcome

@@ -162,7 +162,7 @@ class Stream:
                 run = runs[key] = message.runs.add(group=self._group, session=key[0], no_forward=key[1])
             if writes:
                 run.acked_below = request.acked_below  # later calls never have a lower one
-                run.proposals.add(id=id, seq=request.seq, data=request.data)
+                run.proposals.add(id=id, seq=request.seq, data=request.data, idempotency_key=request.idempotency_key or None)
             else:
                 after = request.after if request.HasField("after") else None
                 run.reads.add(id=id, consistency=request.consistency, data=request.data, after=after)
