@@ -1,7 +1,7 @@
 // Package clients has the users of a simulated cluster, and the checks of what they are told.
 //
 // Users write and read (user.go), and followers tail, watch and wait (follow.go, events.go). Others
-// contend for a lock (locks.go), or put and take jobs (jobs.go). All use the Go client.
+// contend for a lock (locks.go), or put and take jobs (jobs.go). All use the Go client, but those that retry by key (keys.go).
 // Each answer is compared with the ledger as soon as it arrives (judge.go).
 package clients
 
@@ -50,6 +50,7 @@ type group struct {
 	users     sync.WaitGroup
 	followers []*follower
 	hasJobs   bool
+	retrier   *retrier
 }
 
 // mix is what the clients of one run are like.
@@ -131,6 +132,10 @@ func (c *Clients) use(name string) *group {
 		c.running.Go(func() { f.run(ways[way]) })
 	}
 	g.users.Go(c.newUser(name, r).tour)
+	g.retrier = &retrier{user: c.newUser(name, r)}
+	if slices.ContainsFunc(c.w.Plan.Steps, func(s plan.Step) bool { return s.Kind == KeysKind }) {
+		g.users.Go(g.retrier.run)
+	}
 	c.useSessions(g, plan.Rand(c.w.Plan.Seed, "callers of "+name))
 	return g
 }
@@ -194,6 +199,7 @@ func (c *Clients) finish(g *group) {
 		fail(checkEnds, "%s has not ended", c.judge.unanswered(g.name))
 		return
 	}
+	g.retrier.repeatSome()
 	u := c.newUser(g.name, plan.Rand(c.w.Plan.Seed, "last user"))
 	since := time.Now()
 	last, err := u.readAll(ctx)

@@ -41,7 +41,7 @@ const (
 // counted are the errors that clients should meet in some runs.
 var counted = []string{
 	pb.CodeBusy, pb.CodeCompacted, pb.CodeDeadline, pb.CodeNoQuorum, pb.CodeNoRoom, pb.CodeNoSuchGroup, pb.CodeOtherHistory,
-	pb.CodeOutcomeUnknown, pb.CodeOverQuota, pb.CodeSessionExpired, pb.CodeUnavailable,
+	pb.CodeOutcomeUnknown, pb.CodeOverQuota, pb.CodeSessionExpired, pb.CodeUnavailable, pb.CodeKeyReused, pb.CodeTooManyKeys,
 }
 
 // impossible are the errors for which the clients give no reason.
@@ -56,7 +56,7 @@ const (
 // Counters returns the names of this package's counters.
 func Counters() []string {
 	names := []string{countDuplicate, countLate, countStranger, countCrowded, countReplaced, countOlder, countGranted, countLockLost, countAnswered, countRetried,
-		countGivenUp, countTooLate, countRejected, countCaughtUp}
+		countGivenUp, countTooLate, countRejected, countCaughtUp, countRepeated, countInherited, countFreed, countExpired}
 	for _, code := range counted {
 		names = append(names, countError+code)
 	}
@@ -117,6 +117,7 @@ func (j *judge) beginWrite(ctx context.Context, u *user, w *write) *call {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	w.call, j.writes[string(w.command())] = c, w
+	w.attempts++
 	return c
 }
 
@@ -204,6 +205,10 @@ func (j *judge) raise(c *call, to floor) {
 // executions checks where a write was executed, and reports whether it was. The caller holds mu.
 func (j *judge) executions(w *write) bool {
 	all := j.l.Executions(w.command())
+	if w.order != nil {
+		j.keyExecutions(w)
+		return len(all) > 0
+	}
 	for _, e := range all {
 		if w.denied != nil {
 			j.fail(w.call, checkDenied, "was executed as %s, but was told that it did not happen: %s: %v", e, client.CodeOf(w.denied), w.denied)

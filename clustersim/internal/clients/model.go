@@ -20,9 +20,11 @@ type write struct {
 	value    []byte
 	revision uint64 // that a compare-and-set expects
 	after    *write // the command before it in an ordered session
+	order    *order // nil without an idempotency key
 
-	call   *call
-	denied error // the error that has said that it did not happen
+	call     *call
+	denied   error // the error that has said that it did not happen
+	attempts int   // with a key: those that may have happened
 }
 
 func (w *write) command() []byte {

@@ -2,14 +2,11 @@ package clients
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"math/rand/v2"
-	"net/http"
 	"slices"
 	"time"
 
-	"connectrpc.com/connect"
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
@@ -34,6 +31,7 @@ func Kinds() []world.Kind {
 	return []world.Kind{
 		{Kind: plan.Kind{Name: "load spike", OneIn: 4, Most: 1, Shortest: 2 * time.Second, Longest: 8 * time.Second}, Do: spike},
 		{Kind: plan.Kind{Name: "probe stale reads", OneIn: 2, Most: 1, Shortest: 20 * time.Second, Longest: plan.Length}, Do: probeStale},
+		{Kind: plan.Kind{Name: KeysKind, OneIn: 2, Most: 1, Early: true}, Do: func(context.Context, *world.World, *rand.Rand) {}},
 		// With one such step a group has at most four owners: see rivals.lost.
 		{Kind: plan.Kind{Name: "rivals for a session", OneIn: 2, Most: 1, Shortest: 3 * time.Second, Longest: 30 * time.Second}, Do: compete},
 	}
@@ -46,7 +44,6 @@ type rivals struct {
 	w     *world.World
 	r     *rand.Rand
 	admin *client.Client
-	web   *http.Transport
 	group string
 
 	ann     string // her token, which is also the name of its access
@@ -63,7 +60,7 @@ func compete(ctx context.Context, w *world.World, r *rand.Rand) {
 	}
 	v := &rivals{
 		w: w, r: r, admin: w.NewClient("operator", client.Config{}, w.Computers...), group: plan.OneOf(r, w.Plan.Setup.Groups...).Name,
-		web: &http.Transport{DialContext: w.Dialer("rivals"), DisableKeepAlives: true}, ann: "ann", session: fmt.Appendf(nil, "%016x", r.Uint64()), seq: 1,
+		ann: "ann", session: fmt.Appendf(nil, "%016x", r.Uint64()), seq: 1,
 	}
 	defer v.admin.Close()
 	if v.grant(ctx, "ann", "") != nil || v.grant(ctx, "bob", "") != nil {
@@ -110,9 +107,7 @@ func (v *rivals) hasOwners() bool {
 func send[Req, Res any](ctx context.Context, v *rivals, token string, req *Req, call func(pb.DiarchyClient, context.Context, *Req) (*Res, error)) (*Res, error) {
 	ctx, cancel := context.WithTimeout(ctx, plan.Spread(v.r, 20*time.Millisecond, 3*time.Second))
 	defer cancel()
-	ctx, info := connect.NewClientContext(ctx)
-	info.RequestHeader().Set("Authorization", "Bearer "+token)
-	return call(pb.NewDiarchyClient(&http.Client{Transport: v.web}, "http://"+plan.OneOf(v.r, v.w.Computers...).ClientAddr()), ctx, req)
+	return world.Send(ctx, "rivals", token, plan.OneOf(v.r, v.w.Computers...), req, call)
 }
 
 func (v *rivals) open(ctx context.Context, token string, id []byte) error {
@@ -125,15 +120,7 @@ func (v *rivals) propose(ctx context.Context, token string, seq uint64) (*pb.Pro
 	return send(ctx, v, token, req, pb.DiarchyClient.Propose)
 }
 
-func isExpired(err error) bool {
-	var e *connect.Error
-	if !errors.As(err, &e) || len(e.Details()) == 0 {
-		return false
-	}
-	detail, _ := e.Details()[0].Value()
-	own, _ := detail.(*pb.Error)
-	return own.GetCode() == pb.CodeSessionExpired
-}
+func isExpired(err error) bool { return world.ErrorOf(err).GetCode() == pb.CodeSessionExpired }
 
 // count sends Ann's present command, until she has had its answer twice. It returns false if the session
 // has ended.

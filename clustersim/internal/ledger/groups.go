@@ -15,7 +15,8 @@ const (
 	Destroy
 	Restore
 	Recover
-	Replay // an upgrade lets the new version execute what the old one has executed
+	Replay      // an upgrade lets the new version execute what the old one has executed
+	ShortenKeys // the retention of idempotency keys becomes ShortRetention
 	events
 )
 

@@ -47,6 +47,7 @@ type Entry struct {
 	result        fsm.Result
 	digest        []byte // nil until a machine has stopped here
 	setBack       bool   // a restore of this state has set the time back
+	limit         resultLimit
 	children      []*Entry
 }
 

@@ -49,6 +49,7 @@ type Machine struct {
 	node, group, version string
 	alive                func() bool
 	installed            *installed
+	resultBytes          int
 
 	// The ledger's mutex guards the rest.
 	at       *Entry
@@ -126,6 +127,7 @@ func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 		}
 		for i, e := range b.Entries {
 			m.at = m.l.executed(m, e, results[i])
+			m.l.compareLimit(m)
 		}
 		if m.history != nil {
 			m.l.place(m)

@@ -89,7 +89,7 @@ func (m *mending) look() error {
 	for _, s := range m.seen {
 		m.checkVoters(s)
 		m.checkRestartWaits(ctx, cl, s)
-		wrong = append(wrong, m.isWell(s), m.makeRoom(s), m.hasSwitched(s))
+		wrong = append(wrong, m.isWell(s), m.makeRoom(s), m.makeRoomForKeys(s), m.hasSwitched(s))
 		if time.Since(m.began) > outage && strings.Contains(strings.Join(s.GetProblems(), " "), "have not been compared") {
 			_ = write(ctx, cl, s.GetInfo(), pause) // after a rebuild, an idle group may have no point that all its replicas know
 		}

@@ -122,6 +122,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Throw,
 		op.Wait,
 		op.TakeOver,
+		op.SellTickets,
 		op.LoseZones,
 		op.Displace,
 		op.Rehearse,

@@ -75,8 +75,11 @@ func (m *Brittle) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) er
 
 // machine is the nodes' framework.NodeConfig.Machines.
 func (w *World) machine(p *Process, group, name string) (fsm.Factory, error) {
-	if version, ok := heirloomVersion(name); ok {
+	if version, ok := versionIn(name, heirloomName); ok {
 		return w.heirlooms(p, version), nil
+	}
+	if version, ok := versionIn(name, ticketName); ok {
+		return w.tickets(p, version), nil
 	}
 	if name == PatientMachine {
 		return func(context.Context) (fsm.Machine, error) { return newPatient(p), nil }, nil

@@ -9,8 +9,9 @@ import (
 // Clock is a computer's time of day. Its zero value is right. Timers do not follow it: the bubble
 // has only one clock for those.
 type Clock struct {
-	mu     sync.Mutex
-	errors []*clockError
+	mu           sync.Mutex
+	errors       []*clockError
+	wasDisturbed bool
 }
 
 type clockError struct {
@@ -30,13 +31,20 @@ func (c *Clock) Now() time.Time {
 	return now
 }
 
+// WasDisturbed reports whether Disturb was ever called.
+func (c *Clock) WasDisturbed() bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.wasDisturbed
+}
+
 // Disturb makes the clock jump, and from then on gain the share "drift" of the time that passes.
 // The result takes both back, and leaves other disturbances.
 func (c *Clock) Disturb(jump time.Duration, drift float64) (undo func()) {
 	e := &clockError{jump, drift, time.Now()}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	c.errors = append(c.errors, e)
+	c.errors, c.wasDisturbed = append(c.errors, e), true
 	return func() {
 		c.mu.Lock()
 		defer c.mu.Unlock()

@@ -25,20 +25,23 @@ const (
 // HeirloomMachine returns the name of a version of that group's machine.
 func HeirloomMachine(version int) string { return fmt.Sprintf(heirloomName, version) }
 
-func heirloomVersion(name string) (version int, ok bool) {
-	_, err := fmt.Sscanf(name, heirloomName, &version)
+func versionIn(name, format string) (version int, ok bool) {
+	_, err := fmt.Sscanf(name, format, &version)
 	return version, err == nil
+}
+
+func (w *World) heirloomConfig(p *Process, version int) heirloom.Config {
+	return heirloom.Config{Version: version, Locks: &p.locks, Violate: func(what string) {
+		if p.Alive() {
+			w.Fail(FileHasOneVersion, "on %s, %s", p.Computer.Name, what)
+		}
+	}}
 }
 
 // heirlooms makes machines whose calls take time. The steps of a takeover fail now and then, as when a process dies.
 // So some upgrades are aborted, and in others a replica copies its state after all.
 func (w *World) heirlooms(p *Process, version int) fsm.Factory {
-	c := heirloom.Config{Version: version, Locks: &p.locks}
-	c.Violate = func(what string) {
-		if p.Alive() {
-			w.Fail(FileHasOneVersion, "on %s, %s", p.Computer.Name, what)
-		}
-	}
+	c := w.heirloomConfig(p, version)
 	c.Before = func(ctx context.Context, call string) error {
 		Sleep(ctx, rand.N(20*time.Millisecond))
 		switch call {

@@ -44,6 +44,7 @@ var rareLines = map[string]string{
 	"a leader calls a switch off":               "the switch of engines is called off",
 	"a replica misses a seal":                   "has missed the end of an era",
 	"a replica in a new era fetches a state":    "taking another member's state",
+	"a crash loses the result of a key":         "a crash has lost its result",
 	"a step of a switch fails":                  "a step of the switch of engines has failed",
 }
 
