@@ -80,6 +80,19 @@ func TestQuarantinedLeaderTransfersLeadership(t *testing.T) {
 	})
 }
 
+func TestQuarantinedLeaderRebuildsNoOther(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		all := newQuarantined(t, 0, nil)
+		err := all[0].g.Rebuild(t.Context(), "b", func(ctx context.Context) error {
+			_, err := all[0].g.GiveState(ctx, io.Discard)
+			return err
+		})
+		if d := all[0].g.Status().Digests; !errors.Is(err, engine.ErrConflict) || d.Quarantined("b") {
+			t.Errorf("%v, with the digests %+v", err, d)
+		}
+	})
+}
+
 // A caller must not get an answer from a machine that is known to be faulty.
 func TestQuarantineFailsInFlightCommands(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -41,6 +41,8 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself: hand leadership over first, see 'diarchy group transfer'")
 	case !member:
 		return engine.ErrNoSuchNode.Because("node %s is no member of this group", id)
+	case g.a.life().IsQuarantined(): // it gives no state, so the other would stay quarantined too
+		return engine.ErrConflict.Because("the leader is quarantined itself: rebuild its replica first, see 'diarchy group status %s'; nothing was changed", g.cfg.Identity.Name)
 	}
 	if err := g.checkRebuild(ctx, id); err != nil {
 		return err
