@@ -37,6 +37,10 @@ func (k kernelFiles) headroom(dir string, v1 bool) Headroom {
 		file, unreclaimable = "memory.limit_in_bytes", unreclaimableV1
 	}
 	limit, ok := k.limit(dir, file)
+	// Above memory.high the kernel kills nothing, but stalls every process of the group, including the node.
+	if high, isSet := k.limit(dir, "memory.high"); isSet && (!ok || high < limit) {
+		limit, ok = high, true
+	}
 	if !ok {
 		return Headroom{}
 	}

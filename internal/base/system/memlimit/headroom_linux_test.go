@@ -18,6 +18,9 @@ func TestHeadroom(t *testing.T) {
 		"no swap":        {false, files{"pod/c/memory.max": "1000\n", "pod/c/memory.stat": stat, "pod/c/memory.swap.max": "0\n"}, Headroom{1000, 695}},
 		"some swap":      {false, files{"pod/c/memory.max": "1000\n", "pod/c/memory.swap.max": "50\n", "pod/c/memory.swap.current": "20\n"}, Headroom{1000, 1030}},
 		"all swap":       {false, files{"pod/c/memory.max": "1000\n", "pod/c/memory.swap.max": "max\n"}, Headroom{1000, 2024}},
+		"only high":      {false, files{"pod/c/memory.max": "max\n", "pod/c/memory.high": "800\n"}, Headroom{800, 1824}},
+		"high below max": {false, files{"pod/c/memory.max": "1000\n", "pod/c/memory.high": "800\n"}, Headroom{800, 1824}},
+		"high above max": {false, files{"pod/c/memory.max": "1000\n", "pod/c/memory.high": "1200\n"}, Headroom{1000, 2024}},
 		"a fuller pod":   {false, files{"pod/c/memory.max": "1000\n", "pod/memory.max": "1100\n", "pod/memory.stat": stat}, Headroom{1100, 795 + 1024}},
 		"no limit in v1": {true, files{"pod/c/memory.limit_in_bytes": "9223372036854771712\n"}, Headroom{}},
 		"swap in v1": {true, files{
