@@ -14,17 +14,26 @@ import (
 
 // Unmarshal is like json.Unmarshal, for what an [Encoder] has written.
 func Unmarshal[T any](data []byte, into *T) error {
-	v := reflect.ValueOf(into).Elem()
-	var err error
-	if (bytes.Contains(data, []byte(`\udc`)) || infoOf(v.Type()).hasTimeKeys) && json.Valid(data) {
-		err = (&decoder{rest: data, keepsBytes: true}).value(v)
-	} else {
-		err = json.Unmarshal(data, into)
-	}
+	err := unmarshal(data, reflect.ValueOf(into).Elem())
 	if err == nil {
 		CanonicalizeTimes(into)
 	}
 	return err
+}
+
+// unmarshal decodes into an addressable v, and leaves the locations of times to its caller.
+func unmarshal(data []byte, v reflect.Value) error {
+	if (bytes.Contains(data, []byte(`\udc`)) || infoOf(v.Type()).hasTimeKeys) && json.Valid(data) {
+		return (&decoder{rest: data, keepsBytes: true}).value(v)
+	}
+	return json.Unmarshal(data, v.Addr().Interface())
+}
+
+func validate(data []byte) error {
+	if json.Valid(data) {
+		return nil
+	}
+	return json.Unmarshal(data, new(any)) // it says what is wrong
 }
 
 // FinishCommand canonicalizes the times of a command that encoding/json has decoded from data without an error.
@@ -132,54 +141,87 @@ func allocated(pointer reflect.Value) reflect.Value {
 }
 
 func (d *decoder) list(v reflect.Value) error {
+	next := elementsOf(v)
+	return d.members(func() error {
+		if element := next(); element.IsValid() {
+			return d.value(element)
+		}
+		d.take()
+		return nil
+	})
+}
+
+// elementsOf empties a slice or an array. Its result returns one more element at each call, or an invalid value if
+// the array is full.
+func elementsOf(v reflect.Value) (next func() reflect.Value) {
 	if v.Kind() == reflect.Slice {
 		v.Set(reflect.MakeSlice(v.Type(), 0, 0))
 	} else {
 		v.SetZero()
 	}
 	n := 0
-	return d.members(func() error {
+	return func() reflect.Value {
 		n++
 		if v.Kind() == reflect.Slice {
 			v.Grow(1)
 			v.SetLen(n)
 		}
 		if n > v.Len() {
-			d.take()
-			return nil
+			return reflect.Value{}
 		}
-		return d.value(v.Index(n - 1))
-	})
+		return v.Index(n - 1)
+	}
 }
 
 func (d *decoder) field(v reflect.Value, fields []field) error {
 	name := d.text()
-	i := slices.IndexFunc(fields, func(f field) bool { return f.name == name })
-	if i < 0 {
-		i = slices.IndexFunc(fields, func(f field) bool { return strings.EqualFold(f.name, name) })
-	}
-	if i < 0 {
+	f := fieldNamed(fields, name)
+	if f == nil {
 		d.take()
 		return nil
 	}
-	owner := v.Type()
-	for _, step := range fields[i].index {
-		if v.Kind() == reflect.Pointer {
-			if v.IsNil() && !v.CanSet() {
-				return fmt.Errorf("cannot set the embedded, unexported %s", v.Type())
-			}
-			v = allocated(v)
-		}
-		v = v.Field(step)
+	target, err := f.in(v)
+	if err != nil {
+		return err
 	}
 	from := d
-	if fields[i].isQuoted && d.peek() == '"' {
+	if f.isQuoted && d.peek() == '"' {
 		from = &decoder{[]byte(d.text()), d.keepsBytes}
 		if !json.Valid(from.rest) {
 			return fmt.Errorf("the field %q has the option string, but no JSON in its string", name)
 		}
 	}
-	err := from.value(v)
+	return blameField(from.value(target), v.Type(), name)
+}
+
+// fieldNamed returns nil for an unknown name.
+func fieldNamed(fields []field, name string) *field {
+	i := slices.IndexFunc(fields, func(f field) bool { return f.name == name })
+	if i < 0 {
+		i = slices.IndexFunc(fields, func(f field) bool { return strings.EqualFold(f.name, name) })
+	}
+	if i < 0 {
+		return nil
+	}
+	return &fields[i]
+}
+
+// in returns the field of a struct, and allocates the embedded structs on the way.
+func (f *field) in(v reflect.Value) (reflect.Value, error) {
+	for _, step := range f.index {
+		if v.Kind() == reflect.Pointer {
+			if v.IsNil() && !v.CanSet() {
+				return v, fmt.Errorf("cannot set the embedded, unexported %s", v.Type())
+			}
+			v = allocated(v)
+		}
+		v = v.Field(step)
+	}
+	return v, nil
+}
+
+// blameField adds a field's name to an error about a value's type, unless that has one.
+func blameField(err error, owner reflect.Type, name string) error {
 	if misfit, ok := errors.AsType[*json.UnmarshalTypeError](err); ok && misfit.Field == "" {
 		misfit.Struct, misfit.Field = owner.Name(), name
 	}
@@ -203,7 +245,12 @@ func (d *decoder) key(key reflect.Value) error {
 	if _, ok := key.Addr().Interface().(encoding.TextUnmarshaler); ok {
 		return d.value(key)
 	}
-	switch name := d.text(); {
+	return setKey(key, d.text())
+}
+
+// setKey is for a key that is a string or an integer.
+func setKey(key reflect.Value, name string) error {
+	switch {
 	case key.Kind() == reflect.String:
 		key.SetString(name)
 		return nil

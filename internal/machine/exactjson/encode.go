@@ -244,13 +244,59 @@ func addressable(v reflect.Value) reflect.Value {
 }
 
 func (e *Encoder) mapping(v reflect.Value) error {
+	if v.Len() == 0 {
+		return e.delegate(v.Interface()) // it checks the type of the keys
+	}
+	if err := e.open('{'); err != nil {
+		return err
+	}
+	write := e.entriesByName
+	if key := v.Type().Key(); key.Kind() != reflect.String && key.Implements(reflect.TypeFor[encoding.TextMarshaler]()) {
+		write = e.entriesByCopy
+	}
+	if err := write(v); err != nil {
+		return err
+	}
+	e.close('}')
+	return nil
+}
+
+func (e *Encoder) entry(name string, value reflect.Value) error {
+	e.buf = append(appendString(e.buf, name), ':')
+	return e.member(value, false)
+}
+
+// entriesByName sorts only the names, and looks the values up, because one map is often most of a state.
+func (e *Encoder) entriesByName(m reflect.Value) error {
+	names, key := make([]string, 0, m.Len()), reflect.New(m.Type().Key()).Elem()
+	for each := m.MapRange(); each.Next(); {
+		key.SetIterKey(each)
+		name, err := nameOf(key)
+		if err != nil {
+			return err
+		}
+		names = append(names, name)
+	}
+	slices.Sort(names)
+	for _, name := range names {
+		if err := setKey(key, name); err != nil {
+			return err
+		}
+		if err := e.entry(name, m.MapIndex(key)); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
+// entriesByCopy is for keys with MarshalText, whose names need not lead back to them.
+func (e *Encoder) entriesByCopy(m reflect.Value) error {
 	type entry struct {
 		name  string
 		value reflect.Value
 	}
-	entries := make([]entry, 0, v.Len())
-	key := reflect.New(v.Type().Key()).Elem()
-	for each := v.MapRange(); each.Next(); {
+	entries, key := make([]entry, 0, m.Len()), reflect.New(m.Type().Key()).Elem()
+	for each := m.MapRange(); each.Next(); {
 		key.SetIterKey(each)
 		name, err := nameOf(key)
 		if err != nil {
@@ -258,20 +304,13 @@ func (e *Encoder) mapping(v reflect.Value) error {
 		}
 		entries = append(entries, entry{name, each.Value()})
 	}
-	if len(entries) == 0 {
-		return e.delegate(v.Interface()) // it checks the type of the keys
-	}
 	slices.SortFunc(entries, func(a, b entry) int { return strings.Compare(a.name, b.name) })
-	if err := e.open('{'); err != nil {
-		return err
-	}
-	for _, each := range entries {
-		e.buf = append(appendString(e.buf, each.name), ':')
-		if err := e.member(each.value, false); err != nil {
+	for i, each := range entries {
+		entries[i] = entry{} // its memory is free for the JSON
+		if err := e.entry(each.name, each.value); err != nil {
 			return err
 		}
 	}
-	e.close('}')
 	return nil
 }
 

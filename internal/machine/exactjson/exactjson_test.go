@@ -102,6 +102,7 @@ func agree[T any](t failer, v T) {
 
 func readsAlike[T any](t failer, text string) {
 	data := []byte(`{"only this package reads": "\udcff", "V": ` + text + "}")
+	streamsAlike[T](t, text)
 	var got, want struct{ V T }
 	err, wantErr := exactjson.Unmarshal(data, &got), json.Unmarshal(data, &want)
 	if (err == nil) != (wantErr == nil) || err == nil && !reflect.DeepEqual(got, want) {
@@ -139,6 +140,7 @@ func FuzzDecoder(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, text string) {
 		_ = exactjson.Unmarshal([]byte(`[{"\udcff":1},`+text+`]`), new([]sample)) // it must not panic
+		_ = exactjson.DecodeInChunks(strings.NewReader(text), new(sample), 1)
 		if !strings.Contains(strings.ToLower(text), `\udc`) {
 			readsAlike[any](t, text)
 		}
@@ -266,6 +268,7 @@ func BenchmarkState(b *testing.B) {
 		"write/exact":    func() error { return exactjson.NewEncoder(io.Discard).Encode(state) },
 		"read/standard":  func() error { return json.Unmarshal(text, new(map[string]account)) },
 		"read/exact":     func() error { return exactjson.Unmarshal(text, new(map[string]account)) },
+		"read/stream":    func() error { return exactjson.Decode(bytes.NewReader(text), new(map[string]account)) },
 		"read/escaped":   func() error { return exactjson.Unmarshal(escaped, new(map[string]account)) },
 	} {
 		b.Run(name, func(b *testing.B) {

@@ -62,8 +62,11 @@ func appendEscape(b []byte, r rune) []byte {
 	return append(b, '\\', 'u', digits[r>>12], digits[r>>8&15], digits[r>>4&15], digits[r&15])
 }
 
-// unquote returns the bytes of a valid JSON string.
+// unquote returns the bytes of a valid JSON string. They may be a part of its argument.
 func unquote(quoted []byte) []byte {
+	if inner := quoted[1 : len(quoted)-1]; bytes.IndexByte(inner, '\\') < 0 && utf8.Valid(inner) {
+		return inner
+	}
 	text := make([]byte, 0, len(quoted))
 	for rest := quoted[1 : len(quoted)-1]; len(rest) > 0; {
 		r, size := utf8.DecodeRune(rest)

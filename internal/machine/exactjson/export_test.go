@@ -1,0 +1,3 @@
+package exactjson
+
+var DecodeInChunks = decodeInChunks
