@@ -72,6 +72,34 @@ func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 	})
 }
 
+// A drain warns by this status, and advises to copy the file.
+func TestKeptStateIsReportedAfterARestart(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		leaders := g.upgraded()
+		afterRestart := func(machine, state string) *service.KeptStatus {
+			time.Sleep(5 * time.Second) // in the bubble: a snapshot is taken, so the restart replays no upgrade
+			g.stop(g.followers[1].name)
+			g.followers[1] = g.start(g.followers[1].name)
+			g.allRun(machine, state)
+			return g.status(g.followers[1]).Machine.Kept
+		}
+		file := g.status(g.followers[1]).Machine.Kept.File
+		g.must(errors.Join(os.Remove(file), os.Remove(g.status(g.followers[0]).Machine.Kept.File)))
+		if k := afterRestart("builtin:notes2", "saved later"); k != nil {
+			t.Errorf("without the file: %+v", k)
+		}
+		g.must(os.Rename(leaders, file))
+		if k := afterRestart("builtin:notes2", "saved later"); k == nil || k.File != file {
+			t.Errorf("with another member's file: %+v", k)
+		}
+		_, err := g.revert(false)
+		g.must(err)
+		if k := afterRestart("builtin:notes", "saved"); k != nil {
+			t.Errorf("after the revert: %+v", k)
+		}
+	})
+}
+
 func TestRevertKeepsWhatItDiscards(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
 		var files []string

@@ -30,6 +30,9 @@ func nodeDrainCommand(stdio) *cobra.Command {
 					return err
 				}
 				r.Node = node
+				if !r.Cancel {
+					t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node)
+				}
 				return drain(ctx, cmd, t, &r, name)
 			})
 		},

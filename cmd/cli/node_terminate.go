@@ -44,6 +44,7 @@ func nodeCanTerminateCommand() *cobra.Command {
 			if refusal != nil {
 				return fmt.Errorf("do not terminate %s: %s", name, refusal)
 			}
+			t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node)
 			return done(cmd, map[string]string{"can_terminate": name}, "%s may be terminated", name)
 		}),
 	}

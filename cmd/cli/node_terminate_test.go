@@ -7,6 +7,7 @@ import (
 	"strings"
 	"testing"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -31,6 +32,20 @@ func TestCommandsOfARollout(t *testing.T) {
 		{"refill n9 --addr WELL", 1, "no such node"},
 	} {
 		expectExit(t, c.code, c.text, append(strings.Fields("node "+addresses.Replace(c.line)), "--token-file", token)...)
+	}
+}
+
+func TestWarningAboutTheStateOfARevert(t *testing.T) {
+	for holders, want := range map[string]string{
+		"n1 n2 n3": "", "n2": "", "n1 n3": "copy n3:/kept into", "n1": "n1 has the last copy", "n1 down": "n1 has the last copy",
+	} {
+		replicas := []*pb.ReplicaStatus{{Name: "new", Reachable: true}}
+		for name := range strings.FieldsSeq(holders) {
+			replicas = append(replicas, &pb.ReplicaStatus{Name: name, Reachable: name != "down", Machine: &pb.MachineStatus{Kept: &pb.KeptStatus{File: "/kept"}}})
+		}
+		if got := lostRevert("shop", replicas, "n1"); !strings.Contains(got, want) || (got == "") != (want == "") {
+			t.Errorf("with copies on %s: %q", holders, got)
+		}
 	}
 }
 

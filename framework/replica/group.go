@@ -279,6 +279,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	s.source, s.captures.borrower, s.timekeeper.proposer = g.consensus, g.a.borrower, &g.proposer
 	g.lookout = lookout{replica: s, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
 	s.checker.enabled = true
+	s.kept.Store(findKept(s))
 	a := newApplier(s)
 	a.schedule = schedule
 	if g.unregister, err = g.registerMetrics(); err != nil {

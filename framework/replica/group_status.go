@@ -47,7 +47,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	}
 	s.Overload = g.a.valves.overload()
 	s.Machine.Timers = g.a.timekeeper.status()
-	s.Machine.Trial, s.Machine.Kept = g.trials.Status(), g.a.kept.Load().status()
+	s.Machine.Trial, s.Machine.Kept = g.trials.Status(), g.a.kept.Load().status(s.Machine.UpgradedAt)
 	if s.Machine.Err == "" && g.LacksState() {
 		s.Machine.Err = errNoState.Error()
 	}

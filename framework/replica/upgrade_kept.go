@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -27,10 +28,11 @@ const (
 
 // keptState is the backup of one upgrade.
 type keptState struct {
-	since engine.Position
-	done  chan struct{}
-	path  string // set before "done" is closed; "" if nothing was saved
-	err   error  // likewise; says why not
+	since   engine.Position
+	done    chan struct{}
+	path    string // set before "done" is closed; "" if nothing was saved
+	err     error  // likewise; says why not
+	isFound bool   // it was written before the replica was opened
 }
 
 func (k *keptState) isUnfinished() bool {
@@ -45,9 +47,25 @@ func (k *keptState) isUnfinished() bool {
 	}
 }
 
-func (k *keptState) status() *service.KeptStatus {
+// findKept returns the newest backup in a replica's directory, or nil if there is none that a revert would take.
+func findKept(s *shared) *keptState {
+	all := listKept(s.home, keptName)
+	if len(all) == 0 {
+		return nil
+	}
+	newest := all[len(all)-1]
+	if s.checkTrustedSince(newest.at) != nil {
+		return nil
+	}
+	k := &keptState{since: newest.at, done: make(chan struct{}), path: newest.path, isFound: true}
+	close(k.done)
+	return k
+}
+
+// status takes the position of the upgrade or revert that has brought the running machine.
+func (k *keptState) status(upgrade engine.Position) *service.KeptStatus {
 	switch {
-	case k == nil:
+	case k == nil, k.since < upgrade, k.isFound && k.since != upgrade:
 		return nil
 	case k.isUnfinished():
 		return &service.KeptStatus{}
@@ -114,24 +132,35 @@ func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefil
 
 // pruneKept removes the older backups whose names have a format. What it cannot remove stays until the next call.
 func pruneKept(h home, format string) {
+	all := listKept(h, format)
+	for _, old := range all[:max(0, len(all)-keptMax)] {
+		_ = h.fs.Remove(old.path)
+	}
+}
+
+type keptFile struct {
+	path   string
+	number uint64
+	at     engine.Position
+}
+
+// listKept returns the backups whose names have a format, the oldest first.
+func listKept(h home, format string) (all []keptFile) {
 	files, _ := h.fs.List(h.dir)
-	var all [][]uint64
 	for _, f := range files {
-		var number, at uint64
-		if _, err := fmt.Sscanf(f.Name(), format+"\n", &number, &at); err == nil {
-			all = append(all, []uint64{at, number})
+		k := keptFile{path: h.path(f.Name())}
+		if _, err := fmt.Sscanf(f.Name(), format+"\n", &k.number, &k.at); err == nil {
+			all = append(all, k)
 		}
 	}
-	slices.SortFunc(all, slices.Compare)
-	for _, old := range all[:max(0, len(all)-keptMax)] {
-		_ = h.fs.Remove(h.path(fmt.Sprintf(format, old[1], old[0])))
-	}
+	slices.SortFunc(all, func(a, b keptFile) int { return cmp.Or(cmp.Compare(a.at, b.at), cmp.Compare(a.number, b.number)) })
+	return all
 }
 
 // KeptState waits for the backup of the state from before the last upgrade, and returns its path. It
 // returns "" if there is none, or none yet.
 func (g *Group) KeptState(ctx context.Context) string {
-	if k := g.a.kept.Load(); k != nil {
+	if k := g.a.kept.Load(); k != nil && !k.isFound {
 		select {
 		case <-k.done:
 			return k.path

@@ -205,7 +205,8 @@ type MachineStatus struct {
 	Upgrade    *UpgradeStatus  `json:"upgrade,omitempty"`
 	Since      time.Time       `json:"since"`
 	Restarts   int             `json:"restarts"`
-	// Trial is set while another version is tried here. Kept is set if this replica has switched since it was opened.
+	// Trial is set while another version is tried here. Kept is set if this replica has switched since it was opened,
+	// or had the backup of the last upgrade then.
 	Trial *TrialStatus `json:"trial,omitempty"`
 	Kept  *KeptStatus  `json:"kept,omitempty"`
 	// Backlog is how many committed positions are not applied yet, and CatchUp how long the machine
