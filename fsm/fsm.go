@@ -104,6 +104,11 @@ type Opened struct {
 	// each batch, and never during Apply or Restore. It must be cheap.
 	Size func() int64 `json:"-"`
 
+	// SnapshotCopies is how much further memory a Snapshot or Restore takes, in multiples of the state's own: 1 with
+	// [SnapshotJSON], and 0 for a machine that streams its state. If the machine is a plugin, its node keeps that
+	// much free, and rejects commands rather than let the state outgrow its snapshots.
+	SnapshotCopies int `json:"-"`
+
 	// FailingTimers is for machines that try a timer again after it has failed. The host calls it after each batch, and
 	// never during Apply or Restore. It must be cheap.
 	FailingTimers func() FailingTimers `json:"-"`

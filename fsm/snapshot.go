@@ -2,7 +2,6 @@ package fsm
 
 import (
 	"bufio"
-	"bytes"
 	"encoding/gob"
 	"encoding/json"
 	"errors"
@@ -18,6 +17,7 @@ import (
 
 // SnapshotJSON captures a state as JSON. The state may change as soon as SnapshotJSON returns.
 // Until then this replica executes nothing: some seconds for a gigabyte. Use [SnapshotPairs] for a large state.
+// The JSON stays in memory until it is written, so set [Opened].SnapshotCopies to 1.
 // A value that JSON lacks, such as NaN, gives [ErrUnsavable]. So does a state that is nested more than 10,000 levels deep.
 //
 // The bytes are those of json.Marshal, except that a string keeps its invalid UTF-8, as the escapes \udc80 to \udcff.
@@ -33,11 +33,7 @@ func SnapshotJSON(state any) (Snapshot, error) {
 // RestoreJSON reads what [SnapshotJSON] wrote. A time.Time gets its location as in [StrictJSON].
 func RestoreJSON[T any](r io.Reader) (T, error) {
 	var state T
-	data, err := io.ReadAll(r)
-	if err == nil {
-		err = exactjson.Unmarshal(data, &state)
-	}
-	if err != nil {
+	if err := exactjson.Decode(r, &state); err != nil {
 		return state, notState("JSON", err)
 	}
 	return state, nil
@@ -70,9 +66,22 @@ func RestoreGob[T any](r io.Reader) (T, error) {
 // captured is a snapshot that is already encoded.
 type captured struct{ chunks [][]byte }
 
-func (c *captured) Write(chunk []byte) (int, error) {
-	c.chunks = append(c.chunks, bytes.Clone(chunk))
-	return len(chunk), nil
+// capturedChunkBytes is a size that Go allocates without waste. The first chunk is only as large as it must be.
+const capturedChunkBytes = 32 << 10
+
+func (c *captured) Write(data []byte) (int, error) {
+	if c.chunks == nil {
+		c.chunks = [][]byte{nil}
+	}
+	for rest := data; len(rest) > 0; {
+		if len(c.chunks[len(c.chunks)-1]) == capturedChunkBytes {
+			c.chunks = append(c.chunks, make([]byte, 0, capturedChunkBytes))
+		}
+		last := &c.chunks[len(c.chunks)-1]
+		n := min(len(rest), capturedChunkBytes-len(*last))
+		*last, rest = append(*last, rest[:n]...), rest[n:]
+	}
+	return len(data), nil
 }
 
 func (c *captured) WriteTo(w io.Writer) (int64, error) {

@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
 )
@@ -160,7 +161,8 @@ type instance struct {
 	*wire.Client
 	process     *process
 	filesSHA256 string
-	readers     *readers // set by Open; nil if this process answers the queries
+	readers     *readers        // set by Open; nil if this process answers the queries
+	memory      *memlimit.Child // set by Open; nil if its snapshots need no room
 }
 
 // Open implements fsm.Machine.
@@ -189,6 +191,13 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 			m.readers = newReaders(p, dir)
 			o.Select = m.gated(o.Select)
 		}
+		if o.SnapshotCopies > 0 {
+			m.memory = memlimit.AddChild(pid, o.SnapshotCopies, m.CollectGarbage)
+			go func() {
+				<-p.child.done
+				m.memory.Remove()
+			}()
+		}
 		o.TakeOver = m.watchedTakeOver(o.TakeOver)
 		p.opened.Store(&o)
 	}
@@ -199,6 +208,7 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 func (m *instance) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
 	m.process.calls.await(applying)
 	defer m.process.calls.answered()
+	defer m.memory.Changed()
 	return m.Client.Apply(ctx, b, results)
 }
 
@@ -206,6 +216,7 @@ func (m *instance) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result)
 func (m *instance) ApplyInPortions(ctx context.Context, b fsm.Batch, results []fsm.Result, deliver portion.Deliver, early portion.Early) error {
 	m.process.calls.await(applying)
 	defer m.process.calls.answered()
+	defer m.memory.Changed()
 	return m.Client.ApplyInPortions(ctx, b, results, deliver, early)
 }
 
@@ -221,6 +232,7 @@ func (m *instance) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Read
 	m.process.calls.await(restoring)
 	defer m.process.calls.answered()
 	defer m.readers.pause()() // they have the old file open
+	defer m.memory.Copying()()
 	return m.Client.Restore(ctx, info, source{r, &m.process.calls})
 }
 
@@ -241,27 +253,39 @@ func (s source) Read(b []byte) (int, error) {
 func (m *instance) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	m.process.calls.await(capturing)
 	defer m.process.calls.answered()
+	defer m.memory.Copying()()
 	s, err := m.Client.Snapshot(ctx)
 	if err != nil {
 		return nil, err
 	}
+	w := &watched{Snapshot: s, x: &m.process.snapshots, released: m.memory.Captured()}
 	if fsm.WantsPages(ctx) {
-		return watched{s, &m.process.pages}, nil
+		w.x = &m.process.pages
 	}
-	return watched{s, &m.process.snapshots}, nil
+	return w, nil
 }
 
 // watched is a snapshot whose WriteTo is watched separately, because other calls can run at
 // the same time.
 type watched struct {
 	fsm.Snapshot
-	x *exchange
+	x        *exchange
+	released func(bytes int64)
 }
 
-func (s watched) WriteTo(w io.Writer) (int64, error) {
+func (s *watched) Release() {
+	s.Snapshot.Release()
+	s.released(0)
+}
+
+func (s *watched) WriteTo(w io.Writer) (int64, error) {
 	s.x.await(preparing)
 	defer s.x.answered()
-	return s.Snapshot.WriteTo(sink{w, s.x})
+	n, err := s.Snapshot.WriteTo(sink{w, s.x})
+	if err == nil {
+		s.released(n)
+	}
+	return n, err
 }
 
 // sink is the writer for WriteTo. Time spent in Write does not count against the

@@ -18,7 +18,10 @@ import (
 const asideAfter = 3 * time.Second
 
 // isSevere reports whether more than a quarter of a reserve is gone. Until then, the node tries to make room.
-func isSevere(r service.Room) bool { return r.Left() < -r.Reserve/4 }
+func isSevere(r service.Room) bool { return r.Free < ownReserve(r)-ownReserve(r)/4 }
+
+// ownReserve leaves out the room for snapshots. Without that a state must not grow, but it may still be loaded.
+func ownReserve(r service.Room) int64 { return r.Reserve - r.ForSnapshots }
 
 // MustStandAside reports whether a replica closes its machine. Its node has the given memory, and busyFor is
 // the time since the replica's first command in this shortage.
@@ -46,7 +49,7 @@ func MustStopLoading(own *service.ReplicaStatus, memory service.Room) bool {
 }
 
 // NearlyOut reports whether more than half of a reserve is gone.
-func NearlyOut(r service.Room) bool { return r.Left() < -r.Reserve/2 }
+func NearlyOut(r service.Room) bool { return r.Free < ownReserve(r)-ownReserve(r)/2 }
 
 // Executes reports whether a replica has a machine with the group's state.
 func Executes(s *service.ReplicaStatus) bool {

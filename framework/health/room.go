@@ -65,6 +65,10 @@ func DescribeShortage(node string, r service.Room) string {
 		return fmt.Sprintf("node %s is short of %s for the group's state, so its replica stands aside; delete data, or give the node more", node, r.Resource)
 	}
 	mib := func(bytes int64) string { return fmt.Sprintf("%.1f MiB", float64(max(0, bytes))/(1<<20)) }
-	return fmt.Sprintf("node %s is short of %s: %s of %s are free, and it needs %s in reserve; delete data, or increase %s",
-		node, r.Resource, mib(r.Free), mib(r.Size), mib(r.Reserve), r.Limit)
+	var including string
+	if r.ForSnapshots > 0 {
+		including = fmt.Sprintf(", including %s for a plugin's snapshot", mib(r.ForSnapshots))
+	}
+	return fmt.Sprintf("node %s is short of %s: %s of %s are free, and it needs %s in reserve%s; delete data, or increase %s",
+		node, r.Resource, mib(r.Free), mib(r.Size), mib(r.Reserve), including, r.Limit)
 }

@@ -56,3 +56,11 @@ func TestDiskReserve(t *testing.T) {
 		}
 	}
 }
+
+func TestStateLoadsWithoutRoomForItsSnapshot(t *testing.T) {
+	for free, want := range map[int64]bool{50: false, 49: true} {
+		if r := (service.Room{Size: 1000, Free: free, Reserve: 700, ForSnapshots: 600}); health.NearlyOut(r) != want {
+			t.Errorf("%+v: nearly out is not %v", r, want)
+		}
+	}
+}

@@ -20,6 +20,8 @@ type Room struct {
 	Free  int64  `json:"free"`
 	// Reserve is what the node needs to go on reading, deleting and taking snapshots.
 	Reserve int64 `json:"reserve"`
+	// ForSnapshots is the part of a Reserve of memory that is kept for a plugin's next snapshot or restore.
+	ForSnapshots int64 `json:"for_snapshots,omitempty"`
 }
 
 // Left is how much more the node's groups may use. It is negative in a shortage.

@@ -1,6 +1,7 @@
 package typed
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/sha256"
@@ -108,7 +109,7 @@ func (m *Machine[S]) Open(context.Context) (fsm.Opened, error) {
 	}
 	c := &m.config
 	o := fsm.Opened{
-		Name: c.Name, Version: c.Version, Commands: c.Commands, Queries: c.Queries, Invariant: m.invariant,
+		Name: c.Name, Version: c.Version, Commands: c.Commands, Queries: c.Queries, Invariant: m.invariant, SnapshotCopies: 1,
 		Capabilities: fsm.Capabilities{
 			Ticks: m.hasTimers, Events: true, Callers: true, CanonicalSnapshots: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
 		},
@@ -189,16 +190,24 @@ func (m *Machine[S]) Snapshot(context.Context) (fsm.Snapshot, error) {
 
 // Restore implements [fsm.Machine]. It ignores the fields that S lacks: an upgrade checks that none is lost by accident.
 func (m *Machine[S]) Restore(_ context.Context, info fsm.SnapshotInfo, r io.Reader) error {
-	snapshot, err := io.ReadAll(r)
-	if err != nil {
-		return fmt.Errorf("read the snapshot: %w", err)
+	migrates := m.config.Migrate != nil && info.Version != m.config.Version
+	var snapshot []byte
+	if migrates {
+		var err error
+		if snapshot, err = io.ReadAll(r); err != nil {
+			return fmt.Errorf("read the snapshot: %w", err)
+		}
+		r = bytes.NewReader(snapshot)
 	}
 	var state S
 	makeMaps(reflect.ValueOf(&state).Elem()) // first, so that a map that was saved as nil is nil again
-	if err := exactjson.Unmarshal(snapshot, &state); err != nil {
+	switch err := exactjson.Decode(r, &state); {
+	case errors.Is(err, exactjson.ErrRead):
+		return err
+	case err != nil:
 		return fmt.Errorf("the snapshot of version %q does not fit %T: %w", info.Version, state, err)
 	}
-	if m.config.Migrate != nil && info.Version != m.config.Version {
+	if migrates {
 		if err := m.config.Migrate(&state, info.Version, snapshot); err != nil {
 			return fmt.Errorf("migrate from version %q: %w", info.Version, err)
 		}

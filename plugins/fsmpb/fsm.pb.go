@@ -255,7 +255,7 @@ func (x TakeOverRequest_Step) Number() protoreflect.EnumNumber {
 
 // Deprecated: Use TakeOverRequest_Step.Descriptor instead.
 func (TakeOverRequest_Step) EnumDescriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30, 0}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{32, 0}
 }
 
 // Failure is an error that the machine returned. The gRPC status is only for errors of
@@ -699,9 +699,12 @@ type OpenReply struct {
 	// readers: the host may send queries to further processes of this program, which it opens
 	// with OpenRequest.reader. It is for a machine on SQLite that cannot run a query beside a
 	// batch, or cannot interrupt one.
-	Readers       bool `protobuf:"varint,16,opt,name=readers,proto3" json:"readers,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Readers bool `protobuf:"varint,16,opt,name=readers,proto3" json:"readers,omitempty"`
+	// snapshot_copies is how much further memory Snapshot or Restore takes, in multiples of the
+	// state's own. The host keeps that much free, and rejects commands rather than use it.
+	SnapshotCopies uint32 `protobuf:"varint,17,opt,name=snapshot_copies,json=snapshotCopies,proto3" json:"snapshot_copies,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *OpenReply) Reset() {
@@ -809,6 +812,13 @@ func (x *OpenReply) GetReaders() bool {
 		return x.Readers
 	}
 	return false
+}
+
+func (x *OpenReply) GetSnapshotCopies() uint32 {
+	if x != nil {
+		return x.SnapshotCopies
+	}
+	return 0
 }
 
 type Entry struct {
@@ -2184,6 +2194,78 @@ func (x *DigestReply) GetFailure() *Failure {
 	return nil
 }
 
+type CollectGarbageRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectGarbageRequest) Reset() {
+	*x = CollectGarbageRequest{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectGarbageRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectGarbageRequest) ProtoMessage() {}
+
+func (x *CollectGarbageRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectGarbageRequest.ProtoReflect.Descriptor instead.
+func (*CollectGarbageRequest) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+}
+
+type CollectGarbageReply struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CollectGarbageReply) Reset() {
+	*x = CollectGarbageReply{}
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CollectGarbageReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CollectGarbageReply) ProtoMessage() {}
+
+func (x *CollectGarbageReply) ProtoReflect() protoreflect.Message {
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CollectGarbageReply.ProtoReflect.Descriptor instead.
+func (*CollectGarbageReply) Descriptor() ([]byte, []int) {
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+}
+
 type FreesRoomRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Command       []byte                 `protobuf:"bytes,1,opt,name=command,proto3" json:"command,omitempty"`
@@ -2193,7 +2275,7 @@ type FreesRoomRequest struct {
 
 func (x *FreesRoomRequest) Reset() {
 	*x = FreesRoomRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2205,7 +2287,7 @@ func (x *FreesRoomRequest) String() string {
 func (*FreesRoomRequest) ProtoMessage() {}
 
 func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[24]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2218,7 +2300,7 @@ func (x *FreesRoomRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomRequest.ProtoReflect.Descriptor instead.
 func (*FreesRoomRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{24}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
 }
 
 func (x *FreesRoomRequest) GetCommand() []byte {
@@ -2238,7 +2320,7 @@ type FreesRoomReply struct {
 
 func (x *FreesRoomReply) Reset() {
 	*x = FreesRoomReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2250,7 +2332,7 @@ func (x *FreesRoomReply) String() string {
 func (*FreesRoomReply) ProtoMessage() {}
 
 func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[25]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2263,7 +2345,7 @@ func (x *FreesRoomReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FreesRoomReply.ProtoReflect.Descriptor instead.
 func (*FreesRoomReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{25}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
 }
 
 func (x *FreesRoomReply) GetFrees() bool {
@@ -2288,7 +2370,7 @@ type ExamplesRequest struct {
 
 func (x *ExamplesRequest) Reset() {
 	*x = ExamplesRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2300,7 +2382,7 @@ func (x *ExamplesRequest) String() string {
 func (*ExamplesRequest) ProtoMessage() {}
 
 func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[26]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2313,7 +2395,7 @@ func (x *ExamplesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesRequest.ProtoReflect.Descriptor instead.
 func (*ExamplesRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{26}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *ExamplesRequest) GetQueries() bool {
@@ -2356,7 +2438,7 @@ type ExamplesReply struct {
 
 func (x *ExamplesReply) Reset() {
 	*x = ExamplesReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2368,7 +2450,7 @@ func (x *ExamplesReply) String() string {
 func (*ExamplesReply) ProtoMessage() {}
 
 func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[27]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2381,7 +2463,7 @@ func (x *ExamplesReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExamplesReply.ProtoReflect.Descriptor instead.
 func (*ExamplesReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{27}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *ExamplesReply) GetExamples() [][]byte {
@@ -2414,7 +2496,7 @@ type InvariantRequest struct {
 
 func (x *InvariantRequest) Reset() {
 	*x = InvariantRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2426,7 +2508,7 @@ func (x *InvariantRequest) String() string {
 func (*InvariantRequest) ProtoMessage() {}
 
 func (x *InvariantRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[28]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2439,7 +2521,7 @@ func (x *InvariantRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvariantRequest.ProtoReflect.Descriptor instead.
 func (*InvariantRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{28}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *InvariantRequest) GetEntry() *Entry {
@@ -2480,7 +2562,7 @@ type InvariantReply struct {
 
 func (x *InvariantReply) Reset() {
 	*x = InvariantReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2492,7 +2574,7 @@ func (x *InvariantReply) String() string {
 func (*InvariantReply) ProtoMessage() {}
 
 func (x *InvariantReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[29]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2505,7 +2587,7 @@ func (x *InvariantReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InvariantReply.ProtoReflect.Descriptor instead.
 func (*InvariantReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{29}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *InvariantReply) GetBroken() *Failure {
@@ -2526,7 +2608,7 @@ type TakeOverRequest struct {
 
 func (x *TakeOverRequest) Reset() {
 	*x = TakeOverRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2538,7 +2620,7 @@ func (x *TakeOverRequest) String() string {
 func (*TakeOverRequest) ProtoMessage() {}
 
 func (x *TakeOverRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[30]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2551,7 +2633,7 @@ func (x *TakeOverRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeOverRequest.ProtoReflect.Descriptor instead.
 func (*TakeOverRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{30}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TakeOverRequest) GetStep() TakeOverRequest_Step {
@@ -2588,7 +2670,7 @@ type TakeOverReply struct {
 
 func (x *TakeOverReply) Reset() {
 	*x = TakeOverReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2600,7 +2682,7 @@ func (x *TakeOverReply) String() string {
 func (*TakeOverReply) ProtoMessage() {}
 
 func (x *TakeOverReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[31]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2613,7 +2695,7 @@ func (x *TakeOverReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeOverReply.ProtoReflect.Descriptor instead.
 func (*TakeOverReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{31}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TakeOverReply) GetFailure() *Failure {
@@ -2645,7 +2727,7 @@ type CloseRequest struct {
 
 func (x *CloseRequest) Reset() {
 	*x = CloseRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2657,7 +2739,7 @@ func (x *CloseRequest) String() string {
 func (*CloseRequest) ProtoMessage() {}
 
 func (x *CloseRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[32]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2670,7 +2752,7 @@ func (x *CloseRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseRequest.ProtoReflect.Descriptor instead.
 func (*CloseRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{32}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
 }
 
 type CloseReply struct {
@@ -2682,7 +2764,7 @@ type CloseReply struct {
 
 func (x *CloseReply) Reset() {
 	*x = CloseReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2694,7 +2776,7 @@ func (x *CloseReply) String() string {
 func (*CloseReply) ProtoMessage() {}
 
 func (x *CloseReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[33]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2707,7 +2789,7 @@ func (x *CloseReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CloseReply.ProtoReflect.Descriptor instead.
 func (*CloseReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{33}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *CloseReply) GetFailure() *Failure {
@@ -2725,7 +2807,7 @@ type AttendRequest struct {
 
 func (x *AttendRequest) Reset() {
 	*x = AttendRequest{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[34]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2737,7 +2819,7 @@ func (x *AttendRequest) String() string {
 func (*AttendRequest) ProtoMessage() {}
 
 func (x *AttendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[34]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2750,7 +2832,7 @@ func (x *AttendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendRequest.ProtoReflect.Descriptor instead.
 func (*AttendRequest) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{34}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{36}
 }
 
 type AttendReply struct {
@@ -2761,7 +2843,7 @@ type AttendReply struct {
 
 func (x *AttendReply) Reset() {
 	*x = AttendReply{}
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[35]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2773,7 +2855,7 @@ func (x *AttendReply) String() string {
 func (*AttendReply) ProtoMessage() {}
 
 func (x *AttendReply) ProtoReflect() protoreflect.Message {
-	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[35]
+	mi := &file_plugins_fsmpb_fsm_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2786,7 +2868,7 @@ func (x *AttendReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AttendReply.ProtoReflect.Descriptor instead.
 func (*AttendReply) Descriptor() ([]byte, []int) {
-	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{35}
+	return file_plugins_fsmpb_fsm_proto_rawDescGZIP(), []int{37}
 }
 
 var File_plugins_fsmpb_fsm_proto protoreflect.FileDescriptor
@@ -2844,7 +2926,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
 	"\fresult_bytes\x18\x03 \x01(\x03R\vresultBytes\x12\x16\n" +
-	"\x06reader\x18\x10 \x01(\bR\x06reader\"\xf6\x02\n" +
+	"\x06reader\x18\x10 \x01(\bR\x06reader\"\x9f\x03\n" +
 	"\tOpenReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12C\n" +
@@ -2858,7 +2940,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\vinterpreter\x18\t \x01(\tR\vinterpreter\x12\x18\n" +
 	"\awaiting\x18\n" +
 	" \x03(\x04R\awaiting\x12\x18\n" +
-	"\areaders\x18\x10 \x01(\bR\areaders\"\x94\x01\n" +
+	"\areaders\x18\x10 \x01(\bR\areaders\x12'\n" +
+	"\x0fsnapshot_copies\x18\x11 \x01(\rR\x0esnapshotCopies\"\x94\x01\n" +
 	"\x05Entry\x12\x14\n" +
 	"\x05index\x18\x01 \x01(\x04R\x05index\x12\x12\n" +
 	"\x04time\x18\x02 \x01(\x10R\x04time\x12\x12\n" +
@@ -2966,7 +3049,9 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\rDigestRequest\"[\n" +
 	"\vDigestReply\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\fR\x06digest\x124\n" +
-	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\",\n" +
+	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x17\n" +
+	"\x15CollectGarbageRequest\"\x15\n" +
+	"\x13CollectGarbageReply\",\n" +
 	"\x10FreesRoomRequest\x12\x18\n" +
 	"\acommand\x18\x01 \x01(\fR\acommand\"&\n" +
 	"\x0eFreesRoomReply\x12\x14\n" +
@@ -3010,7 +3095,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"CloseReply\x124\n" +
 	"\afailure\x18\x01 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"\x0f\n" +
 	"\rAttendRequest\"\r\n" +
-	"\vAttendReply2\xde\b\n" +
+	"\vAttendReply2\xc2\t\n" +
 	"\aMachine\x12D\n" +
 	"\x04Open\x12\x1e.diarchy.plugin.v1.OpenRequest\x1a\x1c.diarchy.plugin.v1.OpenReply\x12K\n" +
 	"\x05Apply\x12\x1f.diarchy.plugin.v1.ApplyRequest\x1a\x1d.diarchy.plugin.v1.ApplyReply(\x010\x01\x12G\n" +
@@ -3020,7 +3105,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\bSnapshot\x12\".diarchy.plugin.v1.SnapshotRequest\x1a .diarchy.plugin.v1.SnapshotReply0\x01\x12O\n" +
 	"\aRestore\x12!.diarchy.plugin.v1.RestoreRequest\x1a\x1f.diarchy.plugin.v1.RestoreReply(\x01\x12J\n" +
 	"\x06Digest\x12 .diarchy.plugin.v1.DigestRequest\x1a\x1e.diarchy.plugin.v1.DigestReply\x12S\n" +
-	"\tFreesRoom\x12#.diarchy.plugin.v1.FreesRoomRequest\x1a!.diarchy.plugin.v1.FreesRoomReply\x12R\n" +
+	"\tFreesRoom\x12#.diarchy.plugin.v1.FreesRoomRequest\x1a!.diarchy.plugin.v1.FreesRoomReply\x12b\n" +
+	"\x0eCollectGarbage\x12(.diarchy.plugin.v1.CollectGarbageRequest\x1a&.diarchy.plugin.v1.CollectGarbageReply\x12R\n" +
 	"\bExamples\x12\".diarchy.plugin.v1.ExamplesRequest\x1a .diarchy.plugin.v1.ExamplesReply0\x01\x12S\n" +
 	"\tInvariant\x12#.diarchy.plugin.v1.InvariantRequest\x1a!.diarchy.plugin.v1.InvariantReply\x12P\n" +
 	"\bTakeOver\x12\".diarchy.plugin.v1.TakeOverRequest\x1a .diarchy.plugin.v1.TakeOverReply\x12G\n" +
@@ -3040,48 +3126,50 @@ func file_plugins_fsmpb_fsm_proto_rawDescGZIP() []byte {
 }
 
 var file_plugins_fsmpb_fsm_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 36)
+var file_plugins_fsmpb_fsm_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
 var file_plugins_fsmpb_fsm_proto_goTypes = []any{
-	(Crash_Source)(0),         // 0: diarchy.plugin.v1.Crash.Source
-	(Crash_Cause)(0),          // 1: diarchy.plugin.v1.Crash.Cause
-	(Notice_Kind)(0),          // 2: diarchy.plugin.v1.Notice.Kind
-	(TakeOverRequest_Step)(0), // 3: diarchy.plugin.v1.TakeOverRequest.Step
-	(*Failure)(nil),           // 4: diarchy.plugin.v1.Failure
-	(*Crash)(nil),             // 5: diarchy.plugin.v1.Crash
-	(*Capabilities)(nil),      // 6: diarchy.plugin.v1.Capabilities
-	(*OpenRequest)(nil),       // 7: diarchy.plugin.v1.OpenRequest
-	(*OpenReply)(nil),         // 8: diarchy.plugin.v1.OpenReply
-	(*Entry)(nil),             // 9: diarchy.plugin.v1.Entry
-	(*Notice)(nil),            // 10: diarchy.plugin.v1.Notice
-	(*ApplyRequest)(nil),      // 11: diarchy.plugin.v1.ApplyRequest
-	(*Result)(nil),            // 12: diarchy.plugin.v1.Result
-	(*Output)(nil),            // 13: diarchy.plugin.v1.Output
-	(*ApplyReply)(nil),        // 14: diarchy.plugin.v1.ApplyReply
-	(*QueryRequest)(nil),      // 15: diarchy.plugin.v1.QueryRequest
-	(*QueryReply)(nil),        // 16: diarchy.plugin.v1.QueryReply
-	(*SelectRequest)(nil),     // 17: diarchy.plugin.v1.SelectRequest
-	(*SelectReply)(nil),       // 18: diarchy.plugin.v1.SelectReply
-	(*CheckFileRequest)(nil),  // 19: diarchy.plugin.v1.CheckFileRequest
-	(*CheckFileReply)(nil),    // 20: diarchy.plugin.v1.CheckFileReply
-	(*SnapshotRequest)(nil),   // 21: diarchy.plugin.v1.SnapshotRequest
-	(*SnapshotReply)(nil),     // 22: diarchy.plugin.v1.SnapshotReply
-	(*SnapshotInfo)(nil),      // 23: diarchy.plugin.v1.SnapshotInfo
-	(*RestoreRequest)(nil),    // 24: diarchy.plugin.v1.RestoreRequest
-	(*RestoreReply)(nil),      // 25: diarchy.plugin.v1.RestoreReply
-	(*DigestRequest)(nil),     // 26: diarchy.plugin.v1.DigestRequest
-	(*DigestReply)(nil),       // 27: diarchy.plugin.v1.DigestReply
-	(*FreesRoomRequest)(nil),  // 28: diarchy.plugin.v1.FreesRoomRequest
-	(*FreesRoomReply)(nil),    // 29: diarchy.plugin.v1.FreesRoomReply
-	(*ExamplesRequest)(nil),   // 30: diarchy.plugin.v1.ExamplesRequest
-	(*ExamplesReply)(nil),     // 31: diarchy.plugin.v1.ExamplesReply
-	(*InvariantRequest)(nil),  // 32: diarchy.plugin.v1.InvariantRequest
-	(*InvariantReply)(nil),    // 33: diarchy.plugin.v1.InvariantReply
-	(*TakeOverRequest)(nil),   // 34: diarchy.plugin.v1.TakeOverRequest
-	(*TakeOverReply)(nil),     // 35: diarchy.plugin.v1.TakeOverReply
-	(*CloseRequest)(nil),      // 36: diarchy.plugin.v1.CloseRequest
-	(*CloseReply)(nil),        // 37: diarchy.plugin.v1.CloseReply
-	(*AttendRequest)(nil),     // 38: diarchy.plugin.v1.AttendRequest
-	(*AttendReply)(nil),       // 39: diarchy.plugin.v1.AttendReply
+	(Crash_Source)(0),             // 0: diarchy.plugin.v1.Crash.Source
+	(Crash_Cause)(0),              // 1: diarchy.plugin.v1.Crash.Cause
+	(Notice_Kind)(0),              // 2: diarchy.plugin.v1.Notice.Kind
+	(TakeOverRequest_Step)(0),     // 3: diarchy.plugin.v1.TakeOverRequest.Step
+	(*Failure)(nil),               // 4: diarchy.plugin.v1.Failure
+	(*Crash)(nil),                 // 5: diarchy.plugin.v1.Crash
+	(*Capabilities)(nil),          // 6: diarchy.plugin.v1.Capabilities
+	(*OpenRequest)(nil),           // 7: diarchy.plugin.v1.OpenRequest
+	(*OpenReply)(nil),             // 8: diarchy.plugin.v1.OpenReply
+	(*Entry)(nil),                 // 9: diarchy.plugin.v1.Entry
+	(*Notice)(nil),                // 10: diarchy.plugin.v1.Notice
+	(*ApplyRequest)(nil),          // 11: diarchy.plugin.v1.ApplyRequest
+	(*Result)(nil),                // 12: diarchy.plugin.v1.Result
+	(*Output)(nil),                // 13: diarchy.plugin.v1.Output
+	(*ApplyReply)(nil),            // 14: diarchy.plugin.v1.ApplyReply
+	(*QueryRequest)(nil),          // 15: diarchy.plugin.v1.QueryRequest
+	(*QueryReply)(nil),            // 16: diarchy.plugin.v1.QueryReply
+	(*SelectRequest)(nil),         // 17: diarchy.plugin.v1.SelectRequest
+	(*SelectReply)(nil),           // 18: diarchy.plugin.v1.SelectReply
+	(*CheckFileRequest)(nil),      // 19: diarchy.plugin.v1.CheckFileRequest
+	(*CheckFileReply)(nil),        // 20: diarchy.plugin.v1.CheckFileReply
+	(*SnapshotRequest)(nil),       // 21: diarchy.plugin.v1.SnapshotRequest
+	(*SnapshotReply)(nil),         // 22: diarchy.plugin.v1.SnapshotReply
+	(*SnapshotInfo)(nil),          // 23: diarchy.plugin.v1.SnapshotInfo
+	(*RestoreRequest)(nil),        // 24: diarchy.plugin.v1.RestoreRequest
+	(*RestoreReply)(nil),          // 25: diarchy.plugin.v1.RestoreReply
+	(*DigestRequest)(nil),         // 26: diarchy.plugin.v1.DigestRequest
+	(*DigestReply)(nil),           // 27: diarchy.plugin.v1.DigestReply
+	(*CollectGarbageRequest)(nil), // 28: diarchy.plugin.v1.CollectGarbageRequest
+	(*CollectGarbageReply)(nil),   // 29: diarchy.plugin.v1.CollectGarbageReply
+	(*FreesRoomRequest)(nil),      // 30: diarchy.plugin.v1.FreesRoomRequest
+	(*FreesRoomReply)(nil),        // 31: diarchy.plugin.v1.FreesRoomReply
+	(*ExamplesRequest)(nil),       // 32: diarchy.plugin.v1.ExamplesRequest
+	(*ExamplesReply)(nil),         // 33: diarchy.plugin.v1.ExamplesReply
+	(*InvariantRequest)(nil),      // 34: diarchy.plugin.v1.InvariantRequest
+	(*InvariantReply)(nil),        // 35: diarchy.plugin.v1.InvariantReply
+	(*TakeOverRequest)(nil),       // 36: diarchy.plugin.v1.TakeOverRequest
+	(*TakeOverReply)(nil),         // 37: diarchy.plugin.v1.TakeOverReply
+	(*CloseRequest)(nil),          // 38: diarchy.plugin.v1.CloseRequest
+	(*CloseReply)(nil),            // 39: diarchy.plugin.v1.CloseReply
+	(*AttendRequest)(nil),         // 40: diarchy.plugin.v1.AttendRequest
+	(*AttendReply)(nil),           // 41: diarchy.plugin.v1.AttendReply
 }
 var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	5,  // 0: diarchy.plugin.v1.Failure.crash:type_name -> diarchy.plugin.v1.Crash
@@ -3119,28 +3207,30 @@ var file_plugins_fsmpb_fsm_proto_depIdxs = []int32{
 	21, // 32: diarchy.plugin.v1.Machine.Snapshot:input_type -> diarchy.plugin.v1.SnapshotRequest
 	24, // 33: diarchy.plugin.v1.Machine.Restore:input_type -> diarchy.plugin.v1.RestoreRequest
 	26, // 34: diarchy.plugin.v1.Machine.Digest:input_type -> diarchy.plugin.v1.DigestRequest
-	28, // 35: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
-	30, // 36: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
-	32, // 37: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
-	34, // 38: diarchy.plugin.v1.Machine.TakeOver:input_type -> diarchy.plugin.v1.TakeOverRequest
-	36, // 39: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
-	38, // 40: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
-	8,  // 41: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
-	14, // 42: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
-	16, // 43: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
-	18, // 44: diarchy.plugin.v1.Machine.Select:output_type -> diarchy.plugin.v1.SelectReply
-	20, // 45: diarchy.plugin.v1.Machine.CheckFile:output_type -> diarchy.plugin.v1.CheckFileReply
-	22, // 46: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
-	25, // 47: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
-	27, // 48: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
-	29, // 49: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
-	31, // 50: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
-	33, // 51: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
-	35, // 52: diarchy.plugin.v1.Machine.TakeOver:output_type -> diarchy.plugin.v1.TakeOverReply
-	37, // 53: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
-	39, // 54: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
-	41, // [41:55] is the sub-list for method output_type
-	27, // [27:41] is the sub-list for method input_type
+	30, // 35: diarchy.plugin.v1.Machine.FreesRoom:input_type -> diarchy.plugin.v1.FreesRoomRequest
+	28, // 36: diarchy.plugin.v1.Machine.CollectGarbage:input_type -> diarchy.plugin.v1.CollectGarbageRequest
+	32, // 37: diarchy.plugin.v1.Machine.Examples:input_type -> diarchy.plugin.v1.ExamplesRequest
+	34, // 38: diarchy.plugin.v1.Machine.Invariant:input_type -> diarchy.plugin.v1.InvariantRequest
+	36, // 39: diarchy.plugin.v1.Machine.TakeOver:input_type -> diarchy.plugin.v1.TakeOverRequest
+	38, // 40: diarchy.plugin.v1.Machine.Close:input_type -> diarchy.plugin.v1.CloseRequest
+	40, // 41: diarchy.plugin.v1.Machine.Attend:input_type -> diarchy.plugin.v1.AttendRequest
+	8,  // 42: diarchy.plugin.v1.Machine.Open:output_type -> diarchy.plugin.v1.OpenReply
+	14, // 43: diarchy.plugin.v1.Machine.Apply:output_type -> diarchy.plugin.v1.ApplyReply
+	16, // 44: diarchy.plugin.v1.Machine.Query:output_type -> diarchy.plugin.v1.QueryReply
+	18, // 45: diarchy.plugin.v1.Machine.Select:output_type -> diarchy.plugin.v1.SelectReply
+	20, // 46: diarchy.plugin.v1.Machine.CheckFile:output_type -> diarchy.plugin.v1.CheckFileReply
+	22, // 47: diarchy.plugin.v1.Machine.Snapshot:output_type -> diarchy.plugin.v1.SnapshotReply
+	25, // 48: diarchy.plugin.v1.Machine.Restore:output_type -> diarchy.plugin.v1.RestoreReply
+	27, // 49: diarchy.plugin.v1.Machine.Digest:output_type -> diarchy.plugin.v1.DigestReply
+	31, // 50: diarchy.plugin.v1.Machine.FreesRoom:output_type -> diarchy.plugin.v1.FreesRoomReply
+	29, // 51: diarchy.plugin.v1.Machine.CollectGarbage:output_type -> diarchy.plugin.v1.CollectGarbageReply
+	33, // 52: diarchy.plugin.v1.Machine.Examples:output_type -> diarchy.plugin.v1.ExamplesReply
+	35, // 53: diarchy.plugin.v1.Machine.Invariant:output_type -> diarchy.plugin.v1.InvariantReply
+	37, // 54: diarchy.plugin.v1.Machine.TakeOver:output_type -> diarchy.plugin.v1.TakeOverReply
+	39, // 55: diarchy.plugin.v1.Machine.Close:output_type -> diarchy.plugin.v1.CloseReply
+	41, // 56: diarchy.plugin.v1.Machine.Attend:output_type -> diarchy.plugin.v1.AttendReply
+	42, // [42:57] is the sub-list for method output_type
+	27, // [27:42] is the sub-list for method input_type
 	27, // [27:27] is the sub-list for extension type_name
 	27, // [27:27] is the sub-list for extension extendee
 	0,  // [0:27] is the sub-list for field type_name
@@ -3157,7 +3247,7 @@ func file_plugins_fsmpb_fsm_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_plugins_fsmpb_fsm_proto_rawDesc), len(file_plugins_fsmpb_fsm_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   36,
+			NumMessages:   38,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -22,20 +22,21 @@ import (
 const _ = grpc.SupportPackageIsVersion9
 
 const (
-	Machine_Open_FullMethodName      = "/diarchy.plugin.v1.Machine/Open"
-	Machine_Apply_FullMethodName     = "/diarchy.plugin.v1.Machine/Apply"
-	Machine_Query_FullMethodName     = "/diarchy.plugin.v1.Machine/Query"
-	Machine_Select_FullMethodName    = "/diarchy.plugin.v1.Machine/Select"
-	Machine_CheckFile_FullMethodName = "/diarchy.plugin.v1.Machine/CheckFile"
-	Machine_Snapshot_FullMethodName  = "/diarchy.plugin.v1.Machine/Snapshot"
-	Machine_Restore_FullMethodName   = "/diarchy.plugin.v1.Machine/Restore"
-	Machine_Digest_FullMethodName    = "/diarchy.plugin.v1.Machine/Digest"
-	Machine_FreesRoom_FullMethodName = "/diarchy.plugin.v1.Machine/FreesRoom"
-	Machine_Examples_FullMethodName  = "/diarchy.plugin.v1.Machine/Examples"
-	Machine_Invariant_FullMethodName = "/diarchy.plugin.v1.Machine/Invariant"
-	Machine_TakeOver_FullMethodName  = "/diarchy.plugin.v1.Machine/TakeOver"
-	Machine_Close_FullMethodName     = "/diarchy.plugin.v1.Machine/Close"
-	Machine_Attend_FullMethodName    = "/diarchy.plugin.v1.Machine/Attend"
+	Machine_Open_FullMethodName           = "/diarchy.plugin.v1.Machine/Open"
+	Machine_Apply_FullMethodName          = "/diarchy.plugin.v1.Machine/Apply"
+	Machine_Query_FullMethodName          = "/diarchy.plugin.v1.Machine/Query"
+	Machine_Select_FullMethodName         = "/diarchy.plugin.v1.Machine/Select"
+	Machine_CheckFile_FullMethodName      = "/diarchy.plugin.v1.Machine/CheckFile"
+	Machine_Snapshot_FullMethodName       = "/diarchy.plugin.v1.Machine/Snapshot"
+	Machine_Restore_FullMethodName        = "/diarchy.plugin.v1.Machine/Restore"
+	Machine_Digest_FullMethodName         = "/diarchy.plugin.v1.Machine/Digest"
+	Machine_FreesRoom_FullMethodName      = "/diarchy.plugin.v1.Machine/FreesRoom"
+	Machine_CollectGarbage_FullMethodName = "/diarchy.plugin.v1.Machine/CollectGarbage"
+	Machine_Examples_FullMethodName       = "/diarchy.plugin.v1.Machine/Examples"
+	Machine_Invariant_FullMethodName      = "/diarchy.plugin.v1.Machine/Invariant"
+	Machine_TakeOver_FullMethodName       = "/diarchy.plugin.v1.Machine/TakeOver"
+	Machine_Close_FullMethodName          = "/diarchy.plugin.v1.Machine/Close"
+	Machine_Attend_FullMethodName         = "/diarchy.plugin.v1.Machine/Attend"
 )
 
 // MachineClient is the client API for Machine service.
@@ -73,6 +74,9 @@ type MachineClient interface {
 	// disk. The host calls it only then, at the same times as Query. It changes nothing.
 	// Any error means no.
 	FreesRoom(ctx context.Context, in *FreesRoomRequest, opts ...grpc.CallOption) (*FreesRoomReply, error)
+	// CollectGarbage returns unused memory to the system, so that the size of the process tells
+	// that of its state. The host calls it at any time, if OpenReply has snapshot_copies.
+	CollectGarbage(ctx context.Context, in *CollectGarbageRequest, opts ...grpc.CallOption) (*CollectGarbageReply, error)
 	// Examples returns examples of what clients send, for tests of the machine. It
 	// changes nothing. The host calls it only if the capabilities announce it.
 	Examples(ctx context.Context, in *ExamplesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExamplesReply], error)
@@ -205,6 +209,16 @@ func (c *machineClient) FreesRoom(ctx context.Context, in *FreesRoomRequest, opt
 	return out, nil
 }
 
+func (c *machineClient) CollectGarbage(ctx context.Context, in *CollectGarbageRequest, opts ...grpc.CallOption) (*CollectGarbageReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(CollectGarbageReply)
+	err := c.cc.Invoke(ctx, Machine_CollectGarbage_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *machineClient) Examples(ctx context.Context, in *ExamplesRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ExamplesReply], error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	stream, err := c.cc.NewStream(ctx, &Machine_ServiceDesc.Streams[3], Machine_Examples_FullMethodName, cOpts...)
@@ -308,6 +322,9 @@ type MachineServer interface {
 	// disk. The host calls it only then, at the same times as Query. It changes nothing.
 	// Any error means no.
 	FreesRoom(context.Context, *FreesRoomRequest) (*FreesRoomReply, error)
+	// CollectGarbage returns unused memory to the system, so that the size of the process tells
+	// that of its state. The host calls it at any time, if OpenReply has snapshot_copies.
+	CollectGarbage(context.Context, *CollectGarbageRequest) (*CollectGarbageReply, error)
 	// Examples returns examples of what clients send, for tests of the machine. It
 	// changes nothing. The host calls it only if the capabilities announce it.
 	Examples(*ExamplesRequest, grpc.ServerStreamingServer[ExamplesReply]) error
@@ -361,6 +378,9 @@ func (UnimplementedMachineServer) Digest(context.Context, *DigestRequest) (*Dige
 }
 func (UnimplementedMachineServer) FreesRoom(context.Context, *FreesRoomRequest) (*FreesRoomReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method FreesRoom not implemented")
+}
+func (UnimplementedMachineServer) CollectGarbage(context.Context, *CollectGarbageRequest) (*CollectGarbageReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method CollectGarbage not implemented")
 }
 func (UnimplementedMachineServer) Examples(*ExamplesRequest, grpc.ServerStreamingServer[ExamplesReply]) error {
 	return status.Error(codes.Unimplemented, "method Examples not implemented")
@@ -531,6 +551,24 @@ func _Machine_FreesRoom_Handler(srv interface{}, ctx context.Context, dec func(i
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Machine_CollectGarbage_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(CollectGarbageRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(MachineServer).CollectGarbage(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Machine_CollectGarbage_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(MachineServer).CollectGarbage(ctx, req.(*CollectGarbageRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Machine_Examples_Handler(srv interface{}, stream grpc.ServerStream) error {
 	m := new(ExamplesRequest)
 	if err := stream.RecvMsg(m); err != nil {
@@ -637,6 +675,10 @@ var Machine_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "FreesRoom",
 			Handler:    _Machine_FreesRoom_Handler,
+		},
+		{
+			MethodName: "CollectGarbage",
+			Handler:    _Machine_CollectGarbage_Handler,
 		},
 		{
 			MethodName: "Invariant",

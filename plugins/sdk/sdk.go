@@ -23,6 +23,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/files/filehash"
+	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"github.com/diarchy/diarchy/internal/machine/outcome"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 	"github.com/diarchy/diarchy/plugins/internal/wire"
@@ -83,6 +84,7 @@ func (s *served) GRPCServer(_ *plugin.GRPCBroker, server *grpc.Server) error {
 		// the host reads directly.
 		Opening:  func() { os.Stdout, os.Stderr = s.stdout, s.stderr },
 		HostGone: exit,
+		Copying:  memlimit.Confine,
 		Lane:     listenLane(),
 	})
 	return nil

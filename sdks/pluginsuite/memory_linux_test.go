@@ -55,9 +55,9 @@ func hoard(t testing.TB, m fsm.Machine, index uint64, mebibytes int64) error {
 	return m.Apply(t.Context(), fsm.Batch{Time: 1, Entries: []fsm.Entry{e}}, make([]fsm.Result, 1))
 }
 
-// enterContainer moves the test's process into a control group with 1 GiB, so the test must not be parallel. The result
+// enterContainer moves the test's process into a control group with a limit, so the test must not be parallel. The result
 // returns the group's record of what the kernel has killed.
-func enterContainer(t testing.TB) (kernelKills func() string) {
+func enterContainer(t testing.TB, limit string) (kernelKills func() string) {
 	read := func(path string) []byte {
 		b, err := os.ReadFile(path)
 		check(t, err)
@@ -69,8 +69,8 @@ func enterContainer(t testing.TB) (kernelKills func() string) {
 		t.Skip("needs root and cgroup v1")
 	}
 	t.Cleanup(func() { check(t, errors.Join(os.WriteFile(own+"/cgroup.procs", []byte("0"), 0), os.Remove(dir))) })
-	check(t, os.WriteFile(dir+"/memory.limit_in_bytes", []byte("1G"), 0))
-	_ = os.WriteFile(dir+"/memory.memsw.limit_in_bytes", []byte("1G"), 0) // missing without swap accounting
+	check(t, os.WriteFile(dir+"/memory.limit_in_bytes", []byte(limit), 0))
+	_ = os.WriteFile(dir+"/memory.memsw.limit_in_bytes", []byte(limit), 0) // missing without swap accounting
 	check(t, os.WriteFile(dir+"/cgroup.procs", []byte("0"), 0))
 	return func() string { return string(read(dir + "/memory.oom_control")) }
 }
@@ -80,7 +80,7 @@ func TestGrowingPluginIsKilled_long_python_typescript(t *testing.T) {
 	for name, build := range hoarders {
 		t.Run(name, func(t *testing.T) {
 			program := build(t)
-			enterContainer(t)
+			enterContainer(t, "1G")
 			f, headroom := factory(t, program), memlimit.HeadroomGauge()
 			large, _ := open(t, f)
 			growing, opened := open(t, f)
@@ -117,7 +117,7 @@ func BenchmarkGreedyCommand(b *testing.B) {
 	for name, build := range hoarders {
 		b.Run(name, func(b *testing.B) {
 			program := build(b)
-			kernelKills := enterContainer(b)
+			kernelKills := enterContainer(b, "1G")
 			f := factory(b, program)
 			bystander, _ := open(b, f)
 			check(b, hoard(b, bystander, 1, 300))

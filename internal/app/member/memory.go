@@ -8,5 +8,5 @@ import (
 // memory implements framework.NodeConfig.Memory.
 func memory() service.Room {
 	r := memlimit.Measure()
-	return service.Room{Limit: r.Name, Size: r.Bytes, Free: r.Free, Reserve: r.Reserve}
+	return service.Room{Limit: r.Name, Size: r.Bytes, Free: r.Free, Reserve: r.Reserve, ForSnapshots: r.ForSnapshots}
 }

@@ -143,6 +143,8 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 	}
 	return fsm.Opened{
 		Name: r.GetName(), Version: r.GetVersion(), Host: r.GetHost(), Waiting: r.GetWaiting(), Size: size, FailingTimers: failing,
+		SnapshotCopies: int(min(r.GetSnapshotCopies(), snapshotCopiesMax)),
+
 		Commands:  c.examples(r.GetCapabilities().GetCommands(), &fsmpb.ExamplesRequest{}),
 		Queries:   c.examples(r.GetCapabilities().GetQueries(), &fsmpb.ExamplesRequest{Queries: true}),
 		Next:      c.examples(r.GetCapabilities().GetNext(), &fsmpb.ExamplesRequest{Next: true}),

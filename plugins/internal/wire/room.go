@@ -2,6 +2,7 @@ package wire
 
 import (
 	"context"
+	"runtime/debug"
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
@@ -17,4 +18,18 @@ func (s *Server) FreesRoom(ctx context.Context, q *fsmpb.FreesRoomRequest) (*fsm
 func (c *Client) FreesRoom(ctx context.Context, command []byte) bool {
 	r, err := c.rpc.FreesRoom(ctx, &fsmpb.FreesRoomRequest{Command: command})
 	return err == nil && r.GetFrees()
+}
+
+// snapshotCopiesMax bounds the memory that a plugin can make its node keep free.
+const snapshotCopiesMax = 16
+
+// CollectGarbage implements fsmpb.MachineServer.
+func (*Server) CollectGarbage(context.Context, *fsmpb.CollectGarbageRequest) (*fsmpb.CollectGarbageReply, error) {
+	debug.FreeOSMemory()
+	return &fsmpb.CollectGarbageReply{}, nil
+}
+
+// CollectGarbage makes the plugin return unused memory to the system. If it fails, the garbage counts as state.
+func (c *Client) CollectGarbage() {
+	_, _ = c.rpc.CollectGarbage(c.life, &fsmpb.CollectGarbageRequest{})
 }

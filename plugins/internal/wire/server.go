@@ -29,6 +29,8 @@ type Events struct {
 	// HostGone is called when the call Attend ends, which means that the host has
 	// ended.
 	HostGone func()
+	// Copying is called before a snapshot or a restore, and its result afterwards.
+	Copying func() (done func())
 }
 
 // Server is the plugin's side. It serves one machine to one host.
@@ -80,6 +82,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 	return &fsmpb.OpenReply{
 		Name: o.Name, Version: o.Version, Host: o.Host, Failure: failureOf(err), Lane: s.events.Lane != nil, LaneQueries: s.events.Lane != nil,
 		StateBytes: s.stateBytes(err), Waiting: o.Waiting[max(0, len(o.Waiting)-waitingMax):], Interpreter: interpreter(s.machine),
+		SnapshotCopies: uint32(max(0, o.SnapshotCopies)),
 		Capabilities: &fsmpb.Capabilities{
 			Digest: o.Capabilities.Digest, Durable: o.Capabilities.Durable, Ticks: o.Capabilities.Ticks,
 			Events: o.Capabilities.Events, Callers: o.Capabilities.Callers, Invariant: o.Invariant != nil, Next: o.Next != nil,
@@ -213,6 +216,9 @@ func (s *Server) query(ctx context.Context, q fsm.Query) ([]byte, error) {
 
 // Snapshot implements the service.
 func (s *Server) Snapshot(q *fsmpb.SnapshotRequest, stream grpc.ServerStreamingServer[fsmpb.SnapshotReply]) error {
+	if s.events.Copying != nil {
+		defer s.events.Copying()()
+	}
 	ctx := stream.Context()
 	if q.GetHandover() {
 		ctx = fsm.WithHandover(ctx, fsm.Handover{})
@@ -249,6 +255,9 @@ func (s *Server) capture(ctx context.Context) (fsm.Snapshot, error) {
 
 // Restore implements the service.
 func (s *Server) Restore(stream grpc.ClientStreamingServer[fsmpb.RestoreRequest, fsmpb.RestoreReply]) error {
+	if s.events.Copying != nil {
+		defer s.events.Copying()()
+	}
 	first, err := stream.Recv()
 	if err != nil {
 		return err

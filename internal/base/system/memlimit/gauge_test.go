@@ -10,16 +10,16 @@ import (
 const mib = 1 << 20
 
 func TestTightest(t *testing.T) {
-	own, computer := Limit{"own", 400 * mib, 0}, Limit{"computer", 64000 * mib, 63700 * mib}
+	own, computer := Limit{"own", 400 * mib, 0, false}, Limit{"computer", 64000 * mib, 63700 * mib, true}
 	for _, c := range []struct {
 		limits []Limit
 		want   Room
 	}{
 		{nil, Room{}},
-		{[]Limit{{"computer", 64000 * mib, 0}, own}, Room{own, 300 * mib, 100 * mib}},
-		{[]Limit{own, computer}, Room{computer, 200 * mib, 128 * mib}}, // not a share of what others use
+		{[]Limit{{"computer", 64000 * mib, 0, true}, own}, Room{own, 300 * mib, 100 * mib, 0}},
+		{[]Limit{own, computer}, Room{computer, 200 * mib, 128 * mib, 0}}, // not a share of what others use
 	} {
-		if got := tightest(c.limits, 100*mib); got != c.want {
+		if got := tightest(c.limits, 100*mib, 0); got != c.want {
 			t.Errorf("%v: got %v, want %v", c.limits, got, c.want)
 		}
 	}
@@ -32,7 +32,7 @@ func TestMustCollect(t *testing.T) {
 	}{
 		{150, 100, true, false}, {150, 101, false, true}, {99, 0, true, true}, {0, 50, false, false}, {0, 51, false, true},
 	} {
-		if got := mustCollect(Room{Limit{Bytes: 400}, c.free, 100}, c.allocated, c.rested); got != c.want {
+		if got := mustCollect(Room{Limit{Bytes: 400}, c.free, 100, 0}, c.allocated, c.rested); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
 	}
@@ -73,7 +73,7 @@ func TestRuntimeFollowsTheLimit(t *testing.T) {
 	if got := debug.SetMemoryLimit(-1); got >= limit {
 		t.Errorf("the runtime's limit is %d, under a limit of %d", got, limit)
 	}
-	steer([]Limit{{Bytes: 40 * mib}}) // as if the limit had been so low until now
+	steer([]Limit{{Bytes: 40 * mib}}, usage{}, 0) // as if the limit had been so low until now
 	Measure()
 	if got := debug.SetMemoryLimit(-1); got <= 40*mib {
 		t.Errorf("the runtime's limit stays at %d, under a limit of %d", got, limit)

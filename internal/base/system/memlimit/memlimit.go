@@ -1,6 +1,6 @@
 // Package memlimit finds out how much memory this process may use. It asks the Go runtime for
 // GOMEMLIMIT, and on Linux the kernel for the limits of the process, of its control groups and of
-// the computer. gauge.go measures how much of that is left.
+// the computer. gauge.go measures how much of that is left, and child.go what the snapshots of plugins need.
 package memlimit
 
 import (
@@ -18,6 +18,8 @@ type Limit struct {
 	// Others is how much of Bytes other processes use at present, or this one outside of the Go
 	// runtime. Cached files do not count, because the kernel drops them.
 	Others int64
+	// IsShared says that the processes which this one starts draw on the same bytes.
+	IsShared bool
 }
 
 // All returns the limits that hold now. On Linux it reads a few small files.
@@ -56,14 +58,28 @@ var (
 func OwnProcess() {
 	owned.Store(true)
 	steers.Store(os.Getenv("GOMEMLIMIT") == "")
-	steer(ofSystem())
+	steer(ofSystem(), usageNow(), 0)
 }
 
 // steer makes the runtime's limit follow the given ones, which an operator can change at any time.
-func steer(limits []Limit) {
-	if n := lowest(limits) / 100 * 85 &^ (1<<20 - 1); steers.Load() && n > 0 && n != debug.SetMemoryLimit(-1) {
+// The node's garbage must leave so many bytes for a plugin's snapshot, and enough of the reserve that no plugin is killed.
+func steer(limits []Limit, u usage, snapshots int64) {
+	beside := share(limits, u, func(limit int64) int64 { return snapshots + LeastReserve(limit)/8*5 })
+	if n := min(lowest(limits)/100*85, beside) &^ (1<<20 - 1); steers.Load() && n > 0 && n != debug.SetMemoryLimit(-1) {
 		debug.SetMemoryLimit(n)
 	}
+}
+
+// share returns a limit for the runtime: what other processes leave of the shared limits, less what must stay free of each.
+// It always allows some garbage, or the collector would run all the time.
+func share(limits []Limit, u usage, keptFree func(limit int64) int64) int64 {
+	least := int64(math.MaxInt64)
+	for _, l := range limits {
+		if l.IsShared {
+			least = min(least, l.Bytes-l.Others-keptFree(l.Bytes))
+		}
+	}
+	return max(least, u.held+u.unused+u.held/16+16<<20)
 }
 
 // binding returns the limits that can cause a shortage. GOMEMLIMIT is soft: a program with a node

@@ -34,20 +34,20 @@ func (k kernelFiles) limit(dir, file string) (bytes int64, ok bool) {
 func read(root fs.FS, u usage) (limits []Limit) {
 	kernel := kernelFiles{root}
 	text := kernel.text
-	add := func(name string, bytes, others int64) {
+	add := func(name string, bytes, others int64, isShared bool) {
 		if bytes > 0 {
-			limits = append(limits, Limit{Name: name, Bytes: bytes, Others: max(0, others)})
+			limits = append(limits, Limit{Name: name, Bytes: bytes, Others: max(0, others), IsShared: isShared})
 		}
 	}
 	status, computer, process := text("/proc/self/status"), text("/proc/meminfo"), text("/proc/self/limits")
 	own := min(number(status, "RssAnon:")<<10, u.resident)
 	if total := number(computer, "MemTotal:") << 10; strings.Contains(computer, "MemAvailable:") {
 		available := number(computer, "MemAvailable:")<<10 + zfsCache(text("/proc/spl/kstat/zfs/arcstats"))
-		add("the computer's memory", total, total-available-own)
+		add("the computer's memory", total, total-available-own, true)
 	}
 	// These two count address space. The heap cannot have the program's, nor what Go has only reserved.
-	add("ulimit -d", number(process, "Max data size")-max(0, number(status, "VmData:")<<10-u.mapped), 0)
-	add("ulimit -v", number(process, "Max address space")-max(0, number(status, "VmSize:")<<10-u.mapped), 0)
+	add("ulimit -d", number(process, "Max data size")-max(0, number(status, "VmData:")<<10-u.mapped), 0, false)
+	add("ulimit -v", number(process, "Max address space")-max(0, number(status, "VmSize:")<<10-u.mapped), 0, false)
 
 	dir, v1 := kernel.ownGroup()
 	// Above memory.high the kernel kills nothing, but slows the process down until it is of no use.
@@ -60,7 +60,7 @@ func read(root fs.FS, u usage) (limits []Limit) {
 		for _, file := range files {
 			if bytes, ok := kernel.limit(dir, file); ok {
 				stat := text(dir, "memory.stat")
-				add("the control group's "+file, bytes, number(stat, prefix+anon)+number(stat, prefix+"shmem ")-own)
+				add("the control group's "+file, bytes, number(stat, prefix+anon)+number(stat, prefix+"shmem ")-own, true)
 			}
 		}
 	}

@@ -103,7 +103,7 @@ export abstract class Machine {
   /** Replaces the whole state by the one that a version of this machine has written. Extend it to rebuild `#` caches. */
   restore(snapshot: Iterable<Buffer>, version: string): void {
     const initial = stateOf(new (this.constructor as new () => Machine)());
-    const saved = readState(Buffer.concat([...snapshot]), this.classes, (state) => {
+    const saved = readState(snapshot, this.classes, (state) => {
       if (version !== this.version) this.migrate?.(state, version);
       for (const name of Object.keys(state).filter((each) => !Object.hasOwn(initial, each))) {
         if (!drops(name)) {

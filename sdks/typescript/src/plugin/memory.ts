@@ -9,10 +9,18 @@ import { runInNewContext } from "node:vm";
 export function reportMemory(): void {
   const file = process.env.DIARCHY_MEMORY_FILE;
   if (!file) return;
-  collectGarbage();
-  collectGarbage(); // it waits until the first has freed its buffers
+  releaseMemory();
   const { heapUsed, external } = process.memoryUsage();
   writeFileSync(file, String(heapUsed + external));
+}
+
+/** A restore holds the snapshot as bytes and as text, and the state as plain values and as objects. */
+export const SNAPSHOT_COPIES = 3;
+
+/** Returns unused memory to the system. */
+export function releaseMemory(): void {
+  collectGarbage();
+  collectGarbage(); // it waits until the first has freed its buffers
 }
 
 let gc: (() => void) | undefined;

@@ -117,6 +117,7 @@ function methods(service: Service): Partial<ServiceImpl<typeof pb.Machine>> {
     takeOver: (request) => unary(() => service.takeOver(request)),
     digest: () => unary(() => service.digest()),
     freesRoom: (request) => service.freesRoom(request),
+    collectGarbage: () => service.collectGarbage(),
     examples: (request) => stream(service.examples(request)),
     invariant: (request) => service.invariant(request),
     close: () => unary(() => service.close()),

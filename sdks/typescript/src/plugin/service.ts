@@ -10,8 +10,8 @@ import { Entry, NO_BYTES, type Output } from "./entry.js";
 import { described, failure } from "./failure.js";
 import { duringHandover } from "./handover.js";
 import { asBuffer, request as toRequest } from "./json.js";
-import type { Machine, Step } from "./machine.js";
-import { reportMemory } from "./memory.js";
+import { Machine, type Step } from "./machine.js";
+import { releaseMemory, reportMemory, SNAPSHOT_COPIES } from "./memory.js";
 import { Random } from "./random.js";
 import { runnerOf, type Runner } from "./runner.js";
 
@@ -80,6 +80,7 @@ export class Service {
       host,
       lane: true,
       laneQueries: true,
+      snapshotCopies: sql || has("onCommit") || machine.snapshot !== Machine.prototype.snapshot ? 0 : SNAPSHOT_COPIES,
       readers: sql !== undefined,
       interpreter: `Node ${process.versions.node}${sql ? `, ${sql.version}` : ""}`,
       waiting: sql?.waiting() ?? [],
@@ -246,6 +247,11 @@ export class Service {
 
   freesRoom({ command }: pb.FreesRoomRequest): MessageInitShape<typeof pb.FreesRoomReplySchema> {
     return { frees: this.#machine.freesRoom?.(asBuffer(command)) ?? false };
+  }
+
+  collectGarbage(): MessageInitShape<typeof pb.CollectGarbageReplySchema> {
+    releaseMemory();
+    return {};
   }
 
   *examples({ seed, count, next, queries }: pb.ExamplesRequest): Iterable<MessageInitShape<typeof pb.ExamplesReplySchema>> {

@@ -29,12 +29,17 @@ export function writeState(state: Fields, classes: Classes, lenient = false): Bu
 }
 
 /** An instance of a class that is not listed has only its fields, and `mend` must take it out of the state. */
-export function readState(snapshot: Buffer, classes: Classes, mend: (state: Fields) => void): Fields {
+export function readState(snapshot: Iterable<Buffer>, classes: Classes, mend: (state: Fields) => void): Fields {
   const reader = new Reader(classes);
-  const state = reader.read(JSON.parse(snapshot.toString())) as Fields;
+  const state = reader.read(JSON.parse(textOf(snapshot))) as Fields;
   mend(state);
   if (reader.hasStrangers) writeState(state, classes); // it throws at the first that is left
   return state;
+}
+
+/** The joined bytes are garbage once this returns. */
+function textOf(snapshot: Iterable<Buffer>): string {
+  return Buffer.concat([...snapshot]).toString();
 }
 
 /** For a state that is only read: an instance of any class has just its fields. */

@@ -13,7 +13,7 @@ from typing import Any
 from .._errors import FAILED, Refused
 from .._pb import fsm_pb2 as pb
 from .._values import to_bytes, to_text
-from . import _handover
+from . import _handover, _memory
 from ._calls import Notice
 from ._crash import crash, is_damage
 from ._entry import Entry
@@ -64,6 +64,7 @@ class Service:
             name=machine.name, version=machine.version, capabilities=capabilities, host=host,
             lane=True, lane_queries=True, state_bytes=machine.state_bytes(),
             interpreter=f"{platform.python_implementation()} {platform.python_version()}",
+            snapshot_copies=0 if has("snapshot") or has("on_commit") else _memory.SNAPSHOT_COPIES,
         )  # fmt: skip
 
     def Apply(self, requests: Iterable[Any]) -> Iterator[Any]:
@@ -173,6 +174,10 @@ class Service:
     def FreesRoom(self, request: Any) -> Any:
         with self._lock:
             return pb.FreesRoomReply(frees=self._machine.frees_room(request.command))
+
+    def CollectGarbage(self, _: Any) -> Any:
+        _memory.collect_garbage()
+        return pb.CollectGarbageReply()
 
     def Examples(self, request: Any) -> Iterator[Any]:
         machine, random = self._machine, Random(request.seed)
