@@ -165,6 +165,10 @@ systemd: ## the unit and its drop-in under a real systemd, as root
 	$(BUILD_WITH_PLUGIN)
 	.ci/systemd bin/systemd/diarchy bin/systemd/orders
 
+cgroups: ## the unit's memory limits on a real kernel with cgroup v2, in QEMU, as root
+	$(BUILD_WITH_PLUGIN)
+	.ci/cgroup-v2 bin/cgroups/diarchy bin/cgroups/orders
+
 kubernetes: ## follow docs/operating/kubernetes.md on a real Kubernetes under load, as root; STEPS='scale|undo' picks steps
 	$(BUILD_WITH_PLUGIN)
 	CGO_ENABLED=0 $(GO) test -vet=off -c -o bin/kubernetes/test ./internal/testkit/kubernetes
@@ -229,6 +233,9 @@ bench-timers: ## the longest write while 100,000 late timers are due, in each la
 
 bench-memory: ## how often the kernel kills a greedy plugin before its node does, in each language; as root, with cgroup v1
 	$(BENCH) '^BenchmarkGreedyCommand' -benchtime 40x ./sdks/pluginsuite
+
+bench-capacity: ## how large a state a container accepts, and what its snapshot takes, in each language; as root, with cgroup v1
+	$(GO) test -count=1 -v -run '^TestAcceptedStateFitsItsSnapshot' ./sdks/pluginsuite
 
 bench-size: ## what a large state costs in each language, on Linux: 20 minutes; SIZE='-languages go -items 100000' measures a part, SIZE='-state sql' 2 GB in SQLite
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
