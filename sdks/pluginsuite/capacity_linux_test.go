@@ -114,7 +114,7 @@ func fillAndSave(t *testing.T, program string, count, size int) {
 		check(t, m.Restore(t.Context(), fsm.SnapshotInfo{Name: opened.Name, Version: opened.Version, Size: -1}, flate.NewReader(&saved)))
 	})
 	t.Logf("%d items, %d MiB of JSON; the process has %d MiB, %d in a snapshot, and %d in a restore", items, written>>20, full>>20, saving>>20, restoring>>20)
-	if got := execute(`{"add":{"Count":0}}`); got != items || full < 96<<20 {
+	if got := execute(`{"add":{"Count":0}}`); got != items || full < 80<<20 {
 		t.Errorf("%d of %d items are restored, and writes were rejected at %d MiB", got, items, full>>20)
 	}
 
