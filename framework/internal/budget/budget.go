@@ -84,6 +84,8 @@ type allowance struct {
 	began service.Room
 }
 
+func (a *allowance) measure() service.Room { return a.share.view(a.pool.measure()) }
+
 // Begin watches the node's resources until Release. If the work is refused, the grant's context has ended already, and
 // its cause is a Shortage or ErrBusy. The caller must end ctx when the work is over.
 func (b *Budget) Begin(ctx context.Context, p Purpose) *Grant {
@@ -107,7 +109,7 @@ func (b *Budget) Begin(ctx context.Context, p Purpose) *Grant {
 		unwatch()
 		return g
 	}
-	g.memory.began, g.disk.began = b.memory.measure(), b.disk.measure()
+	g.memory.began, g.disk.began = g.memory.measure(), g.disk.measure()
 	g.checkBoth()
 	go func() {
 		for notify.Sleep(watched, checkEvery) {

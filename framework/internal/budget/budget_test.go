@@ -113,3 +113,15 @@ func TestOnePlaybackAtATime(t *testing.T) {
 		t.Error(err)
 	}
 }
+
+func TestOnlyUnattendedWorkSparesTheMemoryForSnapshots(t *testing.T) {
+	b := New("n1", func() service.Room {
+		return service.Room{Size: 1000 * mib, Free: 600 * mib, Reserve: 590 * mib, ForSnapshots: 400 * mib}
+	}, nil)
+	if err := refusal(t, b, Upgrade, State{Bytes: 400 * mib}); err != nil {
+		t.Error(err)
+	}
+	if refusal(t, b, BackupTest, State{Bytes: 10 * mib}) == nil {
+		t.Error("the test of a backup is admitted")
+	}
+}

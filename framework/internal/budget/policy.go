@@ -73,6 +73,15 @@ const (
 // negligibleBytes is the least that the share toReserve allows.
 const negligibleBytes = 1 << 20
 
+// view returns a resource with the reserve that this share must respect. The part for snapshots is there for loads too,
+// so only unattended work leaves it alone.
+func (s share) view(r service.Room) service.Room {
+	if s != half {
+		r.Reserve, r.ForSnapshots = r.Reserve-r.ForSnapshots, 0
+	}
+	return r
+}
+
 // floor returns the lowest service.Room.Left that work may cause. It gets the resource when the work began, and now.
 func (s share) floor(began, now service.Room) int64 {
 	switch s {
