@@ -77,6 +77,9 @@ func (a *applier) admitKeyed(s *step, h *codec.Header) {
 	}
 	if h.Session.ID != (service.SessionID{}) { // a repeat takes its place there too, or an ordered session would wait for it
 		s.session, s.verdict, s.err = a.st.sessions.Admit(h.Session, k.record.Number)
+		if s.verdict == sessions.Execute && !k.isReused && a.st.level >= level.IdempotencyKeys {
+			s.session.NoteKey(s.seq, h.Key.ID)
+		}
 	}
 	k.isRetry = s.verdict == sessions.Duplicate
 	switch {
@@ -133,23 +136,22 @@ func outcomeOf(errText string, from outcome.Source) keys.Outcome {
 	return keys.Rejected
 }
 
-var errKeyNotInSession = engine.ErrSessionExpired.Because("the session has used this sequence number, but not with a key that the group still keeps; " +
-	"whether the command happened earlier is not known")
+var errKeyNotInSession = engine.ErrSessionExpired.Because("the session has used this sequence number, but not for this idempotency key: repeat the command in a new session")
 
 // answerRepeat answers a command with a key that was not executed, because the table or its session had it.
 func (a *applier) answerRepeat(s *step) (service.Receipt, error) {
 	k := s.key
-	if k.isReused {
+	switch {
+	case k.isReused:
 		return service.Receipt{}, engine.ErrKeyReused
-	}
-	if k.isRetry {
-		r, err := a.answerRetry(s)
-		if err == nil && (k.isRepeat && r.Token.Number == k.record.Number || !k.isRepeat && fsm.IsOverQuota(r.Err)) {
+	case !k.isRepeat && s.session.HasKey(s.seq, k.record.ID): // the key has expired, or the command was over the quota
+		return a.answerRetry(s)
+	case !k.isRepeat: // the session has another command, perhaps from a copy of the client's process
+		return service.Receipt{}, errKeyNotInSession
+	case k.isRetry: // only the session lets a call go on waiting, and it may have a result that the table has dropped
+		if r, err := a.answerRetry(s); err == nil && r.Token.Number == k.record.Number {
 			return r, nil
 		}
-	}
-	if !k.isRepeat { // the session's result may be that of another command, from a copy of the client's process
-		return service.Receipt{}, errKeyNotInSession
 	}
 	return a.answerFrom(&k.record)
 }

@@ -94,6 +94,18 @@ func TestRepeatsKeepAnOrderedSessionGoing(t *testing.T) {
 	r.expectError(inSession(3, "of a copied process", 2), engine.ErrSessionExpired)
 }
 
+func TestRetryInASessionOutlastsItsKey(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, c := newRig(t, func(r *rig) { r.cfg.CreatedLevel, r.cfg.Limits.KeySeconds = level.IdempotencyKeys, 1 }), keyed("a", num(1))
+		c.Session = service.Session{ID: r.session(1), Seq: 1}
+		r.expectResult(c, num(1), false)
+		r.snapshot()
+		r.restart()
+		time.Sleep(2 * time.Second)
+		r.expectResult(c, num(1), true)
+	})
+}
+
 func TestFullTableRejectsOnlyNewKeysUntilSomeExpire(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, func(r *rig) { withKeys(r); r.cfg.Limits.Keys, r.cfg.Limits.KeySeconds = 2, 100 })

@@ -17,6 +17,12 @@ const (
 	sessionCaller  = 4 // only from level.Callers on
 )
 
+// The flags of a record.
+const (
+	recordKept  = 1
+	recordKeyed = 2 // only from level.IdempotencyKeys on
+)
+
 // Append writes the number of sessions, then the list of each owner, the longest first. A snapshot
 // has room for at most resultsMax bytes of results, so the first sessions may lose their results.
 func (t *Table) Append(b []byte, resultsMax int) []byte {
@@ -35,7 +41,7 @@ func (t *Table) Append(b []byte, resultsMax int) []byte {
 }
 
 // appendTo writes id, flags, the owner if there is one, caller, timeout and name if one of them is set,
-// acked, next, the number of records, and the records. A record is seq, number, kept, and the result if it is kept.
+// acked, next, the number of records, and the records. A record is seq, number, flags, its key if it has one, and the result if it is kept.
 func (s *Session) appendTo(b []byte, withResults bool) []byte {
 	b = append(b, s.ID[:]...)
 	isCaller := s.Caller != 0 || s.Timeout != 0 || s.Name != ""
@@ -50,7 +56,10 @@ func (s *Session) appendTo(b []byte, withResults bool) []byte {
 		r := &s.records[i]
 		b = binary.AppendUvarint(b, r.seq)
 		b = binary.AppendUvarint(b, r.number)
-		b = append(b, codec.BoolByte(r.kept && withResults))
+		b = append(b, codec.BoolByte(r.kept && withResults)*recordKept|codec.BoolByte(r.key != codec.KeyID{})*recordKeyed)
+		if r.key != (codec.KeyID{}) {
+			b = append(b, r.key[:]...)
+		}
 		if r.kept && withResults {
 			b = codec.AppendBytes(b, r.value)
 			b = codec.AppendBytes(b, []byte(r.err))
@@ -76,7 +85,12 @@ func (t *Table) Decode(b []byte) error {
 		}
 		s.acked, s.next = d.Uvarint(), d.Uvarint()
 		for range d.Count(3) {
-			r := record{seq: d.Uvarint(), number: d.Uvarint(), kept: d.Byte() == 1}
+			r := record{seq: d.Uvarint(), number: d.Uvarint()}
+			has := d.Byte()
+			if has&recordKeyed != 0 {
+				copy(r.key[:], d.Take(len(r.key)))
+			}
+			r.kept = has&recordKept != 0
 			if r.kept {
 				r.value = slices.Clone(d.Bytes())
 				r.err = string(d.Bytes())

@@ -51,7 +51,8 @@ type Session struct {
 // number in the session, and its number in the group.
 type record struct {
 	seq, number uint64
-	kept        bool // value and err are still stored
+	kept        bool        // value and err are still stored
+	key         codec.KeyID // zero without one
 	value       []byte
 	err         string
 }
@@ -172,6 +173,19 @@ func (t *Table) Admit(c service.Session, number uint64) (*Session, Verdict, erro
 	s.records = slices.Insert(s.records, at, record{seq: c.Seq, number: number})
 	s.next = max(s.next, c.Seq+1)
 	return s, Execute, nil
+}
+
+// NoteKey records the idempotency key of a command that was just admitted. Its retries can outlast the key's retention.
+func (s *Session) NoteKey(seq uint64, key codec.KeyID) {
+	if at, found := s.find(seq); found {
+		s.records[at].key = key
+	}
+}
+
+// HasKey reports whether NoteKey has recorded this key for a command.
+func (s *Session) HasKey(seq uint64, key codec.KeyID) bool {
+	at, found := s.find(seq)
+	return found && s.records[at].key == key
 }
 
 // find returns the index of seq in the records, and whether it is there.
