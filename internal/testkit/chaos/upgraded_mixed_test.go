@@ -32,8 +32,9 @@ var mixedSession = []byte("one session only")
 
 // mixed is what the test remembers of that group.
 type mixed struct {
-	seq  uint64 // of the session's last command
-	last *pb.ProposeResponse
+	seq   uint64 // of the session's last command
+	last  *pb.ProposeResponse
+	keyed *pb.ProposeResponse // nil until beginKeys
 }
 
 // retry repeats a request that is safe to repeat until it succeeds.
@@ -59,6 +60,28 @@ func (u *upgrade) beginMixed(engine string) {
 	})
 	u.mixed = &mixed{seq: 1}
 	u.mixed.last = u.count(n)
+}
+
+// beginKeys changes the group's limits and uses an idempotency key. Both must outlast all later restarts.
+func (u *upgrade) beginKeys() {
+	u.t.Helper()
+	if u.mixed == nil {
+		return
+	}
+	u.retry("the mixed group has other limits", func(ctx context.Context) error {
+		_, err := u.nodes[0].rpc.SetLimits(ctx, &pb.SetLimitsRequest{Group: mixedGroup, Limits: &pb.Limits{ResultBytes: 2 << 20}})
+		return err
+	})
+	u.mixed.keyed = u.useKey(u.nodes[0])
+}
+
+func (u *upgrade) useKey(n *node) (r *pb.ProposeResponse) {
+	u.t.Helper()
+	u.retry(n.name+" takes a command with a key", func(ctx context.Context) (err error) {
+		r, err = n.rpc.Propose(ctx, &pb.ProposeRequest{Group: mixedGroup, Data: kv.Add("keyed", 1), IdempotencyKey: "once"})
+		return err
+	})
+	return r
 }
 
 // count sends the session's last command. Besides a counter it writes a key that expires.
@@ -92,8 +115,8 @@ func (u *upgrade) checkMixed(n *node) {
 		u.watch(n, program, "get", "count", "--watch")
 	}
 	// This comes before the node leads: a leader would propose a quota again that its snapshot has lost.
-	if s := u.agree(n, mixedGroup, m.last.GetToken().GetNumber()); s.Usage.Quota != mixedQuota {
-		u.t.Errorf(mark.Unsafe+"the replica on %s has the quota %d", n.name, s.Usage.Quota)
+	if s := u.agree(n, mixedGroup, m.last.GetToken().GetNumber()); s.Usage.Quota != mixedQuota || m.keyed != nil && s.Usage.LimitsAt == 0 {
+		u.t.Errorf(mark.Unsafe+"the replica on %s has lost its quota or its limits: %+v", n.name, s.Usage)
 	}
 	u.retry(n.name+" leads the mixed group, and has a snapshot", func(ctx context.Context) error {
 		_, err := n.rpc.Transfer(ctx, &pb.TransferRequest{Group: mixedGroup, ToNode: n.name})
@@ -102,6 +125,9 @@ func (u *upgrade) checkMixed(n *node) {
 		}
 		return err
 	})
+	if m.keyed != nil && string(u.useKey(n).GetValue()) != string(m.keyed.GetValue()) {
+		u.t.Errorf(mark.Unsafe+"%s has executed a key again", n.name)
+	}
 }
 
 // watch runs a "diarchy kv" that prints the counter now and after each change, and counts once.

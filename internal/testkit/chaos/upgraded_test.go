@@ -72,6 +72,7 @@ func upgradeFrom(t *testing.T, from int, later string) {
 		u.all(released, false)
 		u.all(binary, false)
 		u.reaches(level.Max)
+		u.beginKeys()
 		u.refuses(released)
 		if later == "" {
 			c.conclude(u.load)
