@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strings"
 	"time"
 
 	"github.com/spf13/cobra"
@@ -10,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 	"github.com/diarchy/diarchy/internal/protocol/specpb"
+	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
 
 func groupLimitsCommand() *cobra.Command {
@@ -66,5 +68,8 @@ func showLimits(ctx context.Context, cmd *cobra.Command, t *target, group string
 	held := s.GetUsage().GetKeys()
 	text := fmt.Sprintf("commands: %d bytes (fixed)\nresults: %d bytes\nsessions: %d, each with %d bytes of results\nidempotency keys: %d, each kept for %s; it holds %d",
 		l.CommandBytes, l.ResultBytes, l.Sessions, l.SessionResultBytes, l.Keys, l.KeyRetention(), held)
+	if !strings.HasPrefix(s.GetInfo().GetSpec().GetMachine(), "builtin:") && l.ResultBytes > fsmpb.ResultBytesMax {
+		text += fmt.Sprintf("\nnote: its state machine is a plugin, whose results can have at most %d bytes", fsmpb.ResultBytesMax)
+	}
 	return done(cmd, map[string]any{"group": group, "limits": l, "keys": held}, "group %s has these limits\n%s", group, text)
 }

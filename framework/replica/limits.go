@@ -99,6 +99,7 @@ func (a *applier) tellLimits(at engine.Position) error {
 	case err == nil:
 		a.reopens = failedReopens{}
 		a.serve()
+		a.schedule.Urge(at) // so that no replay has to do this again
 		return nil
 	case errors.Is(err, errCannotReopen):
 		a.log.Error("the state machine gets the new limits only at a later start", "err", err)
@@ -114,7 +115,7 @@ var errCannotReopen = errors.New("it cannot be started again with its state")
 
 // reopenMachine never has two states in memory.
 func (a *applier) reopenMachine(at engine.Position) error {
-	if a.opened.Capabilities.Durable {
+	if a.opened.Capabilities.Durable && !a.isPlayback() { // a playback may give each machine another directory
 		return a.reopenOnData(at)
 	}
 	hold, err := a.captures.reserveBetweenJobs(a, forLimits)
@@ -141,7 +142,6 @@ func (a *applier) reopenMachine(at engine.Position) error {
 	if err := a.open(reuse.Restores); err != nil {
 		return err
 	}
-	a.schedule.Urge(at) // so that no replay has to do this again
 	return a.restoreMachine(p, at)
 }
 

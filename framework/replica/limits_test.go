@@ -87,3 +87,31 @@ func TestUnloadableStateDoesNotStopAChangeOfLimits(t *testing.T) {
 		r.expectResult(service.Command{}, num(200), false)
 	})
 }
+
+// inOwnDir is a durable machine that ignores the directory of its replica.
+type inOwnDir struct {
+	*limitAdder
+	dir string
+}
+
+func (m inOwnDir) Open(ctx context.Context) (fsm.Opened, error) {
+	return m.limitAdder.Open(fsm.WithDir(ctx, m.dir))
+}
+
+func TestPlaybackUsesTheLimitsOfEachPosition(t *testing.T) {
+	r, _ := onDiskVersions(t)
+	r.addLimits()
+	r.engine.FailSnapshots(errors.New("the export needs the log"))
+	r.expectResult(service.Command{}, num(100), false)
+	r.setLimits(service.Limits{ResultBytes: 1000}, 1)
+	r.expectResult(service.Command{}, num(1100), false)
+	file, _ := r.export()
+	var sum []byte
+	_, err := playAll(bytes.NewReader(file), func(ctx context.Context) (fsm.Machine, error) {
+		m, err := r.cfg.Machine(ctx)
+		return inOwnDir{m.(*limitAdder), t.TempDir()}, err
+	}, func(p *Playback) { sum, _ = p.a.machine.Query(t.Context(), fsm.Query{}) })
+	if err != nil || !bytes.Equal(sum, num(1100)) {
+		t.Error(sum, err)
+	}
+}
