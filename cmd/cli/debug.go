@@ -25,7 +25,7 @@ func debugCommand(stdio) *cobra.Command {
 			"settings, newest log lines and profiles of every node that answers. index.txt in it\n" +
 			"describes the files, and names the nodes that did not answer. The bundle has no\n" +
 			"tokens, keys or passwords, and no commands, results or state of state machines.\n\n" +
-			"It needs an administrator's token, and must reach the client ports of the nodes.\n" +
+			"It needs an administrator's token, and must reach the client ports of the nodes, or a load balancer.\n" +
 			"If FILE is -, the bundle goes to standard output.",
 		Example: "  diarchy debug bundle.tar.gz\n  diarchy debug bundle.tar.gz --seconds 30 --timeout 1m\n  diarchy debug - > bundle.tar.gz",
 		Args:    exactly("FILE"),

@@ -38,6 +38,24 @@ func certificateProblems(node string, c service.CertificateInfo) (found []servic
 	return found
 }
 
+// trustProblems finds the nodes that a change of the CA has left out. Their open connections hide that until a restart.
+func trustProblems(s *catalogue.State, sv Survey) (found []service.Problem) {
+	for _, n := range s.Nodes {
+		trusted := sv[n.ID].certificate().Trusted
+		if len(trusted) == 0 {
+			continue
+		}
+		for _, other := range s.Nodes {
+			if authority := sv[other.ID].certificate().Authority; authority != "" && !slices.Contains(trusted, authority) {
+				found = append(found, service.Problem{Name: "certificate-untrusted", Severity: service.Warning, Node: n.Name, Command: "diarchy tls status",
+					Text: fmt.Sprintf("the CA file of node %s lacks the CA %s, which has signed the certificate of node %s: add it before you restart any node", n.Name, authority, other.Name)})
+				break
+			}
+		}
+	}
+	return found
+}
+
 // discountExpired corrects which losses a group survives, and returns the nodes that it needs. A voter with an expired
 // certificate works over the connections that it has. But it cannot connect to a new leader or to a restarted node.
 func discountExpired(s *catalogue.State, gs *service.GroupStatus, sv Survey) (needed []engine.NodeID) {

@@ -9,10 +9,14 @@ import (
 )
 
 func TestCertificatesInStatusAndGate(t *testing.T) {
-	kinds := map[rune]*service.CertificateInfo{'v': {}, 'd': {RenewalDue: true}, 'x': {RenewalDue: true, Expired: true}, 'r': {ReloadErr: "no key"}}
+	kinds := map[rune]*service.CertificateInfo{'v': {}, 'd': {RenewalDue: true}, 'x': {RenewalDue: true, Expired: true}, 'r': {ReloadErr: "no key"},
+		'o': {Authority: "old", Trusted: []string{"old"}}, 'b': {Authority: "old", Trusted: []string{"old", "new"}}, 'n': {Authority: "new", Trusted: []string{"old", "new"}}}
 	for _, c := range []struct{ group, certificates, problems, refused string }{
 		{"Lff", "vvv", "", ""},
 		{"Lff", "vdr", "expires:n2 not-loaded:n3", ""},
+		{"Lff", "obb", "", ""},
+		{"Lff", "bnn", "", ""},
+		{"Lff", "onn", "untrusted:n1", "n2 n3"},
 		{"Lff", "vvvx", "expired:n4", ""},
 		{"Lff", "vvx", "expired:n3", "n1 n2"},
 		{"Lff", "vxx", "expired:n2 expired:n3", "n1 n2 n3"},

@@ -140,6 +140,9 @@ func (s *Source) reload(now time.Time) {
 	if err == nil && s.good.id.Role == RoleNode && m.id != s.good.id {
 		err = fmt.Errorf("%s is for another name: expected %s, got %s", s.files.Cert, s.good.id, m.id)
 	}
+	if err == nil && m.usageWarning() != "" && s.good.usageWarning() == "" {
+		err = fmt.Errorf("%s: %s", s.files.Cert, m.usageWarning())
+	}
 	s.seen, s.tried, s.failure = stamps, now, err
 	if err != nil {
 		if changed {
@@ -181,8 +184,21 @@ func (s *Source) ExpectHost(host string) {
 func (s *Source) Warnings() []string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	all := []string{s.good.validity.Warning(time.Now()), s.hostWarning()}
+	all := []string{s.good.validity.Warning(time.Now()), s.hostWarning(), s.good.usageWarning()}
 	return slices.DeleteFunc(all, func(w string) bool { return w == "" })
+}
+
+// usageWarning is for a node's certificate that works in only one direction, as a company's template for servers does.
+func (m *material) usageWarning() string {
+	if m.cert == nil || m.id.Role != RoleNode {
+		return ""
+	}
+	usages := m.cert.Leaf.ExtKeyUsage
+	if len(usages) == 0 || slices.Contains(usages, x509.ExtKeyUsageAny) ||
+		slices.Contains(usages, x509.ExtKeyUsageServerAuth) && slices.Contains(usages, x509.ExtKeyUsageClientAuth) {
+		return ""
+	}
+	return "the certificate needs the extended key usages serverAuth and clientAuth, or the nodes cannot connect to each other"
 }
 
 // hostWarning needs mu.

@@ -37,6 +37,9 @@ func Obstacles(h service.ClusterHealth, node string) (why []string) {
 		if p.Severity == service.Critical && len(p.Groups) == 0 {
 			why = append(why, "the cluster has a critical problem: "+p.Name)
 		}
+		if p.Name == "certificate-untrusted" && p.Node != n.Name && n.Replicas > 0 && n.Reachable {
+			why = append(why, "a node does not trust every certificate: correct the CA file of "+p.Node+" first")
+		}
 		if p.Name == "certificate-expired" && len(n.NeededBy) > 0 {
 			why = append(why, "a certificate has expired: renew that of "+p.Node+" first")
 		}

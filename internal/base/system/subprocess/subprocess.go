@@ -60,7 +60,7 @@ func Output(ctx context.Context, args []string, timeout time.Duration, bytesMax 
 	switch {
 	case ctx.Err() != nil && errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return nil, fmt.Errorf("%s did not finish within %v and was killed", args[0], timeout)
-	case err != nil:
+	case err != nil && !errors.Is(err, exec.ErrWaitDelay): // it has succeeded, and left a child behind
 		if said := strings.TrimSpace(string(complaint.kept)); said != "" {
 			return nil, fmt.Errorf("%s: %w: %s", args[0], err, said)
 		}
