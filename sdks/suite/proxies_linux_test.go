@@ -206,7 +206,7 @@ func (l *steadyLoad) add(name string, d *driver) {
 			for change.Kind == "progress" && !l.t.Failed() {
 				change = do(request{Op: "next", Name: "w"})
 			}
-			if n := rounds.Add(1); holders != 1 || sum != n || change.Value != fmt.Sprint(n) {
+			if n := rounds.Add(1); !l.t.Failed() && (holders != 1 || sum != n || change.Value != fmt.Sprint(n)) {
 				l.t.Errorf("%s, round %d: %d hold the lock, the sum is %d, and the watch has %+v", name, n, holders, sum, change)
 			}
 		}
