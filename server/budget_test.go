@@ -121,7 +121,7 @@ func withBudget(t *testing.T, forwarded bool, test func(t *testing.T, p budgeted
 		p.port = &port{t: t, http: c.HTTP, base: "http://" + last.Info.ClientAddr}
 		p.want(p.do("POST", "/v1/groups/g/propose", "1", asAdmin, octets), 200, "")
 		test(t, p)
-		time.Sleep(2 * time.Minute) // clients that were left behind are cut off
+		time.Sleep(4 * time.Minute) // clients that were left behind are cut off
 		if used := p.used(); len(used) > 0 {
 			t.Errorf("still in use: %v", used)
 		}

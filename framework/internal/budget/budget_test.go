@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 const mib = 1 << 20
