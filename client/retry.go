@@ -196,6 +196,9 @@ func (t *try) noteUnreached(c *Client, e *Error) {
 // waitsOn reports whether the rule pb.Briefly allows another attempt. To give up would end an ordered
 // session, or leave the caller in doubt about an earlier attempt.
 func (t *try) waitsOn(now time.Time) bool {
+	if t.g == nil { // an administrative call, such as an upgrade, would repeat all its work
+		return false
+	}
 	if t.briefUntil.IsZero() {
 		t.briefUntil = now.Add(brieflyFor)
 	}

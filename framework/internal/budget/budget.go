@@ -27,6 +27,7 @@ type Budget struct {
 	node         string
 	memory, disk pool
 	running      [Purposes]atomic.Bool // for the exclusive ones
+	borrowers    atomic.Int32          // grants that may have memory from the reserve
 }
 
 // A pool is one resource of a node.
@@ -47,6 +48,18 @@ func (p *pool) measure() (now service.Room) {
 // New returns the budget of the node with the given name.
 func New(node string, memory, disk Gauge) *Budget {
 	return &Budget{node: node, memory: pool{resource: service.Memory, gauge: memory}, disk: pool{resource: service.Disk, gauge: disk}}
+}
+
+// returnedWithin is how long the state machines of ended work may take to exit.
+const returnedWithin = 3 * time.Second
+
+// Discount returns a measurement of the memory without the part of the reserve that running work may borrow. That work
+// ends before it takes more. If it made the node short, groups would reject writes, and its own leader would step down.
+func (b *Budget) Discount(memory service.Room) service.Room {
+	if b.borrowers.Load() > 0 {
+		memory.Reserve, memory.ForSnapshots = (memory.Reserve-memory.ForSnapshots)/2, 0
+	}
+	return memory
 }
 
 // Run calls a function under a Grant, and returns its error as Grant.Blame does.
@@ -111,6 +124,10 @@ func (b *Budget) Begin(ctx context.Context, p Purpose) *Grant {
 	}
 	g.memory.began, g.disk.began = g.memory.measure(), g.disk.measure()
 	g.checkBoth()
+	if rule.memory != half {
+		b.borrowers.Add(1)
+		context.AfterFunc(watched, func() { time.AfterFunc(returnedWithin, func() { b.borrowers.Add(-1) }) })
+	}
 	go func() {
 		for notify.Sleep(watched, checkEvery) {
 			g.checkBoth()

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -125,4 +126,18 @@ func TestOnlyUnattendedWorkSparesTheMemoryForSnapshots(t *testing.T) {
 	if refusal(t, b, BackupTest, State{Bytes: 10 * mib}) == nil {
 		t.Error("the test of a backup is admitted")
 	}
+}
+
+func TestBorrowedMemoryIsNoShortage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		memory := service.Room{Size: 256 * mib, Free: 100 * mib, Reserve: 160 * mib, ForSnapshots: 96 * mib}
+		b := New("n1", func() service.Room { return memory }, nil)
+		g := b.Begin(t.Context(), UpgradeTrial)
+		during := b.Discount(memory)
+		g.Release()
+		time.Sleep(2 * returnedWithin)
+		if after := b.Discount(memory); during.Reserve != 32*mib || after != memory {
+			t.Errorf("during the work %+v, and after it %+v", during, after)
+		}
+	})
 }

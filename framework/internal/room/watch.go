@@ -165,6 +165,9 @@ func (r *Watch) memoryNow() service.Room {
 func (r *Watch) WatchMemory(ctx context.Context) {
 	for r.cfg.Memory != nil && ctx.Err() == nil {
 		now := r.memoryNow()
+		if now.Left() < 0 && r.Memory().Left() >= 0 { // an earlier shortage goes on
+			now = r.Machines.Discount(now)
+		}
 		r.note(service.Memory, now)
 		notify.Sleep(ctx, lookAfter(now))
 	}

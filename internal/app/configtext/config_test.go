@@ -148,6 +148,8 @@ group "orders" {
     session_window       = 16
     session_result_bytes = "1KiB"
     compare_seconds      = 5
+    keys                 = 500
+    key_seconds          = 60
   }
 }
 timing {
@@ -234,7 +236,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		Groups: []config.Group{{
 			Name: "orders", Engine: "raft", Machine: "plugin:orders", Replicas: 3, Durability: "disk",
 			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30, OnCrash: "skip",
-			Limits: config.Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5},
+			Limits: config.Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5, Keys: 500, KeySeconds: 60},
 		}},
 		Timing: config.Timing{
 			Heartbeat: 200 * time.Millisecond, Election: time.Second,
