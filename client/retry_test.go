@@ -15,9 +15,9 @@ func TestHowLongAShortageIsWaitedFor(t *testing.T) {
 		try     try
 		givesUp bool
 	}{
-		"a command":             {try{session: &Session{}}, true},
-		"in an ordered session": {try{session: &Session{ordered: true}}, false},
-		"after a lost answer":   {try{session: &Session{}, maybe: true}, false},
+		"a command":             {try{g: &Group{}, session: &Session{}}, true},
+		"in an ordered session": {try{g: &Group{}, session: &Session{ordered: true}}, false},
+		"after a lost answer":   {try{g: &Group{}, session: &Session{}, maybe: true}, false},
 	} {
 		if e := c.try.afterFailure(t.Context(), cl, nil, short); e != nil {
 			t.Errorf("%s, at first: %v", name, e)
@@ -26,5 +26,8 @@ func TestHowLongAShortageIsWaitedFor(t *testing.T) {
 		if e := c.try.afterFailure(t.Context(), cl, nil, short); (e != nil) != c.givesUp || e != nil && !errors.Is(e, ErrNoRoom) {
 			t.Errorf("%s, later: %v", name, e)
 		}
+	}
+	if e := (&try{maybe: true}).afterFailure(t.Context(), cl, nil, short); e == nil {
+		t.Error("an administrative call is repeated")
 	}
 }
