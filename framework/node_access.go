@@ -86,6 +86,11 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 			return err
 		}
 	}
+	if slices.ContainsFunc(c.Grant.Rules, service.AccessRule.IsNarrow) {
+		if err := n.views.Get().NeedsLevel("access rules for commands, queries and consumers", level.NarrowRights); err != nil {
+			return err
+		}
+	}
 	if check != nil {
 		if err := check(n.views.Get().State); err != nil {
 			return err

@@ -51,10 +51,12 @@ const (
 	// groupData is about all data of a group. An access rule for only some of the group's
 	// keys is not enough.
 	groupData
-	// keyData is about the keys in one command or query: see checkKeys.
+	// keyData is about the keys or the name in one command or query: see checkLimited.
 	keyData
 	// topicData is about the events of some topics: see checkTopic.
 	topicData
+	// consumerData is about fetching and acknowledging for one consumer: see checkConsumer.
+	consumerData
 )
 
 // caller is the holder of a token or client certificate.
@@ -143,40 +145,68 @@ func (s sender) known(n need) error {
 }
 
 // check returns an error if the sender's rights to this group are not sufficient for n. If the
-// result "limited" is true, the sender has rights to some keys only, and the request must also
-// pass checkKeys or checkTopic.
+// result "limited" is true, the sender has rights to some keys or names only, and the request must also
+// pass checkLimited, checkTopic or checkConsumer.
 func (s sender) check(n need, group string) (limited bool, err error) {
 	if err := s.known(n); err != nil || n.permission == anyone || s.all >= n.permission {
 		return false, err
 	}
-	found := false
 	for i := range s.rules {
-		r := &s.rules[i]
-		if permissionOf[r.Right] < n.permission {
-			continue
-		}
-		switch about := n.about; {
-		case about == noData:
+		switch coverageOf(&s.rules[i], n, group) {
+		case coversAll:
 			return false, nil
-		case about == clusterData:
-			if r.Groups == "*" && r.Keys == "" {
-				return false, nil
-			}
-		case !r.Covers(group) || about == groupData && r.Keys != "":
-		case r.Keys == "" || about == groupStatus:
-			return false, nil
-		default:
-			found = true
+		case coversSome:
+			limited = true
+		case coversNone:
 		}
 	}
-	if found {
+	if limited {
 		return true, nil
 	}
 	return false, s.refusal(n, group)
 }
 
+// coverage says which of the requests with one need a rule allows.
+type coverage uint8
+
+const (
+	coversNone coverage = iota
+	coversSome          // it depends on the keys, the topic or the name
+	coversAll
+)
+
+func coverageOf(r *service.AccessRule, n need, group string) coverage {
+	switch {
+	case r.IsNarrow():
+		return narrowCoverageOf(r, n, group)
+	case permissionOf[r.Right] < n.permission:
+		return coversNone
+	case n.about == noData, n.about == clusterData && r.Groups == "*" && r.Keys == "":
+		return coversAll
+	case n.about == clusterData, !r.Covers(group):
+		return coversNone
+	case r.Keys == "", n.about == groupStatus:
+		return coversAll
+	case n.about == keyData, n.about == topicData:
+		return coversSome
+	}
+	return coversNone
+}
+
+// mayLocate reports whether the sender may learn which nodes have a group. Any right to the group is enough.
+func (s sender) mayLocate(group string) bool {
+	_, err := s.check(need{reader, groupStatus}, group)
+	if err != nil {
+		_, err = s.check(toConsume, group)
+	}
+	return err == nil
+}
+
 func (s sender) refusal(n need, group string) error {
 	right := [...]string{reader: "read", writer: "write", admin: "administer"}[n.permission]
+	if n.about == consumerData {
+		right = "consume from"
+	}
 	if n.about == clusterData || group == "" {
 		return engine.ErrDenied.Because("access %q does not include the right to %s the cluster (groups \"*\")", s.name, right)
 	}
@@ -215,9 +245,9 @@ func (s *Server) letIn(r *http.Request, who sender) error {
 // returns an error if the command or query uses other keys, or if its keys cannot be
 // determined.
 func (s *Server) checkKeys(ctx context.Context, who sender, group string, data []byte) error {
-	if name, err := s.machineName(ctx, group); err != nil {
+	if machine, err := s.machineOf(ctx, group); err != nil {
 		return err
-	} else if name != "kv" {
+	} else if machine.name != kv.Name {
 		return engine.ErrDenied.Because("access %q is limited to keys, and group %s does not run the key-value machine", who.name, quote(group))
 	}
 	uses, err := kv.Uses(data)
@@ -263,7 +293,7 @@ func (s sender) checkTopic(group, topic string) error {
 func (s *Server) checkData(ctx context.Context, who sender, p permission, group string, data []byte) error {
 	limited, err := who.check(need{p, keyData}, group)
 	if limited {
-		err = s.checkKeys(ctx, who, group, data)
+		err = s.checkLimited(ctx, who, p, group, data)
 	}
 	return err
 }

@@ -25,7 +25,7 @@ func withRule(right service.Right, groups, keys string) sender {
 }
 
 // TestPermissionTable compares the permission check of every route and gRPC method with a
-// table. "keys" means that the result depends on the keys in the request. A new route or
+// table. "keys" means that the result depends on the keys or the name in the request. A new route or
 // method needs a new row.
 func TestPermissionTable(t *testing.T) {
 	senders := []struct {
@@ -42,6 +42,9 @@ func TestPermissionTable(t *testing.T) {
 		{"admin:orders", withRule(service.MayAdmin, "orders", "")},
 		{"write:orders:a/", withRule(service.MayWrite, "orders", "a/")},
 		{"admin:stock", withRule(service.MayAdmin, "stock", "")},
+		{"command:*:buy", withRule(service.MayCommand, "*", "buy")},
+		{"query:*:price", withRule(service.MayQuery, "*", "price")},
+		{"consume:*", withRule(service.MayConsume, "*", "")},
 	}
 	s := newServer(t, Config{Service: servertest.New(1).Node(0), Pprof: true, Gatherer: prometheus.NewRegistry()})
 	rows := []string{}

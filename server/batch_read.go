@@ -26,7 +26,7 @@ func (r *run) read(m *pb.Run) {
 			err = b.s.checkQuerySize(r.group, q.Data)
 		}
 		if err == nil && limited {
-			err = b.s.checkKeys(r.ctx, b.who, r.group, q.Data)
+			err = b.s.checkLimited(r.ctx, b.who, reader, r.group, q.Data)
 		}
 		if err == nil {
 			err = b.who.rate.take()

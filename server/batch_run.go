@@ -154,7 +154,7 @@ func (b *batches) takeRun(from *message, m *pb.Run, deadline time.Time) {
 }
 
 // check checks the sender's rights to the run's group. If the result "limited" is true, each
-// command or query must also pass checkKeys.
+// command or query must also pass checkLimited.
 func (r *run) check(p permission) (limited bool, err error) {
 	if err := checkGroupName(r.group); err != nil {
 		return false, err
@@ -198,7 +198,7 @@ func (r *run) propose(m *pb.Run) {
 			key, err = b.s.keyFromPB(b.who, p.IdempotencyKey)
 		}
 		if err == nil && limited {
-			err = b.s.checkKeys(r.ctx, b.who, r.group, p.Data)
+			err = b.s.checkLimited(r.ctx, b.who, writer, r.group, p.Data)
 		}
 		if err == nil {
 			err = b.who.rate.take()

@@ -33,9 +33,11 @@ func (g gate) check(ctx context.Context, procedure string, message any) error {
 	limited, err := who.check(n, group)
 	if m, ok := message.(*pb.EventsRequest); ok {
 		err = who.checkTopic(group, string(m.Topic))
+	} else if n == toConsume {
+		err = who.checkConsumer(group, consumerNamedIn(message))
 	} else if limited {
 		m, _ := message.(interface{ GetData() []byte })
-		err = g.s.checkKeys(ctx, who, group, m.GetData())
+		err = g.s.checkLimited(ctx, who, n.permission, group, m.GetData())
 	}
 	call.allowed = err == nil
 	return toConnect(err)
@@ -48,6 +50,14 @@ func groupOf(message any) string {
 		return m.GetGroup()
 	case interface{ GetSpec() *pb.GroupSpec }:
 		return m.GetSpec().GetName()
+	}
+	return ""
+}
+
+// consumerNamedIn returns the consumer that a message names, or "".
+func consumerNamedIn(message any) string {
+	if m, ok := message.(interface{ GetConsumer() string }); ok {
+		return m.GetConsumer()
 	}
 	return ""
 }

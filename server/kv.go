@@ -6,7 +6,6 @@ import (
 	"encoding/base64"
 	"net/http"
 	"strconv"
-	"sync"
 	"time"
 	"unicode/utf8"
 
@@ -225,65 +224,14 @@ func (s *Server) keyQuery(r *request, q []byte) (service.Answer, error) {
 	return s.queryHTTP(ctx, r, q)
 }
 
-// machineNameCache remembers which machine each group runs. Commands of the key-value
-// machine must not reach another machine, which would misinterpret their bytes.
-type machineNameCache struct {
-	mu    sync.Mutex
-	names map[string]cachedMachine // by group; the number of entries is limited
-}
-
-type cachedMachine struct {
-	name  string
-	until time.Time
-}
-
-const (
-	machineNamesMax = 1024
-	machineNameTTL  = 5 * time.Second
-)
-
+// requireKV keeps commands of the key-value machine from another machine, which would misinterpret their bytes.
 func (s *Server) requireKV(ctx context.Context, group string) error {
-	name, err := s.machineName(ctx, group)
+	machine, err := s.machineOf(ctx, group)
 	if err != nil {
 		return err
 	}
-	if name != "" && name != "kv" {
-		return engine.ErrInvalid.Because("group %s runs the machine %s, not the key-value machine: use propose and query", quote(group), quote(name))
+	if machine.name != "" && machine.name != kv.Name {
+		return engine.ErrInvalid.Because("group %s runs the machine %s, not the key-value machine: use propose and query", quote(group), quote(machine.name))
 	}
 	return nil
-}
-
-// machineName returns "" if no replica has reported its machine's name yet.
-func (s *Server) machineName(ctx context.Context, group string) (string, error) {
-	k := &s.machineNames
-	k.mu.Lock()
-	known, ok := k.names[group]
-	k.mu.Unlock()
-	if ok && time.Now().Before(known.until) {
-		return known.name, nil
-	}
-	name := ""
-	if st, err := s.svc.LocalStatus(group); err == nil {
-		name = st.Machine.Name
-	}
-	if name == "" {
-		st, err := s.svc.GroupStatus(ctx, group)
-		if err != nil {
-			return "", err
-		}
-		for _, r := range st.Replicas {
-			if r.Machine.Name != "" {
-				name = r.Machine.Name
-			}
-		}
-	}
-	if name != "" {
-		k.mu.Lock()
-		if k.names == nil || len(k.names) >= machineNamesMax {
-			k.names = map[string]cachedMachine{}
-		}
-		k.names[group] = cachedMachine{name, time.Now().Add(machineNameTTL)}
-		k.mu.Unlock()
-	}
-	return name, nil
 }

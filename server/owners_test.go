@@ -40,13 +40,15 @@ type tenants struct {
 }
 
 func newTenants(t *testing.T, names ...string) *tenants {
+	return newTenantsOf(t, func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, names...)
+}
+
+func newTenantsOf(t *testing.T, machine fsm.Factory, names ...string) *tenants {
 	c := &tenants{Cluster: noderig.New(t), t: t}
 	for i, tokens := range []string{"admin\nadmin2", "admin\nadmin2", ""} {
 		m := c.Serve(framework.NodeConfig{
 			Name: fmt.Sprint("n", i+1), Engines: map[string]engine.Driver{"raft": vsrengine.Driver()},
-			Machines: func(string, string) (fsm.Factory, error) {
-				return func(context.Context) (fsm.Machine, error) { return kv.New(), nil }, nil
-			},
+			Machines: func(string, string) (fsm.Factory, error) { return machine, nil },
 		}, server.Config{AdminToken: tokens})
 		c.addrs = append(c.addrs, m.Info.ClientAddr)
 	}

@@ -161,10 +161,7 @@ func (p *rpc) ListNodes(ctx context.Context, _ *pb.ListNodesRequest) (*pb.ListNo
 	who := callInfoFrom(ctx)
 	if _, err := who.check(need{reader, clusterData}, ""); err != nil {
 		for i, n := range out { // without this permission, a client gets only what it needs to find the nodes, and its groups on them
-			readable := slices.DeleteFunc(slices.Clone(n.Groups), func(group string) bool {
-				_, err := who.check(need{reader, groupStatus}, group)
-				return err != nil
-			})
+			readable := slices.DeleteFunc(slices.Clone(n.Groups), func(group string) bool { return !who.mayLocate(group) })
 			out[i] = &pb.NodeInfo{Id: n.Id, Name: n.Name, Status: n.Status, ClientAddr: n.ClientAddr, Zone: n.Zone, Groups: readable, Cluster: n.Cluster}
 		}
 	}

@@ -41,7 +41,7 @@ type Server struct {
 	rpcErr       *connect.ErrorWriter
 	http         *http.Server
 	direct       *directServer
-	machineNames machineNameCache
+	machineKinds machineKindCache
 	page         *page.Page
 	auditLog     *auditLog              // may be nil
 	cluster      atomic.Pointer[string] // see clusterID

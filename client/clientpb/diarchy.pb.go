@@ -10359,11 +10359,13 @@ func (x *VersionResponse) GetFeatures() []string {
 
 type AccessRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// "read", "write" or "admin". Each includes the ones before it.
+	// "read", "write" or "admin". Each includes the ones before it. From feature level 8 also "command",
+	// "query" and "consume", which include nothing else.
 	Right string `protobuf:"bytes,1,opt,name=right,proto3" json:"right,omitempty"`
 	// A group's name, or the beginning of names and a star.
 	Groups string `protobuf:"bytes,2,opt,name=groups,proto3" json:"groups,omitempty"`
-	// Limits the rule to keys with this beginning.
+	// Limits the rule to keys with this beginning. For "command", "query" and "consume" it has the
+	// allowed names, separated by commas. Only "consume" may have none, and then allows all consumers.
 	Keys          string `protobuf:"bytes,3,opt,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
 )
 
@@ -30,37 +31,62 @@ func accessCommand(io stdio) *cobra.Command {
 const rulesHelp = `Each rule is a group's name, the beginning of names with a star ('orders-*'), or '*' for
 all groups and the cluster itself. In groups that run the key-value machine,
 'orders:users/' means only the keys that begin with 'users/'; it needs no star. --admin
-includes --write, and --write includes --read.`
+includes --write, and --write includes --read.
+
+--command 'orders:buy,cancel' and --query 'orders:price' allow only the named calls of a
+state machine with typed handlers. --consume allows only fetching and acknowledging
+events: 'orders' for all consumers of the group, 'orders:reporting' for one. --write on a
+whole group includes all three, and --read includes --query.`
 
 // ruleFlags adds the flags for access rules. The returned function reads the rules from the
 // flags.
 func ruleFlags(cmd *cobra.Command) func() ([]*pb.AccessRule, error) {
-	var read, write, admin []string
-	// StringSlice would split the values at commas, which keys may contain.
-	cmd.Flags().StringArrayVar(&read, "read", nil, "a group, or GROUP:KEYS, that may be read; may be repeated")
-	cmd.Flags().StringArrayVar(&write, "write", nil, "a group, or GROUP:KEYS, that may be written; may be repeated")
-	cmd.Flags().StringArrayVar(&admin, "admin", nil, "a group that may be administered; may be repeated")
+	flags := []struct {
+		right  service.Right
+		usage  string
+		values []string
+	}{
+		{right: service.MayRead, usage: "a group, or GROUP:KEYS, that may be read"},
+		{right: service.MayWrite, usage: "a group, or GROUP:KEYS, that may be written"},
+		{right: service.MayAdmin, usage: "a group that may be administered"},
+		{right: service.MayCommand, usage: "the commands that may be sent, as GROUP:NAME,NAME"},
+		{right: service.MayQuery, usage: "the queries that may be sent, as GROUP:NAME,NAME"},
+		{right: service.MayConsume, usage: "a group, or GROUP:CONSUMER, whose events may be consumed"},
+	}
+	for i, f := range flags {
+		// StringSlice would split the values at commas, which keys may contain.
+		cmd.Flags().StringArrayVar(&flags[i].values, string(f.right), nil, f.usage+"; may be repeated")
+	}
 	return func() ([]*pb.AccessRule, error) {
 		var rules []*pb.AccessRule
-		for _, f := range []struct {
-			right string
-			rules []string
-		}{{"read", read}, {"write", write}, {"admin", admin}} {
-			for _, rule := range f.rules {
-				groups, keys, limited := strings.Cut(rule, ":")
-				switch {
-				case limited && keys == "": // most likely "$GROUP:$PREFIX" with an unset variable
-					return nil, usagef("--%s %q has no keys after the colon: add their beginning, or leave out the colon for the whole group", f.right, rule)
-				case strings.Contains(keys, "*"):
-					start, _, _ := strings.Cut(keys, "*")
-					fmt.Fprintf(cmd.ErrOrStderr(), "warning: --%s %q: in keys a star is an ordinary character; %q means all keys that begin with %q\n",
-						f.right, rule, strings.TrimSuffix(groups+":"+start, ":"), start)
+		for _, f := range flags {
+			for _, value := range f.values {
+				rule, err := parseRule(cmd, f.right, value)
+				if err != nil {
+					return nil, err
 				}
-				rules = append(rules, &pb.AccessRule{Right: f.right, Groups: groups, Keys: keys})
+				rules = append(rules, rule)
 			}
 		}
 		return rules, nil
 	}
+}
+
+func parseRule(cmd *cobra.Command, right service.Right, rule string) (*pb.AccessRule, error) {
+	groups, keys, limited := strings.Cut(rule, ":")
+	switch {
+	case service.AccessRule{Right: right}.IsNarrow():
+		if keys == "" && (limited || right != service.MayConsume) {
+			return nil, usagef("--%s %q has no names: write %s:NAME", right, rule, groups)
+		}
+	case limited && keys == "": // most likely "$GROUP:$PREFIX" with an unset variable
+		return nil, usagef("--%s %q has no keys after the colon: add their beginning, or leave out the colon for the whole group", right, rule)
+	case strings.Contains(keys, "*"):
+		start, _, _ := strings.Cut(keys, "*")
+		fmt.Fprintf(cmd.ErrOrStderr(), "warning: --%s %q: in keys a star is an ordinary character; %q means all keys that begin with %q\n",
+			right, rule, strings.TrimSuffix(groups+":"+start, ":"), start)
+	}
+	return &pb.AccessRule{Right: string(right), Groups: groups, Keys: keys}, nil
 }
 
 // rateFlag adds the flag for a rate limit. The returned function returns nil if it was not given.
@@ -81,6 +107,8 @@ func accessAddCommand(stdio) *cobra.Command {
 		Long: "Make a new token with rules and print it. The cluster stores only the token's hash, so it\n" +
 			"cannot be shown again. With --certificate, the rules are for a client certificate.\n\n" + rulesHelp,
 		Example: "  diarchy access add billing --read orders --write 'orders:invoices/'\n" +
+			"  diarchy access add shop --command orders:buy,cancel --query orders:price\n" +
+			"  diarchy access add reports --consume orders:reporting\n" +
 			"  diarchy access add prometheus --read '*' --save prometheus.token\n" +
 			"  diarchy access add billing-2 --replaces billing --read orders --rate-limit 500\n" +
 			"  diarchy access add ann --admin '*' --certificate ann",
@@ -101,7 +129,7 @@ func accessAddCommand(stdio) *cobra.Command {
 			}
 		}
 		if len(rules) == 0 {
-			return usagef("'%s' needs at least one of --read, --write and --admin", cmd.CommandPath())
+			return usagef("'%s' needs at least one of --read, --write, --admin, --command, --query and --consume", cmd.CommandPath())
 		}
 		a := &pb.Access{Name: args[0], Rules: rules, Owner: replaces, RateLimit: rateOf()}
 		if certificate != "" {
@@ -168,7 +196,7 @@ func accessChangeCommand(stdio) *cobra.Command {
 		a, what := &pb.Access{Name: args[0], Rules: rules, RateLimit: rateOf()}, "rules"
 		switch {
 		case len(rules) == 0 && a.RateLimit == nil:
-			return usagef("'%s' needs at least one of --read, --write, --admin and --rate-limit", cmd.CommandPath())
+			return usagef("'%s' needs at least one of --read, --write, --admin, --command, --query, --consume and --rate-limit", cmd.CommandPath())
 		case len(rules) == 0:
 			what = "rate limit"
 		case a.RateLimit != nil:
@@ -206,6 +234,9 @@ func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 		Read        []string `json:"read"`
 		Write       []string `json:"write"`
 		Admin       []string `json:"admin"`
+		Command     []string `json:"command,omitempty"`
+		Query       []string `json:"query,omitempty"`
+		Consume     []string `json:"consume,omitempty"`
 		RateLimit   uint32   `json:"rate_limit,omitempty"`
 		Owner       string   `json:"owner,omitempty"`
 	}
@@ -219,7 +250,11 @@ func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 			}
 			by[r.GetRight()] = append(by[r.GetRight()], rule)
 		}
-		value = append(value, row{a.GetName(), a.GetCertificate(), notNil(by["read"]), notNil(by["write"]), notNil(by["admin"]), a.GetRateLimit(), a.GetOwner()})
+		value = append(value, row{
+			Name: a.GetName(), Certificate: a.GetCertificate(), RateLimit: a.GetRateLimit(), Owner: a.GetOwner(),
+			Read: notNil(by["read"]), Write: notNil(by["write"]), Admin: notNil(by["admin"]),
+			Command: by["command"], Query: by["query"], Consume: by["consume"],
+		})
 		rate := "-"
 		if a.GetRateLimit() != 0 {
 			rate = strconv.FormatUint(uint64(a.GetRateLimit()), 10) + "/s"
@@ -231,9 +266,10 @@ func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 		rows = append(rows, slices.Concat([]string{a.GetName(), holder}, []string{
 			orDash(strings.Join(by["read"], " ")), orDash(strings.Join(by["write"], " ")), orDash(strings.Join(by["admin"], " ")),
 			rate, cmp.Or(a.GetOwner(), a.GetName()),
+			orDash(strings.Join(by["command"], " ")), orDash(strings.Join(by["query"], " ")), orDash(strings.Join(by["consume"], " ")),
 		}))
 	}
-	return table(cmd, value, []string{"NAME", "HOLDER", "READ", "WRITE", "ADMIN", "RATE LIMIT", "SESSIONS OF"}, rows)
+	return table(cmd, value, []string{"NAME", "HOLDER", "READ", "WRITE", "ADMIN", "RATE LIMIT", "SESSIONS OF", "COMMAND", "QUERY", "CONSUME"}, rows)
 }
 
 func accessRemoveCommand(stdio) *cobra.Command {

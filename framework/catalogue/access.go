@@ -17,7 +17,7 @@ const accessMax = 1024
 // certificate. If the command's grant has neither a token nor a certificate, changeAccess
 // changes the existing grant with the same name.
 func (s *State) changeAccess(c Command) error {
-	if c.Grant == nil || c.Op == OpGrant && c.Grant.Validate() != nil {
+	if c.Grant == nil || c.Op == OpGrant && !s.isValidGrant(c.Grant) {
 		return engine.ErrInvalid.Because("invalid access")
 	}
 	g := *c.Grant
@@ -50,6 +50,14 @@ func (s *State) changeAccess(c Command) error {
 		setRateLimit(&s.Access[i], g.RateLimit)
 	}
 	return nil
+}
+
+// isValidGrant decides as the earlier releases do that may share the log.
+func (s *State) isValidGrant(g *service.Grant) bool {
+	if s.FeatureLevel() < level.NarrowRights && slices.ContainsFunc(g.Rules, service.AccessRule.IsNarrow) {
+		return false
+	}
+	return g.Validate() == nil
 }
 
 // setRateLimit keeps the limit for nil, and removes it for zero.

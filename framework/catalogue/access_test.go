@@ -155,3 +155,27 @@ func TestRateLimitAndOwnerOfAGrant(t *testing.T) {
 		t.Errorf("the grant is %+v, and was %+v", g, before.Access[1])
 	}
 }
+
+func TestNarrowRights(t *testing.T) {
+	grant := func(right service.Right, names string) Command {
+		rules := []service.AccessRule{{Right: right, Groups: "orders", Keys: names}}
+		return Command{Op: OpGrant, Grant: &service.Grant{Name: "shop", Certificate: "client/shop", Rules: rules}}
+	}
+	for _, right := range []service.Right{service.MayCommand, service.MayQuery, service.MayConsume} {
+		f := newFeed(t)
+		f.ok(Command{Op: OpRaise, Level: level.NarrowRights - 1, Nodes: allNodes(3)})
+		if err := f.do(grant(right, "a"), nil); err == nil || err.Error() != "invalid access" {
+			t.Errorf("%s below its level: %v, want the result of earlier releases", right, err)
+		}
+		f.ok(Command{Op: OpRaise, Level: level.NarrowRights, Nodes: allNodes(3)})
+		f.ok(grant(right, "a,b"))
+		for _, names := range []string{"a,", "a*", "a, b", strings.Repeat("a,", 128) + "a"} {
+			if f.do(grant(right, names), nil) == nil {
+				t.Errorf("%s accepts the names %q", right, names)
+			}
+		}
+		if err := f.do(grant(right, ""), nil); (err == nil) != (right == service.MayConsume) {
+			t.Errorf("%s without names: %v", right, err)
+		}
+	}
+}

@@ -331,6 +331,7 @@ func (s *machineState) status(stallAfter time.Duration) service.MachineStatus {
 		}
 	}
 	m.Name, m.Version, m.Machine, m.UpgradedAt = s.opened.Name, s.opened.Version, s.active.Name, s.active.Since
+	m.TypedCalls = s.opened.Capabilities.TypedCalls
 	m.Upgrade, m.SnapshotFailure = s.upgrade.Load().status(), s.unsaved.last.Load().status()
 	if p := s.opened.Process; p != nil && l.IsServing() {
 		m.PID, m.SHA256, m.Started, m.Interpreter = p.PID, p.SHA256, p.Started, p.Interpreter

@@ -52,11 +52,13 @@ type AccessRule struct {
 	// star alone also allows requests about the nodes and the cluster.
 	Groups string `json:"groups"`
 	// Keys limits the rule to keys with this beginning, in groups that run the key-value
-	// machine.
+	// machine. With MayCommand, MayQuery and MayConsume it has the allowed names instead, separated by commas.
+	// They have no field of their own, because an earlier release would drop it, and so widen the rule.
 	Keys string `json:"keys,omitempty"`
 }
 
-// Right is what a rule allows. MayWrite includes MayRead, and MayAdmin includes both.
+// Right is what a rule allows. MayWrite includes MayRead, and MayAdmin includes both. For a whole group,
+// MayRead includes MayQuery, and MayWrite includes MayCommand and MayConsume.
 type Right string
 
 // Rights.
@@ -64,7 +66,19 @@ const (
 	MayRead  Right = "read"
 	MayWrite Right = "write"
 	MayAdmin Right = "admin"
+
+	// MayCommand allows the named commands, of a state machine with fsm.Capabilities.TypedCalls.
+	MayCommand Right = "command"
+	// MayQuery allows the named queries of such a state machine.
+	MayQuery Right = "query"
+	// MayConsume allows fetching and acknowledging events for the named consumers, or for all if the rule names none.
+	MayConsume Right = "consume"
 )
+
+// IsNarrow reports whether the rule has MayCommand, MayQuery or MayConsume. These include no other right, and need feature level 8.
+func (r AccessRule) IsNarrow() bool {
+	return r.Right == MayCommand || r.Right == MayQuery || r.Right == MayConsume
+}
 
 const (
 	tokenHashBytes      = 32
@@ -84,7 +98,7 @@ func (r *AccessRule) Covers(group string) bool {
 }
 
 // Validate returns an error for a grant that the catalogue refuses. Replicas of different
-// releases must refuse the same grants, so these checks must never change.
+// releases must refuse the same grants, so these checks change only with a feature level.
 func (g *Grant) Validate() error {
 	if err := ValidName(g.Name); err != nil {
 		return err
@@ -110,14 +124,46 @@ func (g *Grant) Validate() error {
 func (r *AccessRule) validate() error {
 	start, _ := strings.CutSuffix(r.Groups, "*")
 	switch {
-	case !slices.Contains([]Right{MayRead, MayWrite, MayAdmin}, r.Right):
-		return engine.ErrInvalid.Because("unknown right %q: expected read, write or admin", r.Right)
+	case !r.IsNarrow() && !slices.Contains([]Right{MayRead, MayWrite, MayAdmin}, r.Right):
+		return engine.ErrInvalid.Because("unknown right %q: expected read, write, admin, command, query or consume", r.Right)
 	case r.Groups == "" || start != "" && ValidName(start) != nil:
 		return engine.ErrInvalid.Because("groups %q: expected a group's name, or the beginning of names and a star", r.Groups)
+	case r.IsNarrow():
+		return r.validateNames()
 	case len(r.Keys) > keysBytesMax || !utf8.ValidString(r.Keys):
 		return engine.ErrInvalid.Because("the beginning of keys %.20q… has more than %d bytes, or is not UTF-8", r.Keys, keysBytesMax)
 	case r.Keys != "" && r.Right == MayAdmin:
 		return engine.ErrInvalid.Because("the right to administer is for whole groups, not for keys that begin with %q", r.Keys)
 	}
 	return nil
+}
+
+func (r *AccessRule) validateNames() error {
+	switch {
+	case r.Keys == "" && r.Right == MayConsume:
+		return nil
+	case r.Keys == "":
+		return engine.ErrInvalid.Because("the %s rule for %q has no names: list them, or grant read or write access to the whole group", r.Right, r.Groups)
+	case len(r.Keys) > keysBytesMax:
+		return engine.ErrInvalid.Because("the names %.20q… have more than %d bytes: split them into several rules", r.Keys, keysBytesMax)
+	}
+	for name := range strings.SplitSeq(r.Keys, ",") {
+		if r.Right == MayConsume {
+			if err := ValidName(name); err != nil {
+				return err
+			}
+		} else if name == "" || strings.ContainsFunc(name, isNotInCallNames) {
+			return engine.ErrInvalid.Because("%q cannot be the name of a %s: expected letters, digits and _ - . / $, without wildcards", name, r.Right)
+		}
+	}
+	return nil
+}
+
+// isNotInCallNames does not use package unicode, whose tables change with Go.
+func isNotInCallNames(r rune) bool {
+	if r >= utf8.RuneSelf {
+		return r == utf8.RuneError
+	}
+	isAlphanumeric := r >= 'a' && r <= 'z' || r >= 'A' && r <= 'Z' || r >= '0' && r <= '9'
+	return !isAlphanumeric && !strings.ContainsRune("_-./$", r)
 }

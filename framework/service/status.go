@@ -223,6 +223,8 @@ type MachineStatus struct {
 	Started time.Time `json:"started,omitzero"`
 	// Interpreter is what runs the plugin, such as "CPython 3.11.2", if the plugin reports it.
 	Interpreter string `json:"interpreter,omitempty"`
+	// TypedCalls is that of fsm.Capabilities.
+	TypedCalls bool `json:"typed_calls,omitempty"`
 	// LibraryBug names a known bug that can lose data, in the copy of Diarchy's library that the plugin was built with.
 	LibraryBug string `json:"library_bug,omitempty"`
 	// Build is that of the last machine that the replica has opened, even if none runs now. Earlier releases leave it out.

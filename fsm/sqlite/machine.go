@@ -97,6 +97,7 @@ type Machine[C, R any] struct {
 	store   *store.Store
 	version string // SQLite's
 	mistake error  // in the arguments of NewTyped
+	isTyped bool   // made by NewTyped
 
 	// These follow the database between batches.
 	size   int64
@@ -129,7 +130,7 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 		FailingTimers: func() fsm.FailingTimers { return m.timers.failing },
 		Capabilities: fsm.Capabilities{
 			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
-			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true, CanonicalSnapshots: true,
+			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true, CanonicalSnapshots: true, TypedCalls: m.isTyped,
 		},
 	}
 	if fsm.Dir(ctx) != "" && store.CanShare {

@@ -39,5 +39,5 @@ func NewTyped(c TypedConfig, handlers ...Handler) *Machine[[]byte, []byte] {
 	c.Decode = func(request []byte) ([]byte, error) { return request, nil }
 	c.Handle = func(tx *Tx, request []byte) ([]byte, error) { return router.Call(tx, envelope.Command, request) }
 	c.Query = func(tx *Tx, request []byte) (any, error) { return router.Call(tx, envelope.Query, request) }
-	return &Machine[[]byte, []byte]{config: c, mistake: mistake}
+	return &Machine[[]byte, []byte]{config: c, mistake: mistake, isTyped: true}
 }

@@ -128,6 +128,8 @@ const (
 
 	// NewTickTimes: the time of a tick is later than that of every earlier entry.
 	NewTickTimes = 8
+	// NarrowRights: access rules may have the rights "command", "query" and "consume".
+	NarrowRights = 8
 	// IdempotencyKeys: commands in the log may have keys, snapshots have their table, and groups have limits for it.
 	IdempotencyKeys = 8
 	// LimitChanges: the catalogue and a group's log can change its limits, and snapshots have them.

@@ -439,7 +439,10 @@ type Capabilities struct {
 	// late_timers: the machine has ticks, and heeds late_wait and late_fire of ApplyRequest.
 	LateTimers bool `protobuf:"varint,18,opt,name=late_timers,json=lateTimers,proto3" json:"late_timers,omitempty"`
 	// take_over: the machine has sql, keeps its files as the libraries do, and has TakeOver.
-	TakeOver      bool `protobuf:"varint,20,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	TakeOver bool `protobuf:"varint,20,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
+	// typed_calls: each command and query is a JSON object {"NAME": ARGUMENTS}, whose NAME alone
+	// selects what is executed. Access rules can then allow single commands and queries.
+	TypedCalls    bool `protobuf:"varint,23,opt,name=typed_calls,json=typedCalls,proto3" json:"typed_calls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -596,6 +599,13 @@ func (x *Capabilities) GetLateTimers() bool {
 func (x *Capabilities) GetTakeOver() bool {
 	if x != nil {
 		return x.TakeOver
+	}
+	return false
+}
+
+func (x *Capabilities) GetTypedCalls() bool {
+	if x != nil {
+		return x.TypedCalls
 	}
 	return false
 }
@@ -2899,7 +2909,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\x93\x04\n" +
+	"\x06IMPORT\x10\x04\"\xb4\x04\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2921,7 +2931,9 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"check_file\x18\x0f \x01(\bR\tcheckFile\x12\x1f\n" +
 	"\vlate_timers\x18\x12 \x01(\bR\n" +
 	"lateTimers\x12\x1b\n" +
-	"\ttake_over\x18\x14 \x01(\bR\btakeOver\"\x7f\n" +
+	"\ttake_over\x18\x14 \x01(\bR\btakeOver\x12\x1f\n" +
+	"\vtyped_calls\x18\x17 \x01(\bR\n" +
+	"typedCalls\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +

@@ -165,6 +165,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 			LateTimers:         r.GetCapabilities().GetLateTimers(),
 			QueriesIgnoreTime:  r.GetCapabilities().GetQueriesIgnoreTime(),
 			CanonicalSnapshots: r.GetCapabilities().GetCanonicalSnapshots(),
+			TypedCalls:         r.GetCapabilities().GetTypedCalls(),
 		},
 	}, nil
 }

@@ -89,7 +89,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			Commands: o.Commands != nil, Queries: o.Queries != nil, Quota: o.Size != nil, QueriesIgnoreTime: o.Capabilities.QueriesIgnoreTime,
 			KeepsValues: o.Capabilities.KeepsValues,
 			Waiting:     o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers, TakeOver: o.TakeOver != nil,
-			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil,
+			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil, TypedCalls: o.Capabilities.TypedCalls,
 		},
 	}, nil
 }

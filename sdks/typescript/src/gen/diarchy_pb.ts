@@ -5142,7 +5142,8 @@ export const VersionResponseSchema: GenMessage<VersionResponse> = /*@__PURE__*/
  */
 export type AccessRule = Message<"diarchy.v1.AccessRule"> & {
   /**
-   * "read", "write" or "admin". Each includes the ones before it.
+   * "read", "write" or "admin". Each includes the ones before it. From feature level 8 also "command",
+   * "query" and "consume", which include nothing else.
    *
    * @generated from field: string right = 1;
    */
@@ -5156,7 +5157,8 @@ export type AccessRule = Message<"diarchy.v1.AccessRule"> & {
   groups: string;
 
   /**
-   * Limits the rule to keys with this beginning.
+   * Limits the rule to keys with this beginning. For "command", "query" and "consume" it has the
+   * allowed names, separated by commas. Only "consume" may have none, and then allows all consumers.
    *
    * @generated from field: string keys = 3;
    */
