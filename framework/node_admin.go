@@ -140,6 +140,9 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 	if err := v.NeedsLevel(skipping, level.Skips); err != nil && spec.OnCrash == service.Skip {
 		return err
 	}
+	if err := v.NeedsLevel("a limit for the backlog", level.Consumers); err != nil && spec.Limits.BacklogBytes != 0 {
+		return err
+	}
 	if err := v.NeedsLevel("a limit for idempotency keys", level.IdempotencyKeys); err != nil && (spec.Limits.Keys != 0 || spec.Limits.KeySeconds != 0) {
 		return err
 	}
@@ -264,9 +267,9 @@ func (n *Node) compareConfigured(ctx context.Context, g *service.GroupInfo, give
 			"group", g.Name, "configured", want.OnCrash)
 	}
 	// A node that was away may have a newer configuration than its catalogue, so this does not ask for LimitsAt.
-	if want.Limits.WithKeyDefaults() != g.Limits.WithKeyDefaults() && haveSameFixedLimits(want.Limits, g.Limits) {
+	if want.Limits.WithAllDefaults() != g.Limits.WithAllDefaults() && haveSameFixedLimits(want.Limits, g.Limits) {
 		n.log.Warn("a group has other limits than the configuration says, which apply only to a new group: 'diarchy group limits' changes them",
-			"group", g.Name, "has", g.Limits.WithKeyDefaults(), "configured", want.Limits.WithKeyDefaults())
+			"group", g.Name, "has", g.Limits.WithAllDefaults(), "configured", want.Limits.WithAllDefaults())
 		want.Limits = g.Limits
 	}
 	rest, configured := want, want.EngineSettings()

@@ -130,6 +130,7 @@ func inherit(s, from service.GroupSpec) service.GroupSpec {
 	l.Sessions, l.SessionWindow = cmp.Or(l.Sessions, other.Sessions), cmp.Or(l.SessionWindow, other.SessionWindow)
 	l.SessionResultBytes = cmp.Or(l.SessionResultBytes, other.SessionResultBytes)
 	l.Keys, l.KeySeconds = cmp.Or(l.Keys, other.Keys), cmp.Or(l.KeySeconds, other.KeySeconds)
+	l.BacklogBytes = cmp.Or(l.BacklogBytes, other.BacklogBytes)
 	l.CompareSeconds = cmp.Or(l.CompareSeconds, other.CompareSeconds)
 	return s
 }

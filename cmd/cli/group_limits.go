@@ -64,7 +64,7 @@ func showLimits(ctx context.Context, cmd *cobra.Command, t *target, group string
 	} else if err != nil {
 		return err
 	}
-	l := specpb.Limits(s.GetInfo().GetSpec().GetLimits()).With(changed).WithKeyDefaults()
+	l := specpb.Limits(s.GetInfo().GetSpec().GetLimits()).With(changed).WithAllDefaults()
 	held := s.GetUsage().GetKeys()
 	text := fmt.Sprintf("commands: %d bytes (fixed)\nresults: %d bytes\nsessions: %d, each with %d bytes of results\nidempotency keys: %d, each kept for %s; it holds %d",
 		l.CommandBytes, l.ResultBytes, l.Sessions, l.SessionResultBytes, l.Keys, l.KeyRetention(), held)

@@ -295,7 +295,7 @@ func (s *State) create(c Command) (any, error) {
 		spec.OnCrash = "" // likewise
 	}
 	if s.FeatureLevel() < level.IdempotencyKeys {
-		spec.Limits.Keys, spec.Limits.KeySeconds = 0, 0 // likewise
+		spec.Limits.Keys, spec.Limits.KeySeconds, spec.Limits.BacklogBytes = 0, 0, 0 // likewise
 	}
 	restoreFirst := spec.ForRestore && s.FeatureLevel() >= level.RestoreFirst && spec.Durability != "memory"
 	spec.ForRestore = false // so that a copy of the settings makes an ordinary group

@@ -54,7 +54,7 @@ func Difference(have, want service.GroupSpec) (what string, h, w any) {
 	case !maps.Equal(have.Options, want.Options):
 		k := firstDifference(have.Options, want.Options)
 		return "option " + k, optionText(have.Options, k), optionText(want.Options, k)
-	case have.Limits.WithKeyDefaults() != want.Limits.WithKeyDefaults():
+	case have.Limits.WithAllDefaults() != want.Limits.WithAllDefaults():
 		return "limits", limitsText(have.Limits), limitsText(want.Limits)
 	}
 	return "", nil, nil
@@ -70,7 +70,7 @@ func SameButVersion(a, b string) bool {
 
 // limitsText leaves out what earlier releases do not know, because replicas compare the errors that have it.
 func limitsText(l service.Limits) string {
-	return strings.Replace(fmt.Sprintf("%+v", l), " Keys:0 KeySeconds:0", "", 1)
+	return strings.Replace(fmt.Sprintf("%+v", l), " Keys:0 KeySeconds:0 BacklogBytes:0", "", 1)
 }
 
 func quoted(s string) string { return fmt.Sprintf("%q", s) }

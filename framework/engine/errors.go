@@ -61,6 +61,9 @@ const (
 	CodeTooManyKeys       Code = "too_many_keys"
 	CodeWaiting           Code = "waiting"
 	CodeGivenUp           Code = "given_up"
+	CodeNoSuchConsumer    Code = "no_such_consumer"
+	CodeConsumerReplaced  Code = "consumer_replaced"
+	CodeConsumerRewound   Code = "consumer_rewound"
 	CodeInternal          Code = "internal"
 )
 
@@ -82,6 +85,9 @@ type Error struct {
 	RetryAfter time.Duration
 	// Duplicate is set with CodeResultGone if the session already had a command with this sequence number.
 	Duplicate bool
+	// LastEvent is the id of a consumer's event. With CodeConsumerRewound, that is the last one that has survived. With
+	// CodeCompacted, it is the last one that is gone.
+	LastEvent string
 }
 
 func (e *Error) Error() string {
@@ -128,6 +134,9 @@ var (
 	ErrNoRoom            = &Error{Code: CodeNoRoom, Message: "a node is short of memory or disk: the group takes only commands that free room"}
 	ErrKeyReused         = &Error{Code: CodeKeyReused, Message: "another command has used this idempotency key, so this one was not executed: give each command its own key"}
 	ErrTooManyKeys       = &Error{Code: CodeTooManyKeys, Message: "the group has no room for another idempotency key"}
+	ErrNoSuchConsumer    = &Error{Code: CodeNoSuchConsumer, Message: "no such consumer; see 'diarchy consumer list'"}
+	ErrConsumerReplaced  = &Error{Code: CodeConsumerReplaced, Message: "another process has become the consumer's active one"}
+	ErrConsumerRewound   = &Error{Code: CodeConsumerRewound, Message: "a restore, revert or recovery has stopped the consumer"}
 
 	// The request may have happened.
 	ErrMaybe          = &Error{Code: CodeMaybe, Happened: Maybe, Message: "the command may have happened: the answer was lost"}

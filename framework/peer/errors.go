@@ -19,7 +19,7 @@ func ErrorToWire(err error) *peerpb.Error {
 	return &peerpb.Error{
 		Code: string(e.Code), Happened: uint32(e.Happened), Message: service.ValidText(e.Message),
 		Leader: string(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfterNs: int64(e.RetryAfter),
-		Duplicate: e.Duplicate,
+		Duplicate: e.Duplicate, LastEvent: e.LastEvent,
 	}
 }
 
@@ -28,7 +28,7 @@ func errorFromWire(e *peerpb.Error) *engine.Error {
 	out := &engine.Error{
 		Code: engine.Code(e.Code), Happened: engine.Maybe, Message: e.Message,
 		Leader: engine.NodeID(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: time.Duration(max(0, e.RetryAfterNs)),
-		Duplicate: e.Duplicate,
+		Duplicate: e.Duplicate, LastEvent: e.LastEvent,
 	}
 	if e.Happened <= uint32(engine.Yes) {
 		out.Happened = engine.Happened(e.Happened)

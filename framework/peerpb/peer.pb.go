@@ -704,6 +704,7 @@ type Error struct {
 	Index         uint64                 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	RetryAfterNs  int64                  `protobuf:"varint,7,opt,name=retry_after_ns,json=retryAfterNs,proto3" json:"retry_after_ns,omitempty"`
 	Duplicate     bool                   `protobuf:"varint,8,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	LastEvent     string                 `protobuf:"bytes,9,opt,name=last_event,json=lastEvent,proto3" json:"last_event,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -792,6 +793,13 @@ func (x *Error) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+func (x *Error) GetLastEvent() string {
+	if x != nil {
+		return x.LastEvent
+	}
+	return ""
 }
 
 type Ops struct {
@@ -1747,6 +1755,212 @@ func (x *Event) GetPosition() string {
 	return ""
 }
 
+type ConsumersRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// In JSON.
+	Request       []byte `protobuf:"bytes,2,opt,name=request,proto3" json:"request,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumersRequest) Reset() {
+	*x = ConsumersRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumersRequest) ProtoMessage() {}
+
+func (x *ConsumersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumersRequest.ProtoReflect.Descriptor instead.
+func (*ConsumersRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *ConsumersRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *ConsumersRequest) GetRequest() []byte {
+	if x != nil {
+		return x.Request
+	}
+	return nil
+}
+
+type ConsumersReply struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// In JSON.
+	List          []byte            `protobuf:"bytes,1,opt,name=list,proto3" json:"list,omitempty"`
+	Turn          uint64            `protobuf:"varint,2,opt,name=turn,proto3" json:"turn,omitempty"`
+	Events        []*DeliveredEvent `protobuf:"bytes,3,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumersReply) Reset() {
+	*x = ConsumersReply{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumersReply) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumersReply) ProtoMessage() {}
+
+func (x *ConsumersReply) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumersReply.ProtoReflect.Descriptor instead.
+func (*ConsumersReply) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *ConsumersReply) GetList() []byte {
+	if x != nil {
+		return x.List
+	}
+	return nil
+}
+
+func (x *ConsumersReply) GetTurn() uint64 {
+	if x != nil {
+		return x.Turn
+	}
+	return 0
+}
+
+func (x *ConsumersReply) GetEvents() []*DeliveredEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+type DeliveredEvent struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Number        uint64                 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	Ordinal       uint64                 `protobuf:"varint,2,opt,name=ordinal,proto3" json:"ordinal,omitempty"`
+	History       uint64                 `protobuf:"fixed64,3,opt,name=history,proto3" json:"history,omitempty"`
+	Time          int64                  `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
+	Topic         []byte                 `protobuf:"bytes,5,opt,name=topic,proto3" json:"topic,omitempty"`
+	Data          []byte                 `protobuf:"bytes,6,opt,name=data,proto3" json:"data,omitempty"`
+	Oversized     bool                   `protobuf:"varint,7,opt,name=oversized,proto3" json:"oversized,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeliveredEvent) Reset() {
+	*x = DeliveredEvent{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeliveredEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeliveredEvent) ProtoMessage() {}
+
+func (x *DeliveredEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeliveredEvent.ProtoReflect.Descriptor instead.
+func (*DeliveredEvent) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+}
+
+func (x *DeliveredEvent) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *DeliveredEvent) GetOrdinal() uint64 {
+	if x != nil {
+		return x.Ordinal
+	}
+	return 0
+}
+
+func (x *DeliveredEvent) GetHistory() uint64 {
+	if x != nil {
+		return x.History
+	}
+	return 0
+}
+
+func (x *DeliveredEvent) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *DeliveredEvent) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *DeliveredEvent) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *DeliveredEvent) GetOversized() bool {
+	if x != nil {
+		return x.Oversized
+	}
+	return false
+}
+
 type CallsRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Group   []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -1762,7 +1976,7 @@ type CallsRequest struct {
 
 func (x *CallsRequest) Reset() {
 	*x = CallsRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1774,7 +1988,7 @@ func (x *CallsRequest) String() string {
 func (*CallsRequest) ProtoMessage() {}
 
 func (x *CallsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[26]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1787,7 +2001,7 @@ func (x *CallsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsRequest.ProtoReflect.Descriptor instead.
 func (*CallsRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{26}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *CallsRequest) GetGroup() []byte {
@@ -1841,7 +2055,7 @@ type CallsReply struct {
 
 func (x *CallsReply) Reset() {
 	*x = CallsReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1853,7 +2067,7 @@ func (x *CallsReply) String() string {
 func (*CallsReply) ProtoMessage() {}
 
 func (x *CallsReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[27]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1866,7 +2080,7 @@ func (x *CallsReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallsReply.ProtoReflect.Descriptor instead.
 func (*CallsReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{27}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *CallsReply) GetEnds() []*CallEnd {
@@ -1891,7 +2105,7 @@ type CallEnd struct {
 
 func (x *CallEnd) Reset() {
 	*x = CallEnd{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1903,7 +2117,7 @@ func (x *CallEnd) String() string {
 func (*CallEnd) ProtoMessage() {}
 
 func (x *CallEnd) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[28]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1916,7 +2130,7 @@ func (x *CallEnd) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CallEnd.ProtoReflect.Descriptor instead.
 func (*CallEnd) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{28}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *CallEnd) GetNumber() uint64 {
@@ -1971,7 +2185,7 @@ type TailRequest struct {
 
 func (x *TailRequest) Reset() {
 	*x = TailRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1983,7 +2197,7 @@ func (x *TailRequest) String() string {
 func (*TailRequest) ProtoMessage() {}
 
 func (x *TailRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[29]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1996,7 +2210,7 @@ func (x *TailRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailRequest.ProtoReflect.Descriptor instead.
 func (*TailRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{29}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *TailRequest) GetGroup() []byte {
@@ -2022,7 +2236,7 @@ type TailBatch struct {
 
 func (x *TailBatch) Reset() {
 	*x = TailBatch{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2034,7 +2248,7 @@ func (x *TailBatch) String() string {
 func (*TailBatch) ProtoMessage() {}
 
 func (x *TailBatch) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[30]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2047,7 +2261,7 @@ func (x *TailBatch) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailBatch.ProtoReflect.Descriptor instead.
 func (*TailBatch) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{30}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *TailBatch) GetEntries() []*TailEntry {
@@ -2068,7 +2282,7 @@ type TailEntry struct {
 
 func (x *TailEntry) Reset() {
 	*x = TailEntry{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2080,7 +2294,7 @@ func (x *TailEntry) String() string {
 func (*TailEntry) ProtoMessage() {}
 
 func (x *TailEntry) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[31]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2093,7 +2307,7 @@ func (x *TailEntry) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TailEntry.ProtoReflect.Descriptor instead.
 func (*TailEntry) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{31}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *TailEntry) GetNumber() uint64 {
@@ -2128,7 +2342,7 @@ type InspectRequest struct {
 
 func (x *InspectRequest) Reset() {
 	*x = InspectRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2140,7 +2354,7 @@ func (x *InspectRequest) String() string {
 func (*InspectRequest) ProtoMessage() {}
 
 func (x *InspectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[32]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2153,7 +2367,7 @@ func (x *InspectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use InspectRequest.ProtoReflect.Descriptor instead.
 func (*InspectRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{32}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *InspectRequest) GetGroup() []byte {
@@ -2180,7 +2394,7 @@ type WaitRequest struct {
 
 func (x *WaitRequest) Reset() {
 	*x = WaitRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2192,7 +2406,7 @@ func (x *WaitRequest) String() string {
 func (*WaitRequest) ProtoMessage() {}
 
 func (x *WaitRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[33]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2205,7 +2419,7 @@ func (x *WaitRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitRequest.ProtoReflect.Descriptor instead.
 func (*WaitRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{33}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *WaitRequest) GetGroup() []byte {
@@ -2231,7 +2445,7 @@ type WaitReply struct {
 
 func (x *WaitReply) Reset() {
 	*x = WaitReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2243,7 +2457,7 @@ func (x *WaitReply) String() string {
 func (*WaitReply) ProtoMessage() {}
 
 func (x *WaitReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[34]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2256,7 +2470,7 @@ func (x *WaitReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitReply.ProtoReflect.Descriptor instead.
 func (*WaitReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{34}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *WaitReply) GetNumber() uint64 {
@@ -2276,7 +2490,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2288,7 +2502,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[35]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2301,7 +2515,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{35}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *StatusRequest) GetGroups() [][]byte {
@@ -2322,7 +2536,7 @@ type StatusReply struct {
 
 func (x *StatusReply) Reset() {
 	*x = StatusReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2334,7 +2548,7 @@ func (x *StatusReply) String() string {
 func (*StatusReply) ProtoMessage() {}
 
 func (x *StatusReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[36]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2347,7 +2561,7 @@ func (x *StatusReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusReply.ProtoReflect.Descriptor instead.
 func (*StatusReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{36}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *StatusReply) GetNode() []byte {
@@ -2376,7 +2590,7 @@ type Replica struct {
 
 func (x *Replica) Reset() {
 	*x = Replica{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2388,7 +2602,7 @@ func (x *Replica) String() string {
 func (*Replica) ProtoMessage() {}
 
 func (x *Replica) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[37]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2401,7 +2615,7 @@ func (x *Replica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Replica.ProtoReflect.Descriptor instead.
 func (*Replica) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{37}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Replica) GetGroup() []byte {
@@ -2429,7 +2643,7 @@ type CatalogueRequest struct {
 
 func (x *CatalogueRequest) Reset() {
 	*x = CatalogueRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2441,7 +2655,7 @@ func (x *CatalogueRequest) String() string {
 func (*CatalogueRequest) ProtoMessage() {}
 
 func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[38]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2454,7 +2668,7 @@ func (x *CatalogueRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueRequest.ProtoReflect.Descriptor instead.
 func (*CatalogueRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{38}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
 }
 
 func (x *CatalogueRequest) GetIncarnation() uint32 {
@@ -2490,7 +2704,7 @@ type CatalogueReply struct {
 
 func (x *CatalogueReply) Reset() {
 	*x = CatalogueReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2502,7 +2716,7 @@ func (x *CatalogueReply) String() string {
 func (*CatalogueReply) ProtoMessage() {}
 
 func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[39]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2515,7 +2729,7 @@ func (x *CatalogueReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReply.ProtoReflect.Descriptor instead.
 func (*CatalogueReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{39}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
 }
 
 func (x *CatalogueReply) GetIncarnation() uint32 {
@@ -2553,7 +2767,7 @@ type MemberRequest struct {
 
 func (x *MemberRequest) Reset() {
 	*x = MemberRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2779,7 @@ func (x *MemberRequest) String() string {
 func (*MemberRequest) ProtoMessage() {}
 
 func (x *MemberRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[40]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2792,7 @@ func (x *MemberRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MemberRequest.ProtoReflect.Descriptor instead.
 func (*MemberRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{40}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
 }
 
 func (x *MemberRequest) GetGroup() []byte {
@@ -2636,7 +2850,7 @@ type MachineRequest struct {
 
 func (x *MachineRequest) Reset() {
 	*x = MachineRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2648,7 +2862,7 @@ func (x *MachineRequest) String() string {
 func (*MachineRequest) ProtoMessage() {}
 
 func (x *MachineRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[41]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2661,7 +2875,7 @@ func (x *MachineRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineRequest.ProtoReflect.Descriptor instead.
 func (*MachineRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{41}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
 }
 
 func (x *MachineRequest) GetGroup() []byte {
@@ -2723,7 +2937,7 @@ type MachineReply struct {
 
 func (x *MachineReply) Reset() {
 	*x = MachineReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2735,7 +2949,7 @@ func (x *MachineReply) String() string {
 func (*MachineReply) ProtoMessage() {}
 
 func (x *MachineReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[42]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2748,7 +2962,7 @@ func (x *MachineReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MachineReply.ProtoReflect.Descriptor instead.
 func (*MachineReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{42}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
 }
 
 func (x *MachineReply) GetName() string {
@@ -2775,7 +2989,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2787,7 +3001,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[43]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2800,7 +3014,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{43}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
 }
 
 func (x *RebuildRequest) GetGroup() []byte {
@@ -2826,7 +3040,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2838,7 +3052,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[44]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2851,7 +3065,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{44}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
 }
 
 func (x *AcceptRequest) GetGroup() []byte {
@@ -2870,7 +3084,7 @@ type CheckStatesRequest struct {
 
 func (x *CheckStatesRequest) Reset() {
 	*x = CheckStatesRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2882,7 +3096,7 @@ func (x *CheckStatesRequest) String() string {
 func (*CheckStatesRequest) ProtoMessage() {}
 
 func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[45]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2895,7 +3109,7 @@ func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesRequest.ProtoReflect.Descriptor instead.
 func (*CheckStatesRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{45}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
 }
 
 func (x *CheckStatesRequest) GetGroup() []byte {
@@ -2914,7 +3128,7 @@ type ShrinkRequest struct {
 
 func (x *ShrinkRequest) Reset() {
 	*x = ShrinkRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2926,7 +3140,7 @@ func (x *ShrinkRequest) String() string {
 func (*ShrinkRequest) ProtoMessage() {}
 
 func (x *ShrinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[46]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2939,7 +3153,7 @@ func (x *ShrinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShrinkRequest.ProtoReflect.Descriptor instead.
 func (*ShrinkRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{46}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
 }
 
 func (x *ShrinkRequest) GetGroup() []byte {
@@ -2958,7 +3172,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2970,7 +3184,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[47]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2983,7 +3197,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{47}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -3007,7 +3221,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3019,7 +3233,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[48]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3032,7 +3246,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{48}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -3087,7 +3301,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3099,7 +3313,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[49]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3112,7 +3326,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{49}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -3141,7 +3355,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3153,7 +3367,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3166,7 +3380,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *RevertRequest) GetGroup() []byte {
@@ -3202,7 +3416,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3214,7 +3428,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3227,7 +3441,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -3265,7 +3479,7 @@ type TryStagedRequest struct {
 
 func (x *TryStagedRequest) Reset() {
 	*x = TryStagedRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3277,7 +3491,7 @@ func (x *TryStagedRequest) String() string {
 func (*TryStagedRequest) ProtoMessage() {}
 
 func (x *TryStagedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3290,7 +3504,7 @@ func (x *TryStagedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TryStagedRequest.ProtoReflect.Descriptor instead.
 func (*TryStagedRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *TryStagedRequest) GetGroup() []byte {
@@ -3334,7 +3548,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3346,7 +3560,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3359,7 +3573,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -3396,7 +3610,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3408,7 +3622,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3421,7 +3635,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -3468,7 +3682,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3480,7 +3694,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3493,7 +3707,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{55}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3541,7 +3755,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3553,7 +3767,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3566,7 +3780,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{56}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -3619,7 +3833,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vincarnation\x18\x02 \x01(\rR\vincarnation\"+\n" +
 	"\x13PrepareLevelRequest\x12\x14\n" +
 	"\x05level\x18\x01 \x01(\rR\x05level\"\a\n" +
-	"\x05Empty\"\xe4\x01\n" +
+	"\x05Empty\"\x83\x02\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x1a\n" +
 	"\bhappened\x18\x02 \x01(\rR\bhappened\x12\x18\n" +
@@ -3629,7 +3843,9 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"leaderAddr\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\x12$\n" +
 	"\x0eretry_after_ns\x18\a \x01(\x03R\fretryAfterNs\x12\x1c\n" +
-	"\tduplicate\x18\b \x01(\bR\tduplicate\"J\n" +
+	"\tduplicate\x18\b \x01(\bR\tduplicate\x12\x1d\n" +
+	"\n" +
+	"last_event\x18\t \x01(\tR\tlastEvent\"J\n" +
 	"\x03Ops\x12%\n" +
 	"\x03ops\x18\x01 \x03(\v2\x13.diarchy.peer.v1.OpR\x03ops\x12\x1c\n" +
 	"\tabandoned\x18\x02 \x03(\x04R\tabandoned\"\xa3\x02\n" +
@@ -3712,7 +3928,22 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x14\n" +
 	"\x05error\x18\x03 \x01(\tR\x05error\x12\x12\n" +
 	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x1a\n" +
-	"\bposition\x18\x05 \x01(\tR\bposition\"\xa1\x01\n" +
+	"\bposition\x18\x05 \x01(\tR\bposition\"B\n" +
+	"\x10ConsumersRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x12\x18\n" +
+	"\arequest\x18\x02 \x01(\fR\arequest\"q\n" +
+	"\x0eConsumersReply\x12\x12\n" +
+	"\x04list\x18\x01 \x01(\fR\x04list\x12\x12\n" +
+	"\x04turn\x18\x02 \x01(\x04R\x04turn\x127\n" +
+	"\x06events\x18\x03 \x03(\v2\x1f.diarchy.peer.v1.DeliveredEventR\x06events\"\xb8\x01\n" +
+	"\x0eDeliveredEvent\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
+	"\aordinal\x18\x02 \x01(\x04R\aordinal\x12\x18\n" +
+	"\ahistory\x18\x03 \x01(\x06R\ahistory\x12\x12\n" +
+	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x14\n" +
+	"\x05topic\x18\x05 \x01(\fR\x05topic\x12\x12\n" +
+	"\x04data\x18\x06 \x01(\fR\x04data\x12\x1c\n" +
+	"\toversized\x18\a \x01(\bR\toversized\"\xa1\x01\n" +
 	"\fCallsRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12\x14\n" +
@@ -3836,7 +4067,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\x9a\x17\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xeb\x17\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -3848,7 +4079,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"AwaitCalls\x12\x1d.diarchy.peer.v1.CallsRequest\x1a\x1b.diarchy.peer.v1.CallsReply\x12D\n" +
 	"\x06GiveUp\x12\x1d.diarchy.peer.v1.CallsRequest\x1a\x1b.diarchy.peer.v1.CallsReply\x12D\n" +
-	"\tKeepAlive\x12\x1f.diarchy.peer.v1.SessionRequest\x1a\x16.diarchy.peer.v1.Empty\x12F\n" +
+	"\tKeepAlive\x12\x1f.diarchy.peer.v1.SessionRequest\x1a\x16.diarchy.peer.v1.Empty\x12O\n" +
+	"\tConsumers\x12!.diarchy.peer.v1.ConsumersRequest\x1a\x1f.diarchy.peer.v1.ConsumersReply\x12F\n" +
 	"\x06Status\x12\x1e.diarchy.peer.v1.StatusRequest\x1a\x1c.diarchy.peer.v1.StatusReply\x12O\n" +
 	"\tCatalogue\x12!.diarchy.peer.v1.CatalogueRequest\x1a\x1f.diarchy.peer.v1.CatalogueReply\x12@\n" +
 	"\x06Member\x12\x1e.diarchy.peer.v1.MemberRequest\x1a\x16.diarchy.peer.v1.Empty\x12H\n" +
@@ -3896,7 +4128,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 57)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*TakeOverStep)(nil),        // 0: diarchy.peer.v1.TakeOverStep
 	(*ProgramRequest)(nil),      // 1: diarchy.peer.v1.ProgramRequest
@@ -3924,37 +4156,40 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*EventsRequest)(nil),       // 23: diarchy.peer.v1.EventsRequest
 	(*EventsReply)(nil),         // 24: diarchy.peer.v1.EventsReply
 	(*Event)(nil),               // 25: diarchy.peer.v1.Event
-	(*CallsRequest)(nil),        // 26: diarchy.peer.v1.CallsRequest
-	(*CallsReply)(nil),          // 27: diarchy.peer.v1.CallsReply
-	(*CallEnd)(nil),             // 28: diarchy.peer.v1.CallEnd
-	(*TailRequest)(nil),         // 29: diarchy.peer.v1.TailRequest
-	(*TailBatch)(nil),           // 30: diarchy.peer.v1.TailBatch
-	(*TailEntry)(nil),           // 31: diarchy.peer.v1.TailEntry
-	(*InspectRequest)(nil),      // 32: diarchy.peer.v1.InspectRequest
-	(*WaitRequest)(nil),         // 33: diarchy.peer.v1.WaitRequest
-	(*WaitReply)(nil),           // 34: diarchy.peer.v1.WaitReply
-	(*StatusRequest)(nil),       // 35: diarchy.peer.v1.StatusRequest
-	(*StatusReply)(nil),         // 36: diarchy.peer.v1.StatusReply
-	(*Replica)(nil),             // 37: diarchy.peer.v1.Replica
-	(*CatalogueRequest)(nil),    // 38: diarchy.peer.v1.CatalogueRequest
-	(*CatalogueReply)(nil),      // 39: diarchy.peer.v1.CatalogueReply
-	(*MemberRequest)(nil),       // 40: diarchy.peer.v1.MemberRequest
-	(*MachineRequest)(nil),      // 41: diarchy.peer.v1.MachineRequest
-	(*MachineReply)(nil),        // 42: diarchy.peer.v1.MachineReply
-	(*RebuildRequest)(nil),      // 43: diarchy.peer.v1.RebuildRequest
-	(*AcceptRequest)(nil),       // 44: diarchy.peer.v1.AcceptRequest
-	(*CheckStatesRequest)(nil),  // 45: diarchy.peer.v1.CheckStatesRequest
-	(*ShrinkRequest)(nil),       // 46: diarchy.peer.v1.ShrinkRequest
-	(*TakeStateRequest)(nil),    // 47: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 48: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 49: diarchy.peer.v1.PayloadRequest
-	(*RevertRequest)(nil),       // 50: diarchy.peer.v1.RevertRequest
-	(*StageRequest)(nil),        // 51: diarchy.peer.v1.StageRequest
-	(*TryStagedRequest)(nil),    // 52: diarchy.peer.v1.TryStagedRequest
-	(*BackupRequest)(nil),       // 53: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 54: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 55: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 56: diarchy.peer.v1.ReportReply
+	(*ConsumersRequest)(nil),    // 26: diarchy.peer.v1.ConsumersRequest
+	(*ConsumersReply)(nil),      // 27: diarchy.peer.v1.ConsumersReply
+	(*DeliveredEvent)(nil),      // 28: diarchy.peer.v1.DeliveredEvent
+	(*CallsRequest)(nil),        // 29: diarchy.peer.v1.CallsRequest
+	(*CallsReply)(nil),          // 30: diarchy.peer.v1.CallsReply
+	(*CallEnd)(nil),             // 31: diarchy.peer.v1.CallEnd
+	(*TailRequest)(nil),         // 32: diarchy.peer.v1.TailRequest
+	(*TailBatch)(nil),           // 33: diarchy.peer.v1.TailBatch
+	(*TailEntry)(nil),           // 34: diarchy.peer.v1.TailEntry
+	(*InspectRequest)(nil),      // 35: diarchy.peer.v1.InspectRequest
+	(*WaitRequest)(nil),         // 36: diarchy.peer.v1.WaitRequest
+	(*WaitReply)(nil),           // 37: diarchy.peer.v1.WaitReply
+	(*StatusRequest)(nil),       // 38: diarchy.peer.v1.StatusRequest
+	(*StatusReply)(nil),         // 39: diarchy.peer.v1.StatusReply
+	(*Replica)(nil),             // 40: diarchy.peer.v1.Replica
+	(*CatalogueRequest)(nil),    // 41: diarchy.peer.v1.CatalogueRequest
+	(*CatalogueReply)(nil),      // 42: diarchy.peer.v1.CatalogueReply
+	(*MemberRequest)(nil),       // 43: diarchy.peer.v1.MemberRequest
+	(*MachineRequest)(nil),      // 44: diarchy.peer.v1.MachineRequest
+	(*MachineReply)(nil),        // 45: diarchy.peer.v1.MachineReply
+	(*RebuildRequest)(nil),      // 46: diarchy.peer.v1.RebuildRequest
+	(*AcceptRequest)(nil),       // 47: diarchy.peer.v1.AcceptRequest
+	(*CheckStatesRequest)(nil),  // 48: diarchy.peer.v1.CheckStatesRequest
+	(*ShrinkRequest)(nil),       // 49: diarchy.peer.v1.ShrinkRequest
+	(*TakeStateRequest)(nil),    // 50: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 51: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 52: diarchy.peer.v1.PayloadRequest
+	(*RevertRequest)(nil),       // 53: diarchy.peer.v1.RevertRequest
+	(*StageRequest)(nil),        // 54: diarchy.peer.v1.StageRequest
+	(*TryStagedRequest)(nil),    // 55: diarchy.peer.v1.TryStagedRequest
+	(*BackupRequest)(nil),       // 56: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 57: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 58: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 59: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	8,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
@@ -3966,98 +4201,101 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	21, // 6: diarchy.peer.v1.QueryReplies.replies:type_name -> diarchy.peer.v1.QueryReply
 	13, // 7: diarchy.peer.v1.QueryReply.error:type_name -> diarchy.peer.v1.Error
 	25, // 8: diarchy.peer.v1.EventsReply.events:type_name -> diarchy.peer.v1.Event
-	28, // 9: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
-	31, // 10: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
-	37, // 11: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
-	14, // 12: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
-	18, // 13: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
-	19, // 14: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
-	22, // 15: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
-	29, // 16: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
-	33, // 17: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
-	23, // 18: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
-	26, // 19: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
-	26, // 20: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
-	22, // 21: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
-	35, // 22: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
-	38, // 23: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
-	40, // 24: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
-	41, // 25: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
-	41, // 26: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	50, // 27: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
-	41, // 28: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
-	41, // 29: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	32, // 30: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
-	43, // 31: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
-	44, // 32: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
-	45, // 33: diarchy.peer.v1.Peer.CheckStates:input_type -> diarchy.peer.v1.CheckStatesRequest
-	46, // 34: diarchy.peer.v1.Peer.Shrink:input_type -> diarchy.peer.v1.ShrinkRequest
-	47, // 35: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	48, // 36: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	49, // 37: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	51, // 38: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	52, // 39: diarchy.peer.v1.Peer.TryStaged:input_type -> diarchy.peer.v1.TryStagedRequest
-	53, // 40: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	53, // 41: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	54, // 42: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	55, // 43: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 44: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
-	11, // 45: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	12, // 46: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	9,  // 47: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	4,  // 48: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	5,  // 49: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	6,  // 50: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	1,  // 51: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	1,  // 52: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 53: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
-	16, // 54: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	21, // 55: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	20, // 56: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	12, // 57: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	30, // 58: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	34, // 59: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	24, // 60: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	27, // 61: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	27, // 62: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	12, // 63: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	36, // 64: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	39, // 65: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	12, // 66: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	56, // 67: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	56, // 68: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	56, // 69: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
-	42, // 70: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	42, // 71: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	56, // 72: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	12, // 73: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	12, // 74: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	56, // 75: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
-	56, // 76: diarchy.peer.v1.Peer.Shrink:output_type -> diarchy.peer.v1.ReportReply
-	12, // 77: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	12, // 78: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	55, // 79: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	12, // 80: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	12, // 81: diarchy.peer.v1.Peer.TryStaged:output_type -> diarchy.peer.v1.Empty
-	55, // 82: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	55, // 83: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	55, // 84: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	56, // 85: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 86: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
-	12, // 87: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	12, // 88: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	9,  // 89: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	4,  // 90: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	12, // 91: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	7,  // 92: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	55, // 93: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	12, // 94: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	56, // 95: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
-	54, // [54:96] is the sub-list for method output_type
-	12, // [12:54] is the sub-list for method input_type
-	12, // [12:12] is the sub-list for extension type_name
-	12, // [12:12] is the sub-list for extension extendee
-	0,  // [0:12] is the sub-list for field type_name
+	28, // 9: diarchy.peer.v1.ConsumersReply.events:type_name -> diarchy.peer.v1.DeliveredEvent
+	31, // 10: diarchy.peer.v1.CallsReply.ends:type_name -> diarchy.peer.v1.CallEnd
+	34, // 11: diarchy.peer.v1.TailBatch.entries:type_name -> diarchy.peer.v1.TailEntry
+	40, // 12: diarchy.peer.v1.StatusReply.replicas:type_name -> diarchy.peer.v1.Replica
+	14, // 13: diarchy.peer.v1.Peer.Propose:input_type -> diarchy.peer.v1.Ops
+	18, // 14: diarchy.peer.v1.Peer.Query:input_type -> diarchy.peer.v1.QueryRequest
+	19, // 15: diarchy.peer.v1.Peer.Queries:input_type -> diarchy.peer.v1.QueryBatch
+	22, // 16: diarchy.peer.v1.Peer.Session:input_type -> diarchy.peer.v1.SessionRequest
+	32, // 17: diarchy.peer.v1.Peer.Tail:input_type -> diarchy.peer.v1.TailRequest
+	36, // 18: diarchy.peer.v1.Peer.WaitIndex:input_type -> diarchy.peer.v1.WaitRequest
+	23, // 19: diarchy.peer.v1.Peer.Events:input_type -> diarchy.peer.v1.EventsRequest
+	29, // 20: diarchy.peer.v1.Peer.AwaitCalls:input_type -> diarchy.peer.v1.CallsRequest
+	29, // 21: diarchy.peer.v1.Peer.GiveUp:input_type -> diarchy.peer.v1.CallsRequest
+	22, // 22: diarchy.peer.v1.Peer.KeepAlive:input_type -> diarchy.peer.v1.SessionRequest
+	26, // 23: diarchy.peer.v1.Peer.Consumers:input_type -> diarchy.peer.v1.ConsumersRequest
+	38, // 24: diarchy.peer.v1.Peer.Status:input_type -> diarchy.peer.v1.StatusRequest
+	41, // 25: diarchy.peer.v1.Peer.Catalogue:input_type -> diarchy.peer.v1.CatalogueRequest
+	43, // 26: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
+	44, // 27: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
+	44, // 28: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	53, // 29: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
+	44, // 30: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
+	44, // 31: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
+	35, // 32: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
+	46, // 33: diarchy.peer.v1.Peer.Rebuild:input_type -> diarchy.peer.v1.RebuildRequest
+	47, // 34: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
+	48, // 35: diarchy.peer.v1.Peer.CheckStates:input_type -> diarchy.peer.v1.CheckStatesRequest
+	49, // 36: diarchy.peer.v1.Peer.Shrink:input_type -> diarchy.peer.v1.ShrinkRequest
+	50, // 37: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	51, // 38: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	52, // 39: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	54, // 40: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	55, // 41: diarchy.peer.v1.Peer.TryStaged:input_type -> diarchy.peer.v1.TryStagedRequest
+	56, // 42: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	56, // 43: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	57, // 44: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	58, // 45: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 46: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
+	11, // 47: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	12, // 48: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	9,  // 49: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	4,  // 50: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	5,  // 51: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	6,  // 52: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	1,  // 53: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	1,  // 54: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 55: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
+	16, // 56: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	21, // 57: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	20, // 58: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	12, // 59: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	33, // 60: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	37, // 61: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	24, // 62: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	30, // 63: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	30, // 64: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	12, // 65: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	27, // 66: diarchy.peer.v1.Peer.Consumers:output_type -> diarchy.peer.v1.ConsumersReply
+	39, // 67: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	42, // 68: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	12, // 69: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	59, // 70: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	59, // 71: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	59, // 72: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	45, // 73: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	45, // 74: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	59, // 75: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	12, // 76: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	12, // 77: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	59, // 78: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
+	59, // 79: diarchy.peer.v1.Peer.Shrink:output_type -> diarchy.peer.v1.ReportReply
+	12, // 80: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	12, // 81: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	58, // 82: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	12, // 83: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	12, // 84: diarchy.peer.v1.Peer.TryStaged:output_type -> diarchy.peer.v1.Empty
+	58, // 85: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	58, // 86: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	58, // 87: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	59, // 88: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 89: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
+	12, // 90: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	12, // 91: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	9,  // 92: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	4,  // 93: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	12, // 94: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	7,  // 95: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	58, // 96: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	12, // 97: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	59, // 98: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
+	56, // [56:99] is the sub-list for method output_type
+	13, // [13:56] is the sub-list for method input_type
+	13, // [13:13] is the sub-list for extension type_name
+	13, // [13:13] is the sub-list for extension extendee
+	0,  // [0:13] is the sub-list for field type_name
 }
 
 func init() { file_framework_peerpb_peer_proto_init() }
@@ -4071,7 +4309,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   57,
+			NumMessages:   60,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -35,6 +35,7 @@ const (
 	Peer_AwaitCalls_FullMethodName    = "/diarchy.peer.v1.Peer/AwaitCalls"
 	Peer_GiveUp_FullMethodName        = "/diarchy.peer.v1.Peer/GiveUp"
 	Peer_KeepAlive_FullMethodName     = "/diarchy.peer.v1.Peer/KeepAlive"
+	Peer_Consumers_FullMethodName     = "/diarchy.peer.v1.Peer/Consumers"
 	Peer_Status_FullMethodName        = "/diarchy.peer.v1.Peer/Status"
 	Peer_Catalogue_FullMethodName     = "/diarchy.peer.v1.Peer/Catalogue"
 	Peer_Member_FullMethodName        = "/diarchy.peer.v1.Peer/Member"
@@ -94,6 +95,8 @@ type PeerClient interface {
 	AwaitCalls(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error)
 	GiveUp(ctx context.Context, in *CallsRequest, opts ...grpc.CallOption) (*CallsReply, error)
 	KeepAlive(ctx context.Context, in *SessionRequest, opts ...grpc.CallOption) (*Empty, error)
+	// Consumers lists or changes a group's consumers, or fetches their events, on the leader.
+	Consumers(ctx context.Context, in *ConsumersRequest, opts ...grpc.CallOption) (*ConsumersReply, error)
 	// Status is what this node's replicas say of themselves.
 	Status(ctx context.Context, in *StatusRequest, opts ...grpc.CallOption) (*StatusReply, error)
 	// Catalogue returns this node's view once it is newer than the one the
@@ -289,6 +292,16 @@ func (c *peerClient) KeepAlive(ctx context.Context, in *SessionRequest, opts ...
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
 	err := c.cc.Invoke(ctx, Peer_KeepAlive_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
+func (c *peerClient) Consumers(ctx context.Context, in *ConsumersRequest, opts ...grpc.CallOption) (*ConsumersReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ConsumersReply)
+	err := c.cc.Invoke(ctx, Peer_Consumers_FullMethodName, in, out, cOpts...)
 	if err != nil {
 		return nil, err
 	}
@@ -691,6 +704,8 @@ type PeerServer interface {
 	AwaitCalls(context.Context, *CallsRequest) (*CallsReply, error)
 	GiveUp(context.Context, *CallsRequest) (*CallsReply, error)
 	KeepAlive(context.Context, *SessionRequest) (*Empty, error)
+	// Consumers lists or changes a group's consumers, or fetches their events, on the leader.
+	Consumers(context.Context, *ConsumersRequest) (*ConsumersReply, error)
 	// Status is what this node's replicas say of themselves.
 	Status(context.Context, *StatusRequest) (*StatusReply, error)
 	// Catalogue returns this node's view once it is newer than the one the
@@ -806,6 +821,9 @@ func (UnimplementedPeerServer) GiveUp(context.Context, *CallsRequest) (*CallsRep
 }
 func (UnimplementedPeerServer) KeepAlive(context.Context, *SessionRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method KeepAlive not implemented")
+}
+func (UnimplementedPeerServer) Consumers(context.Context, *ConsumersRequest) (*ConsumersReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Consumers not implemented")
 }
 func (UnimplementedPeerServer) Status(context.Context, *StatusRequest) (*StatusReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Status not implemented")
@@ -1071,6 +1089,24 @@ func _Peer_KeepAlive_Handler(srv interface{}, ctx context.Context, dec func(inte
 	}
 	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
 		return srv.(PeerServer).KeepAlive(ctx, req.(*SessionRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
+func _Peer_Consumers_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(ConsumersRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Consumers(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Consumers_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Consumers(ctx, req.(*ConsumersRequest))
 	}
 	return interceptor(ctx, in, info, handler)
 }
@@ -1628,6 +1664,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "KeepAlive",
 			Handler:    _Peer_KeepAlive_Handler,
+		},
+		{
+			MethodName: "Consumers",
+			Handler:    _Peer_Consumers_Handler,
 		},
 		{
 			MethodName: "Status",

@@ -16,13 +16,13 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
-	"github.com/diarchy/diarchy/framework/replica/internal/resultlog"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/slot"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
@@ -141,6 +141,7 @@ type shared struct {
 	skipped       atomic.Pointer[[]uint64]     // replicatedState.skipped
 	limits        atomic.Pointer[codec.Limits] // replicatedState.limits
 	keys          atomic.Pointer[keys.Table]   // replicatedState.keys
+	consumers     consumerView                 // replicatedState.consumers
 	lastSkip      atomic.Pointer[service.SkippedCommand]
 	putOff        putOffReads
 	retries       retries
@@ -164,16 +165,17 @@ type shared struct {
 
 // replicatedState is the state that all replicas share, apart from the machine's own.
 type replicatedState struct {
-	level    int // the group's feature level, see package level
-	number   uint64
-	time     int64
-	history  engine.UUID // id of the history according to the log; users get another id (historyOf)
-	active   statefile.ActiveMachine
-	sessions *sessions.Table
-	keys     *keys.Table
-	limits   codec.Limits
-	digests  digests.State
-	quota    codec.Quota
+	level     int // the group's feature level, see package level
+	number    uint64
+	time      int64
+	history   engine.UUID // id of the history according to the log; users get another id (historyOf)
+	active    statefile.ActiveMachine
+	sessions  *sessions.Table
+	keys      *keys.Table
+	consumers consumers.Table
+	limits    codec.Limits
+	digests   digests.State
+	quota     codec.Quota
 	// newestEvent is the position of the last event, or a later one. Its history is not kept up.
 	newestEvent service.EventPosition
 	// incarnation is the newest incarnation for which no jump of the numbers is due. It is 0 below
@@ -209,6 +211,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.progress.history = historyOf(c.Identity, FirstHistory(c.Identity.ID))
 	s.limits.Store(&codec.Limits{Limits: c.Limits})
 	s.keys.Store(keys.New(c.Limits))
+	s.consumers.Store(new(consumers.Table))
 	s.launcher = newLauncher(c, h, func() service.Limits { return s.limits.Load().Limits })
 	s.skipped.Store(new([]uint64))
 	s.renumbering.Store(c.Identity.Incarnation != 0)
@@ -246,7 +249,7 @@ func newApplier(s *shared) *applier {
 	a := &applier{shared: s, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
 	s.loadUnsaved()
 	s.loadCopied()
-	a.stored.log = resultlog.Open(s.home.fs, s.home.path(resultsDir))
+	a.stored.open(s.home)
 	a.openSkipped()
 	a.loadHalt()
 	if a.quarantinedAt != 0 {
@@ -259,7 +262,7 @@ func newApplier(s *shared) *applier {
 func (a *applier) run() {
 	defer close(a.done)
 	defer a.closing.Wait()
-	defer a.stored.log.Close()
+	defer a.stored.close()
 	defer func() { a.runJobs(a.ring.close()) }() // the machine is closed by now, so the waiting jobs (see ring.do) answer with an error
 	defer a.closeMachine(atClose, nil)
 	var spare []engine.Entry

@@ -196,7 +196,9 @@ func (a *applier) flush(to engine.Position) error {
 		if err := a.stored.recall(b, a.audit.Origin.Kept && a.newestSnapshot.Load().At < a.audit.Origin.FormerTo); err != nil {
 			return err
 		}
-		a.recallResults()
+		if err := a.recallResults(); err != nil {
+			return err
+		}
 	}
 	a.reviewResults(n)
 	if n > 0 && !isNew {

@@ -28,7 +28,7 @@ func (a *applier) violation() error {
 	err := cmp.Or(in("life", a.life().Check()), in("applier", a.verify()), in("ring", a.ring.verify()), in("pending", a.pending.verify()),
 		in("tail", a.tail.Verify()), in("events", a.events.Verify()), in("calls", a.calls.Verify()))
 	if err == nil && a.machine != nil { // otherwise the table may be half decoded
-		err = cmp.Or(in("sessions", a.st.sessions.Verify()), in("keys", a.st.keys.Verify()))
+		err = cmp.Or(in("sessions", a.st.sessions.Verify()), in("keys", a.st.keys.Verify()), in("consumers", a.st.consumers.Verify()))
 	}
 	return err
 }

@@ -108,6 +108,8 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		return nil, a.changeQuota(&d, at)
 	case codec.ControlLimits:
 		return nil, a.changeLimits(&d, at)
+	case codec.ControlConsumer:
+		return a.changeConsumer(&d, at)
 	case codec.ControlRecovered:
 		incarnation := d.Uvarint()
 		if d.Bad {
@@ -186,6 +188,9 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 		return nil
 	case at <= a.machineStoredTo:
 		a.missOutputs(at)
+		if a.storesEvents() {
+			return a.stored.recallEvents(&a.st.consumers, at, a.st.momentAt(a.st.number, a.st.time))
+		}
 		return nil
 	}
 	fb := fsm.Batch{Time: a.st.time, Notices: notices, Host: a.hostFor(at), Late: lateFor(a.opened.Capabilities, a.st.level, late)}
@@ -194,6 +199,10 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 	if err != nil {
 		a.noteDeath(at, err, notices...)
 		return lostIn("tick", err)
+	}
+	if a.storesEvents() {
+		a.stored.addEvents(at, fb.Time)
+		a.flushResults(a.stored.emitted)
 	}
 	a.timekeeper.pace.observe(fb.Late.Fire, time.Since(began), isOverdue(due, fb.Time))
 	a.noteDue(due, fb.Time)

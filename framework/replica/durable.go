@@ -33,10 +33,16 @@ func (c *storedCalls) has(number uint64) bool {
 	return found
 }
 
-// recallResults gives a batch that the machine has stored the only results that are still known: those of calls.
-func (a *applier) recallResults() {
+// recallResults gives a batch that the machine has stored the only results that are still known: those of calls. It
+// also gives the consumers its events.
+func (a *applier) recallResults() error {
 	b := &a.batch
 	for i, e := range b.entries {
+		if a.storesEvents() {
+			if err := a.stored.recallEvents(&a.st.consumers, b.positions[i], a.st.momentAt(e.Index, e.Time)); err != nil {
+				return err
+			}
+		}
 		if e.Caller.ID == 0 {
 			continue
 		}
@@ -44,6 +50,7 @@ func (a *applier) recallResults() {
 			b.results[i].Err = fsm.Later
 		}
 	}
+	return nil
 }
 
 // missOutputs is called for entries up to a position that a durable machine executed before its latest

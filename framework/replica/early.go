@@ -74,7 +74,7 @@ func (a *applier) holdOutputs(out []fsm.Output, at service.EventPosition, groupT
 	for i := range out {
 		a.early.count++
 		at.Count = a.early.count
-		switch o, counts := a.admitOutput(&out[i], at); {
+		switch o, counts := a.admitOutput(&out[i], at, groupTime); {
 		case !counts:
 		case o.Call == 0:
 			a.early.addEvent(o, a.cfg.Queues.TailBytes)

@@ -74,10 +74,11 @@ func (g *Group) drain(ctx context.Context) {
 	}
 }
 
-// finishBatch lets a durable machine return the results of commands with keys. It would store them all the same, and the
+// finishBatch lets a durable machine return what keys and consumers need. It would store the batch all the same, and the
 // next start would have to load the snapshot (see storedResults).
 func (g *Group) finishBatch(ctx context.Context) {
-	if opened, _ := g.a.state.openedAs(); !opened.Capabilities.Durable || g.Usage().Keys == 0 || !g.a.life().IsSound() || g.destroyed.Load() {
+	isNeeded := g.Usage().Keys > 0 || g.a.consumers.Load().Len() > 0
+	if opened, _ := g.a.state.openedAs(); !opened.Capabilities.Durable || !isNeeded || !g.a.life().IsSound() || g.destroyed.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, closeDrain)

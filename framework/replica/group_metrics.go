@@ -174,7 +174,7 @@ func (g *Group) registerMetrics() (func(), error) {
 	if g.cfg.Metrics == nil {
 		return func() {}, nil
 	}
-	g.a.metrics.all = append(g.a.metrics.all, newStatusMetrics(g))
+	g.a.metrics.all = append(g.a.metrics.all, newStatusMetrics(g), consumerMetrics{g})
 	g.a.metrics.addValve("command", &g.a.valves.commands.Valve)
 	g.a.metrics.addValve("query", &g.a.valves.queries.Valve)
 	r := g.cfg.Metrics

@@ -102,7 +102,7 @@ func (a *applier) keepKeys(steps []step, resultsKnown bool) {
 			a.keepKey(s, resultsKnown)
 		}
 	}
-	a.flushResults()
+	a.flushResults(a.stored.log)
 }
 
 // keepKey adds the key of an executed or skipped command to the table. For a command that a durable machine had stored,

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -40,6 +41,8 @@ type leader struct {
 	followers    followerRounds
 	peersAside   atomic.Pointer[[]service.Shortage] // the other members that stand aside, or nil
 	clockWarning atomic.Value                       // a string; "" unless this node's clock differs from the other voters'
+
+	consumerLeases consumers.Leases
 
 	// Only the office's goroutine uses these.
 	race   health.Race

@@ -66,7 +66,7 @@ func (a *applier) changeLimits(d *codec.Decoder, at engine.Position) error {
 	a.st.keys.Expire(a.st.time) // by the old retention
 	a.setLimits(next)
 	if next != before && a.isNew(at) {
-		a.log.Info("the group has other limits", "limits", next.WithKeyDefaults(), "number", a.st.number)
+		a.log.Info("the group has other limits", "limits", next.WithAllDefaults(), "number", a.st.number)
 	}
 	if _, isTold := a.machine.(fsm.Limited); !isTold || a.launcher.Limits == nil || next.ResultBytes == before.ResultBytes {
 		return nil
@@ -150,7 +150,7 @@ func (a *applier) saveMachine(file *staging.File) error {
 	w, _, err := a.capture(a.ctx, false)
 	out := &watchedWriter{Writer: file}
 	if err == nil {
-		w.Info.Keys, w.BytesPerSec = nil, math.MaxInt64
+		w.Info.Keys, w.Info.Consumers, w.BytesPerSec = nil, nil, math.MaxInt64
 		_, err = w.WriteTo(out)
 		w.Machine.Release()
 	}

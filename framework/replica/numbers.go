@@ -85,6 +85,16 @@ func (l *leader) renumber(ctx context.Context) {
 	}
 }
 
+// renumberFirst keeps a tick from getting ahead of the jump. Consumers would take its events for some that have survived.
+func (p *proposer) renumberFirst(ctx context.Context, kind codec.Control) {
+	if !p.renumbering.Load() || kind != codec.ControlTick && kind != codec.ControlCloseSession && kind != codec.ControlGiveUp {
+		return
+	}
+	if _, l := p.office.look(); l != nil {
+		l.renumber(ctx)
+	}
+}
+
 // recovered executes a codec.ControlRecovered. Only the first entry for an incarnation counts.
 func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position) error {
 	if incarnation <= a.st.incarnation {
@@ -94,6 +104,8 @@ func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position)
 	a.st.number = numberAfterLoss(before, clock)
 	a.tail.Jump(before+1, a.st.number+1)
 	a.st.sessions = sessions.New(a.st.limits.Limits) // an ordered session would wait for ever for its lost commands
+	a.st.consumers.Rewind()
+	a.publishUsage() // before setIncarnation lets consumers fetch
 	a.setIncarnation(incarnation)
 	if a.isNew(at) {
 		a.log.Info("the group was recovered: its command numbers jump", "number", a.st.number)

@@ -11,15 +11,23 @@ import (
 	"github.com/diarchy/diarchy/internal/machine/outcome"
 )
 
-// This file passes on what a machine says besides its answers: events go to the ring (events.go), and
+// This file passes on what a machine says besides its answers: events go to the ring (events.go) and the consumers, and
 // calls and their answers to the table of calls (calls.go).
 
 // reviewResults handles those of the batch's first n results that were not delivered.
 func (a *applier) reviewResults(n int) {
-	for i := a.batch.doneResults; i < n; i++ {
-		if r := &a.batch.results[i]; r.Err != "" || len(r.Out) > 0 || len(r.Value) > a.st.limits.ResultBytes {
+	b := &a.batch
+	stores := a.storesEvents() && n > 0 && b.positions[0] > a.machineStoredTo
+	for i := b.doneResults; i < n; i++ {
+		if r := &b.results[i]; r.Err != "" || len(r.Out) > 0 || len(r.Value) > a.st.limits.ResultBytes {
 			a.reviewResult(i)
 		}
+		if stores {
+			a.stored.addEvents(b.positions[i], b.entries[i].Time)
+		}
+	}
+	if stores {
+		a.flushResults(a.stored.emitted)
 	}
 	if a.recorder.IsOn() {
 		a.recordResults(n)
@@ -63,7 +71,7 @@ func (a *applier) passOn(out []fsm.Output, at service.EventPosition, groupTime i
 	}
 	for i := range out {
 		at.Count++
-		switch o, counts := a.admitOutput(&out[i], at); {
+		switch o, counts := a.admitOutput(&out[i], at, groupTime); {
 		case !counts:
 		case o.Call == 0:
 			a.emit(&o, at, groupTime)
@@ -73,8 +81,8 @@ func (a *applier) passOn(out []fsm.Output, at service.EventPosition, groupTime i
 	}
 }
 
-// admitOutput limits an output and adds it to the digests. It reports whether the machine has the capability for it.
-func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition) (o fsm.Output, counts bool) {
+// admitOutput limits an output and adds it to the digests and the backlogs. It reports whether the machine has the capability for it.
+func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition, groupTime int64) (o fsm.Output, counts bool) {
 	if o = limitOutput(*made, a.st.limits.ResultBytes); a.st.level >= level.Callers {
 		a.st.digests.AddOutput(at, &o)
 	}
@@ -85,6 +93,12 @@ func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition) (o fsm
 		a.lacks("Events", "emits an event")
 	default:
 		counts = true
+	}
+	if counts && o.Call == 0 && a.st.consumers.Len() > 0 {
+		a.stored.events = a.st.consumers.Add(a.stored.events, a.st.momentAt(at.Number, groupTime), &o)
+		if !a.storesEvents() {
+			a.stored.dropEvents()
+		}
 	}
 	if o.Call != 0 && isLostAnswer(o.Err) && !a.toldOf["lost answer"] {
 		a.toldOf["lost answer"] = true

@@ -27,8 +27,8 @@ type proposer struct {
 // the later commands are refused too, so that no command overtakes another. The errors are
 // those of Propose.
 func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done func(i int, r service.Receipt, err error)) {
-	if why := g.office.noRoom(); why != "" || g.proposer.screening.commands.Load() > 0 {
-		g.proposer.screen(ctx, why, cs, done)
+	if r := g.office.restriction(); r.why != "" || g.proposer.screening.commands.Load() > 0 {
+		g.proposer.screen(ctx, r, cs, done)
 		return
 	}
 	g.proposer.admit(ctx, cs, map[int]error{}, done)
@@ -48,6 +48,7 @@ func (g *Group) Propose(ctx context.Context, c service.Command) (service.Receipt
 
 // control proposes one of the framework's own entries and waits for the answer.
 func (p *proposer) control(ctx context.Context, body []byte) (service.Receipt, error) {
+	p.renumberFirst(ctx, codec.Control(body[0]))
 	if err := p.canPropose(ctx); err != nil {
 		return service.Receipt{}, err
 	}

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"io/fs"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -49,7 +50,7 @@ func (a *applier) compare(d *codec.Decoder, at engine.Position) error {
 	}
 	state, err := a.stateDigest(at)
 	if err == nil {
-		ds.AddPoint(a.st.number, state)
+		ds.AddPoint(a.st.number, a.st.consumers.AppendDigest(slices.Clip(state)))
 	}
 	return err
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -172,6 +173,7 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 			return err
 		}
 	}
+	present := a.st.consumers
 	a.st = replicatedState{
 		level: a.st.level, incarnation: a.st.incarnation, number: max(a.st.number, p.Info.Number), time: max(a.st.time, p.Info.Time),
 		quota: a.st.quota, active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt,
@@ -187,6 +189,10 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 		return loadFailure{err}
 	}
 	p.Info.Keys = nil // the table has a copy
+	if err := a.st.consumers.Load(p.Info.Consumers); err != nil {
+		return loadFailure{err}
+	}
+	a.st.consumers.Replace(&present, consumers.Moment{History: p.Info.History, Number: p.Info.Number, Time: p.Info.Time})
 	a.st.digests.Restart(at, a.st.number)
 	a.addSkipped(p.Info.Skipped...)
 	a.setHistory(r.History)

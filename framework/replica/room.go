@@ -130,9 +130,9 @@ func (s *screening) enter(cs []service.Command, limits QueueLimits) (turn <-chan
 	}
 }
 
-// screen proposes the commands that free room, and refuses the others for the given reason. With the
-// reason "" it proposes all, behind those that wait: no command overtakes another when a shortage ends.
-func (p *proposer) screen(ctx context.Context, why string, cs []service.Command, done func(int, service.Receipt, error)) {
+// screen proposes the commands that free room, and refuses the others because of the restriction. Without
+// one it proposes all, behind those that wait: no command overtakes another when a shortage ends.
+func (p *proposer) screen(ctx context.Context, r restriction, cs []service.Command, done func(int, service.Receipt, error)) {
 	turn, leave := p.screening.enter(cs, p.cfg.Queues)
 	if leave == nil {
 		for i := range cs {
@@ -149,8 +149,8 @@ func (p *proposer) screen(ctx context.Context, why string, cs []service.Command,
 	go func() {
 		defer leave()
 		refused := map[int]error{}
-		if why != "" {
-			p.askMachine(ctx, why, cs, refused)
+		if r.why != "" {
+			p.askMachine(ctx, r, cs, refused)
 		}
 		if turn != nil {
 			<-turn
@@ -160,7 +160,7 @@ func (p *proposer) screen(ctx context.Context, why string, cs []service.Command,
 }
 
 // askMachine adds the commands that free no room to the map "refused".
-func (p *proposer) askMachine(ctx context.Context, why string, cs []service.Command, refused map[int]error) {
+func (p *proposer) askMachine(ctx context.Context, r restriction, cs []service.Command, refused map[int]error) {
 	h, down := p.state.acquire()
 	if down != nil {
 		for i := range cs {
@@ -170,15 +170,16 @@ func (p *proposer) askMachine(ctx context.Context, why string, cs []service.Comm
 	}
 	defer p.state.release(h)
 	m, marks := h.Machine.(fsm.RoomFreer)
-	noRoom := engine.ErrNoRoom.Because("group %q takes only commands that free room, because %s", p.cfg.Identity.Name, why)
+	noRoom := engine.ErrNoRoom.Because("group %q takes only commands that free room, because %s", p.cfg.Identity.Name, r.why)
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.MachineStallAfter)
 	defer cancel()
 	for i := range cs {
 		switch {
 		case p.knowsKey(cs[i].Key): // a repeat gets its first result
+		case r.passesRelays && cs[i].Key.RelaysEvent():
 		case marks && m.FreesRoom(ctx, cs[i].Data):
 		case ctx.Err() != nil:
-			refused[i] = engine.ErrBusy.Because("the machine has not said in time whether the command frees room, and %s", why)
+			refused[i] = engine.ErrBusy.Because("the machine has not said in time whether the command frees room, and %s", r.why)
 		default:
 			refused[i] = noRoom
 		}

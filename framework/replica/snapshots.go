@@ -124,6 +124,7 @@ func (a *applier) capture(ctx context.Context, handover bool) (*statefile.Payloa
 		Number: a.st.number, Time: a.st.time, History: a.st.history, Active: a.st.active,
 		MachineName: a.opened.Name, MachineVersion: a.opened.Version, Digest: digest, Sessions: table,
 		Skipped: a.st.skipped, SkippedAt: a.st.skippedAt, SwitchedAt: a.st.switchedAt, Limits: a.st.limits, Keys: a.st.keys.Capture(),
+		Consumers: a.st.consumers.Capture(),
 	}}, a.at, nil
 }
 

@@ -5,26 +5,71 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/resultlog"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 )
 
-// resultsDir is the directory of the resultlog.Log, within the home.
-const resultsDir = "results"
+// The directories of the two resultlog.Logs, within the home.
+const resultsDir, emittedDir = "results", "emitted"
 
-var errResultsMissing = errors.New("the state machine has stored a command with an idempotency key, and a crash has lost its result")
+var errResultsMissing = errors.New("the state machine has stored a command, and a crash has lost its result or its events")
 
-// storedResults has the results of the commands with keys that a durable machine has stored since the snapshot. If one
-// is missing, the next machine executes the log again. The zero value is for a Playback, which never restarts.
+// storedResults has what keys and consumers need of the entries that a durable machine has stored since the snapshot. If
+// something is missing, the next machine executes the log again. The zero value is for a Playback, which never restarts.
 type storedResults struct {
-	log *resultlog.Log
+	// "log" has the results of commands with keys. While there are consumers, "emitted" has a record for every command
+	// and tick, so that one without events differs from one whose events are lost.
+	log, emitted *resultlog.Log
+	// events has the consumers' events of the command or tick in hand.
+	events []byte
 	// mustReplay: the next machine must not use its own data.
 	mustReplay bool
 	// failedReplays counts the tries in a row that could not load the snapshot, or found data outside the machine's directory.
 	failedReplays int
 	isFailing     bool
 	buffer        []byte
+}
+
+func (s *storedResults) open(h home) {
+	s.log, s.emitted = resultlog.Open(h.fs, h.path(resultsDir)), resultlog.Open(h.fs, h.path(emittedDir))
+}
+
+func (s *storedResults) close() {
+	s.log.Close()
+	s.emitted.Close()
+}
+
+// addEvents is called at the end of a command or tick.
+func (s *storedResults) addEvents(at engine.Position, groupTime int64) {
+	s.failedReplays = 0
+	if s.emitted != nil {
+		s.emitted.Add(resultlog.Entry{Position: at, Time: groupTime}, s.events)
+	}
+	s.dropEvents()
+}
+
+// eventBufferBytes is how much memory is kept for the next step's events.
+const eventBufferBytes = 64 << 10
+
+func (s *storedResults) dropEvents() {
+	s.events = s.events[:0]
+	if cap(s.events) > eventBufferBytes {
+		s.events = nil
+	}
+}
+
+// recallEvents gives the consumers the events of a command or tick that the machine has stored. Unlike a result, an event
+// cannot stay unknown.
+func (s *storedResults) recallEvents(to *consumers.Table, at engine.Position, moment consumers.Moment) error {
+	if s.emitted != nil {
+		if records, found := s.emitted.Find(resultlog.Entry{Position: at, Time: moment.Time}); found && to.Replay(moment, records) {
+			return nil
+		}
+	}
+	s.mustReplay = true
+	return errResultsMissing
 }
 
 func (s *storedResults) add(at engine.Position, r *keys.Record) {
@@ -77,25 +122,25 @@ func (s *storedResults) begin(hasData bool) error {
 	if hasData {
 		s.noteFailedReplay()
 	}
-	s.mustReplay = false
+	s.mustReplay, s.events = false, nil
 	if hasData || s.log == nil {
 		return nil
 	}
-	return s.log.Clear()
+	return errors.Join(s.log.Clear(), s.emitted.Clear())
 }
 
-// flushResults writes what was added. Results can be longer than their commands, so they bring the next snapshot
+// flushResults writes what was added to one of the logs. Results can be longer than their commands, so they bring the next snapshot
 // nearer. A failure costs no more than a slower restart.
-func (a *applier) flushResults() {
+func (a *applier) flushResults(log *resultlog.Log) {
 	s := &a.stored
-	if s.log == nil {
+	if log == nil {
 		return
 	}
-	n, err := s.log.Flush()
+	n, err := log.Flush()
 	if err != nil && !s.isFailing {
 		a.log.Warn("a restart may have to load the snapshot", "err", err)
 	}
 	s.isFailing = err != nil || s.isFailing && n == 0
 	a.schedule.AddBytes(n)
-	s.log.Prune(a.newestSnapshot.Load().At)
+	log.Prune(a.newestSnapshot.Load().At)
 }

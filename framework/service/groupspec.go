@@ -195,6 +195,8 @@ type Limits struct {
 	// the defaults, which are a million and an hour.
 	Keys       int `json:"keys,omitempty"`
 	KeySeconds int `json:"key_seconds,omitempty"`
+	// BacklogBytes is the size of all consumers' backlogs at which commands are rejected. It stays 0 for the default, 64 MiB.
+	BacklogBytes int `json:"backlog_bytes,omitempty"`
 }
 
 // WithDefaults fills the zero fields.

@@ -23,23 +23,28 @@ func (l Limits) KeyRetention() time.Duration {
 	return cmp.Or(time.Duration(l.KeySeconds)*time.Second, time.Hour)
 }
 
+// BacklogMax is BacklogBytes, or its default.
+func (l Limits) BacklogMax() int { return cmp.Or(l.BacklogBytes, 64<<20) }
+
 // With returns the limits after as much of a change as is allowed.
 func (l Limits) With(change Limits) Limits {
 	l.ResultBytes = max(l.ResultBytes, change.ResultBytes)
 	l.Sessions = max(l.Sessions, change.Sessions)
 	l.SessionResultBytes = max(l.SessionResultBytes, change.SessionResultBytes)
 	l.Keys, l.KeySeconds = cmp.Or(change.Keys, l.Keys), cmp.Or(change.KeySeconds, l.KeySeconds)
+	l.BacklogBytes = cmp.Or(change.BacklogBytes, l.BacklogBytes)
 	return l
 }
 
-// WithKeyDefaults fills the limits of keys, which WithDefaults leaves zero because earlier releases do not know them.
-func (l Limits) WithKeyDefaults() Limits {
+// WithAllDefaults fills the limits of keys and the backlog, which WithDefaults leaves zero because earlier releases do not know them.
+func (l Limits) WithAllDefaults() Limits {
 	l.Keys, l.KeySeconds = l.KeysMax(), int(l.KeyRetention()/time.Second)
+	l.BacklogBytes = l.BacklogMax()
 	return l
 }
 
 // CheckChange returns ErrInvalid unless a running group can get all limits that are not zero in "change". Those of
-// results and sessions can rise, and those of keys can also fall. The catalogue's replicas compare its errors.
+// results and sessions can rise, and those of keys and the backlog can also fall. The catalogue's replicas compare its errors.
 func (l Limits) CheckChange(group string, change Limits) error {
 	after, wanted := l.With(change), change.ranges()
 	for i, x := range after.ranges() {
@@ -71,11 +76,12 @@ func (l Limits) ranges() []limitRange {
 		{"compare_seconds", l.CompareSeconds, 86_400, true},
 		{"keys", l.Keys, KeysLimitMax, false},
 		{"key_seconds", l.KeySeconds, 366 * 86_400, false},
+		{"backlog_bytes", l.BacklogBytes, BacklogLimitMax, false},
 	}
 }
 
 func (l Limits) validate(group string) error {
-	for _, x := range l.WithKeyDefaults().ranges() {
+	for _, x := range l.WithAllDefaults().ranges() {
 		if x.v < 1 || x.v > x.max {
 			return engine.ErrInvalid.Because("group %q: limits.%s = %d, expected 1 to %d", group, x.name, x.v, x.max)
 		}

@@ -74,6 +74,8 @@ type ReplicaStatus struct {
 	Era EraStatus `json:"era,omitzero"`
 	// Usage is zero until the machine has started.
 	Usage Usage `json:"usage,omitzero"`
+	// Consumers are the group's durable consumers, sorted by name.
+	Consumers []ConsumerStatus `json:"consumers,omitempty"`
 	// Condition is the replica's health. CatchUp is how long it takes to store what the group has
 	// committed. Both are set in a GroupStatus only.
 	Condition Condition     `json:"condition,omitempty"`

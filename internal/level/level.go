@@ -134,6 +134,8 @@ const (
 	IdempotencyKeys = 8
 	// LimitChanges: the catalogue and a group's log can change its limits, and snapshots have them.
 	LimitChanges = 8
+	// Consumers: a group's log and snapshots have durable consumers, and groups have a limit for their backlog.
+	Consumers = 8
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -102,6 +102,7 @@ func (v *View) KeepLimits(spec service.GroupSpec) service.GroupSpec {
 	if g.LimitsAt != 0 {
 		l.Sessions, l.SessionResultBytes = cmp.Or(l.Sessions, g.Limits.Sessions), cmp.Or(l.SessionResultBytes, g.Limits.SessionResultBytes)
 		l.Keys, l.KeySeconds = cmp.Or(l.Keys, g.Limits.Keys), cmp.Or(l.KeySeconds, g.Limits.KeySeconds)
+		l.BacklogBytes = cmp.Or(l.BacklogBytes, g.Limits.BacklogBytes)
 	}
 	return spec
 }

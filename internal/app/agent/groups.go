@@ -81,6 +81,7 @@ func groupSpecOf(g config.Group) service.GroupSpec {
 			CommandBytes: g.Limits.CommandBytes, ResultBytes: g.Limits.ResultBytes, Sessions: g.Limits.Sessions,
 			SessionWindow: g.Limits.SessionWindow, SessionResultBytes: g.Limits.SessionResultBytes,
 			CompareSeconds: g.Limits.CompareSeconds, Keys: g.Limits.Keys, KeySeconds: g.Limits.KeySeconds,
+			BacklogBytes: g.Limits.BacklogBytes,
 		},
 	}
 }

@@ -210,7 +210,7 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 		}
 	}
 	// Likewise for the limits. With a shorter retention, the backup's idempotency keys would expire early.
-	if limits := have.Limits.With(g.Limits.WithKeyDefaults()); number == 0 && limits != have.Limits.WithKeyDefaults() {
+	if limits := have.Limits.With(g.Limits.WithAllDefaults()); number == 0 && limits != have.Limits.WithAllDefaults() {
 		err := r.retry(ctx, func() error { return r.SetLimits(ctx, g.Name, limits) })
 		if err != nil && !errors.Is(err, engine.ErrUnsupported) { // such a cluster takes no backup with keys
 			return failed(g.Name, fmt.Errorf("give it the backup's limits: %w", err))

@@ -173,6 +173,7 @@ type Limits struct {
 	SessionResultBytes        int
 	CompareSeconds            int
 	Keys, KeySeconds          int
+	BacklogBytes              int
 }
 
 // Timing has the timeouts of this node's replicas. Zero fields take defaults.

@@ -150,6 +150,7 @@ group "orders" {
     compare_seconds      = 5
     keys                 = 500
     key_seconds          = 60
+    backlog_bytes        = "1MiB"
   }
 }
 timing {
@@ -236,7 +237,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		Groups: []config.Group{{
 			Name: "orders", Engine: "raft", Machine: "plugin:orders", Replicas: 3, Durability: "disk",
 			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30, OnCrash: "skip",
-			Limits: config.Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5, Keys: 500, KeySeconds: 60},
+			Limits: config.Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5, Keys: 500, KeySeconds: 60, BacklogBytes: 1 << 20},
 		}},
 		Timing: config.Timing{
 			Heartbeat: 200 * time.Millisecond, Election: time.Second,

@@ -114,6 +114,7 @@ var groupSettings = []setting[config.Group]{
 	{"limits.compare_seconds", "", func(g *config.Group) any { return &g.Limits.CompareSeconds }},
 	{"limits.keys", "", func(g *config.Group) any { return &g.Limits.Keys }},
 	{"limits.key_seconds", "", func(g *config.Group) any { return &g.Limits.KeySeconds }},
+	{"limits.backlog_bytes", "", func(g *config.Group) any { return sizeInt{&g.Limits.BacklogBytes} }},
 }
 
 // Flag describes a node setting as a command line flag.

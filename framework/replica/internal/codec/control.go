@@ -33,6 +33,7 @@ const (
 	ControlStateResults   Control = 21 // body: see digests.Results; proposed only at level.StateChecks or higher
 	ControlRevert         Control = 24 // body: see Restore; proposed only at level.Reverts or higher
 	ControlLimits         Control = 25 // body: see Limits.Append; proposed only at level.LimitChanges or higher
+	ControlConsumer       Control = 26 // body: see consumers.Change; proposed only at level.Consumers or higher
 )
 
 // ControlOf returns the kind and the body of a control entry, and 0 for any other entry.

@@ -15,7 +15,7 @@ type Limits struct {
 }
 
 func (l *Limits) fields() []*int {
-	return []*int{&l.ResultBytes, &l.Sessions, &l.SessionResultBytes, &l.Keys, &l.KeySeconds}
+	return []*int{&l.ResultBytes, &l.Sessions, &l.SessionResultBytes, &l.Keys, &l.KeySeconds, &l.BacklogBytes}
 }
 
 // Append appends At and the limits, as uvarints.

@@ -27,14 +27,15 @@ type Info struct {
 	// These are written from level.Callers on.
 	NewestEvent service.EventPosition // without its history
 	Calls       []byte
-	// These are written only if the limits have changed, or there are keys.
-	Limits codec.Limits
-	Keys   [][]byte // as keys.Table.Capture returns them
+	// These are written only if the limits have changed, or there are keys or consumers.
+	Limits    codec.Limits
+	Keys      [][]byte // as keys.Table.Capture returns them
+	Consumers [][]byte // as consumers.Table.Capture does
 }
 
 // LevelToRead is the feature level that a reader needs. A group takes keys as soon as its cluster has their level.
 func (p *Info) LevelToRead() int {
-	if len(p.Keys) > 0 {
+	if len(p.Keys)+len(p.Consumers) > 0 {
 		return max(p.Level, level.IdempotencyKeys)
 	}
 	return p.Level
@@ -67,6 +68,7 @@ func (p *Info) append(b []byte) []byte {
 	}
 	if p.version() >= FormatKeys {
 		b = binary.AppendUvarint(p.Limits.Append(b), uint64(len(p.Keys)))
+		b = binary.AppendUvarint(b, uint64(len(p.Consumers)))
 	}
 	return b
 }
@@ -74,7 +76,7 @@ func (p *Info) append(b []byte) []byte {
 // version is the oldest format that can hold the description at its level.
 func (p *Info) version() uint16 {
 	switch {
-	case p.Limits.At != 0 || len(p.Keys) > 0:
+	case p.Limits.At != 0 || len(p.Keys)+len(p.Consumers) > 0:
 		return FormatKeys
 	case p.Level < level.InSnapshots:
 		return FormatFirst
@@ -112,16 +114,22 @@ func (p *Info) read(b []byte, version uint16) error {
 	}
 	if version >= FormatKeys {
 		p.Limits = d.Limits()
-		if pieces := d.Uvarint(); pieces <= keyPiecesMax {
-			p.Keys = make([][]byte, pieces) // they follow the description
-		} else {
-			d.Fail()
-		}
+		p.Keys, p.Consumers = makePieces(&d), makePieces(&d)
 	}
 	if !d.Ended() {
 		return codec.Damaged("the snapshot's description")
 	}
 	return level.Check("the snapshot", p.Level)
+}
+
+// makePieces reads how many pieces follow the description.
+func makePieces(d *codec.Decoder) [][]byte {
+	n := d.Uvarint()
+	if n > piecesMax {
+		d.Fail()
+		return nil
+	}
+	return make([][]byte, n)
 }
 
 // ActiveMachine names the machine that executes a group's commands. It is read from the log,

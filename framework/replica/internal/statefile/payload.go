@@ -8,6 +8,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 	"sync/atomic"
 
@@ -22,7 +23,7 @@ import (
 //	8 bytes   magic "DIARCHYP"
 //	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too,
 //	          4 with its quota too, 5 with its calls and the position of its newest event too,
-//	          6 with its limits and idempotency keys too
+//	          6 with its limits, idempotency keys and consumers too
 //	chunks    4 bytes length, 4 bytes CRC-32C of the bytes, then the bytes
 //	end       4 bytes zero, 4 bytes CRC-32C over all chunk checksums
 //
@@ -30,7 +31,7 @@ import (
 //
 //	4 bytes   length of the description, little-endian
 //	          the description (Info)
-//	          in format 6, each piece of Info.Keys after 4 bytes with its length
+//	          in format 6, each piece of Info.Keys and Info.Consumers after 4 bytes with its length
 //	          the machine's own bytes, to the end
 const (
 	payloadMagic    = "DIARCHYP"
@@ -42,8 +43,10 @@ const (
 	FormatKeys      = 6
 	ChunkBytes      = 256 << 10
 	InfoBytesMax    = 1 << 30
-	// These are well above what the highest limits.keys needs.
-	keyPiecesMax, keyBytesMax = 1 << 17, 2 << 30
+	// keyBytesMax is well above what the highest limits.keys needs.
+	keyBytesMax = 2 << 30
+	// piecesMax allows for a backlog of over 100 GiB. Timers pass its limit, and every snapshot must load.
+	piecesMax = 1 << 22
 )
 
 // PayloadWriter writes a captured state. Engines get it as an io.WriterTo.
@@ -76,8 +79,9 @@ func (p *PayloadWriter) WriteTo(w io.Writer) (int64, error) {
 	enc.Reset(chunks)
 	defer func() { enc.Reset(nil); encoders.Put(enc) }()
 	err := writePiece(enc, p.Info.append(nil))
-	for i := 0; i < len(p.Info.Keys) && err == nil; i++ {
-		err = writePiece(enc, p.Info.Keys[i])
+	pieces := slices.Concat(p.Info.Keys, p.Info.Consumers)
+	for i := 0; i < len(pieces) && err == nil; i++ {
+		err = writePiece(enc, pieces[i])
 	}
 	if err == nil {
 		_, err = p.Machine.WriteTo(Paced(p.Ctx, enc, p.BytesPerSec))
@@ -149,6 +153,9 @@ func (p *PayloadReader) readInfo(version uint16) error {
 		if p.BytesRead.Load() > InfoBytesMax+keyBytesMax {
 			return codec.Damaged("the snapshot's idempotency keys")
 		}
+	}
+	for i := 0; i < len(p.Info.Consumers) && err == nil; i++ {
+		p.Info.Consumers[i], err = p.readPiece()
 	}
 	return err
 }

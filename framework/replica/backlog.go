@@ -1,0 +1,72 @@
+package replica
+
+import (
+	"sync/atomic"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+)
+
+// This file connects the table of consumers (package consumers) with the path of a write. delivery.go serves it.
+
+// consumerView is the table of consumers as of the last whole batch. It is safe for concurrent use.
+type consumerView struct {
+	atomic.Pointer[consumers.Table]
+	changes notify.Signal
+}
+
+func (v *consumerView) publish(t *consumers.Table) {
+	if view := t.View(); v.Load() != view {
+		v.Store(view)
+		v.changes.Raise()
+	}
+}
+
+func (s *replicatedState) momentAt(number uint64, groupTime int64) consumers.Moment {
+	return consumers.Moment{History: s.history, Number: number, Time: groupTime}
+}
+
+// changeConsumer executes a codec.ControlConsumer. Its results are those of executeControl.
+func (a *applier) changeConsumer(d *codec.Decoder, at engine.Position) (refusal, err error) {
+	change := consumers.ReadChange(d)
+	if !d.Ended() {
+		return nil, unknownEntry(at, errUnknownControl)
+	}
+	refusal = a.st.consumers.Apply(&change, a.st.momentAt(a.st.number, a.st.time))
+	if a.storesEvents() && a.newestSnapshot.Load().At == 0 && change.Op == service.ConsumerCreate {
+		a.schedule.Urge(at) // only a snapshot can reset data that the machine keeps outside its directory
+	}
+	return refusal, nil
+}
+
+// storesEvents reports whether a restart would need the events of the entry in hand (see storedResults).
+func (a *applier) storesEvents() bool {
+	return a.st.consumers.Len() > 0 && a.opened.Capabilities.Durable && a.opened.Capabilities.Events
+}
+
+// A restriction is why a leader takes only commands that free room. The zero value stands for none.
+type restriction struct {
+	why string
+	// passesRelays lets consumers of other groups deliver their events (see service.IdempotencyKey.RelaysEvent).
+	passesRelays bool
+}
+
+// restriction returns the present one, if this replica leads.
+func (o *office) restriction() restriction {
+	if why := o.noRoom(); why != "" {
+		return restriction{why: why}
+	}
+	bytes, largest := o.consumers.Load().Backlog()
+	limit := o.limits.Load().BacklogMax()
+	if bytes < limit || o.consensus.mustLead() != nil {
+		return restriction{}
+	}
+	return restriction{
+		why: "its backlog of events is full: start consumer \"" + largest + "\", or see 'diarchy consumer list " + o.cfg.Identity.Name + "'",
+		// Without this bound, a stopped consumer at the end of a chain of groups would fill the memory.
+		passesRelays: bytes/2 < limit,
+	}
+}

@@ -1,0 +1,136 @@
+package consumers
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// A Consumer selects events, and keeps them until they are acknowledged.
+//
+// Invariant: acked <= position <= newest. The backlog has the matching events after position, through newest.
+type Consumer struct {
+	name, topic string
+	isPrefix    bool
+
+	acked, position service.EventID // an operator has skipped the events in between
+	newest          service.EventID
+	backlog         queue
+
+	isRewound bool
+	survived  service.EventID
+
+	Turn Turn
+}
+
+// A Turn is the time for which one process is active. The zero value stands for no process.
+type Turn struct {
+	ID      uint64
+	Process string
+	Lease   time.Duration
+}
+
+func (c *Consumer) matches(topic string) bool {
+	return topic == c.topic || c.isPrefix && strings.HasPrefix(topic, c.topic)
+}
+
+// startAt empties the backlog.
+func (c *Consumer) startAt(id service.EventID) {
+	c.acked, c.position, c.newest, c.backlog = id, id, id, queue{}
+}
+
+// Check returns an error unless a process may work in the given turn. The turn 0 stands for any.
+func (c *Consumer) Check(turn uint64) error {
+	switch {
+	case c.isRewound:
+		return withEvent(c.survived, engine.ErrConsumerRewound.Because(
+			"a restore, revert or recovery has stopped consumer %q. Its last event that has survived is %s: undo the effects of later ones, then run 'diarchy consumer resume'",
+			c.name, c.survived))
+	case turn != 0 && turn != c.Turn.ID:
+		return engine.ErrConsumerReplaced.Because("this process is no longer the active one of consumer %q: fetch without a turn, to wait for the next", c.name)
+	}
+	return nil
+}
+
+func withEvent(id service.EventID, err *engine.Error) error {
+	err.LastEvent = id.String()
+	return err
+}
+
+// checkStored returns an error unless a store that ends with the given event has just the group's past.
+func (c *Consumer) checkStored(id service.EventID) error {
+	isSkipped := c.acked.Compare(id) < 0 && id.Compare(c.position) < 0
+	switch {
+	case id == c.acked || id == c.position || isSkipped || c.backlog.has(id):
+		return nil
+	case id.Compare(c.acked) < 0:
+		return withEvent(c.position, engine.ErrCompacted.Because(
+			"consumer %q no longer has the events after %s, through %s: they were acknowledged, or came before its creation. Rebuild the store from the group's state, and clear its position",
+			c.name, id, c.position))
+	}
+	return c.unknownEvent(id)
+}
+
+func (c *Consumer) unknownEvent(id service.EventID) error {
+	if c.survived.IsZero() {
+		return engine.ErrInvalid.Because("consumer %q has no event %s: that id is from another consumer or group", c.name, id)
+	}
+	return withEvent(c.survived, engine.ErrConsumerRewound.Because(
+		"consumer %q has no event %s. Its last event that has survived a restore, revert or recovery is %s: undo the effects of later ones, and go on from that position",
+		c.name, id, c.survived))
+}
+
+// Next returns the events for a fetch, and whether they fill it.
+func (c *Consumer) Next(f *service.Fetch) (events []service.DeliveredEvent, isFull bool, err error) {
+	after := cmp.Or(f.After, c.position)
+	if err := c.checkStored(after); err != nil {
+		return nil, false, err
+	}
+	room, topic := min(cmp.Or(f.MaxBytes, service.FetchBytesDefault), service.FetchBytesMax), c.topic
+	for r := range c.backlog.from(after) {
+		if r.id == after {
+			continue
+		}
+		room -= len(r.bytes)
+		if len(events) > 0 && (room < 0 || len(events) == f.MaxEvents) {
+			return events, true, nil
+		}
+		if topic != string(r.topic) {
+			topic = string(r.topic)
+		}
+		events = append(events, service.DeliveredEvent{ID: r.id, Time: time.Unix(0, r.time), Topic: topic, Data: slices.Clip(r.data), Oversized: r.isOversized})
+	}
+	return events, false, nil
+}
+
+// advance drops the events through an id. It does nothing for an event that is gone already, so it can be repeated.
+func (c *Consumer) advance(id service.EventID, isAck bool) error {
+	if id == c.position || id.Compare(c.position) < 0 {
+		return nil
+	}
+	if !c.backlog.has(id) {
+		return c.unknownEvent(id)
+	}
+	c.backlog.dropThrough(id)
+	c.position = id
+	if isAck {
+		c.acked = id
+	}
+	return nil
+}
+
+// Status takes the cluster's time.
+func (c *Consumer) Status(now time.Time) service.ConsumerStatus {
+	s := service.ConsumerStatus{
+		Name: c.name, Topic: c.topic, Prefix: c.isPrefix, Events: c.backlog.count, Bytes: c.backlog.bytes,
+		Position: c.position, Newest: c.newest, Process: c.Turn.Process, Rewound: c.isRewound, Survived: c.survived,
+	}
+	if s.Events > 0 {
+		s.Age = max(0, now.Sub(time.Unix(0, c.backlog.firstOf(0).time)))
+	}
+	return s
+}
