@@ -147,7 +147,8 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	serving, stopServing := context.WithCancel(context.Background())
 	n := newNode(running, &c)
 	followers := &followers{nodeEnv: n.nodeEnv, replicas: n.replicas}
-	unregister := newNodeMetrics(n.replicas, n.survey).register(c.Metrics, n.log)
+	problems := newProblemWatch(n.problemsToExport)
+	unregister := newNodeMetrics(n.replicas, n.survey, problems).register(c.Metrics, n.log)
 	release := func() {
 		n.others.Peers.Close()
 		unregister()
@@ -175,7 +176,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
 		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.depot.keepFiles, n.depot.discardOld,
-		n.placer.Run, (&leaderBalancer{n.nodeEnv, n.replicas}).run,
+		n.placer.Run, problems.run, (&leaderBalancer{n.nodeEnv, n.replicas}).run,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
 		n.probation.Run, n.links.Run, n.catalogue.confirmStored,
 	} {

@@ -22,6 +22,7 @@ type nodeMetrics struct {
 	nodeEnv
 	survey   *survey
 	replicas *replicaSet
+	problems *problemWatch
 	all      []*prometheus.Desc
 
 	info, running, problem, hasLeader, changes, elections     series
@@ -32,7 +33,7 @@ type nodeMetrics struct {
 	memberCondition, memberCatchUp, diskSync, diskHangs       series
 	left, reserve, era, switching, copied                     series
 	narrowLink, onProbation, gossipBlocked                    series
-	survivesZones, standbyLag, split                          series
+	survivesZones, standbyLag, split, clusterProblem          series
 }
 
 type series struct {
@@ -40,14 +41,14 @@ type series struct {
 	kind prometheus.ValueType
 }
 
-func newNodeMetrics(replicas *replicaSet, sv *survey) *nodeMetrics {
+func newNodeMetrics(replicas *replicaSet, sv *survey, problems *problemWatch) *nodeMetrics {
 	var all []*prometheus.Desc
 	gauge := func(name, help string, labels ...string) series {
 		all = append(all, prometheus.NewDesc("diarchy_"+name, help, labels, nil))
 		return series{all[len(all)-1], prometheus.GaugeValue}
 	}
 	m := &nodeMetrics{
-		nodeEnv: replicas.nodeEnv, replicas: replicas, survey: sv,
+		nodeEnv: replicas.nodeEnv, replicas: replicas, survey: sv, problems: problems,
 
 		info:      gauge("replica_info", "Always 1; the labels describe the group that this node has a replica of.", "group", "engine", "machine"),
 		era:       gauge("group_era", "How often the group has switched its engine, as far as this node's replica has come.", "group"),
@@ -93,6 +94,8 @@ func newNodeMetrics(replicas *replicaSet, sv *survey) *nodeMetrics {
 		narrowLink:    gauge("link_narrow", "1 while this node finds that its link to another is narrow.", "node"),
 		onProbation:   gauge("probation_seconds", "How much longer a node is on probation, as far as this node knows.", "node"),
 		gossipBlocked: gauge("gossip_blocked", "1 while gossip counts a node as failed although this node's leaders hear from it.", "node"),
+
+		clusterProblem: gauge("cluster_problem", "On the leader of system, or its replicas without one: 1 for each kind of problem in 'diarchy status'.", "problem", "severity"),
 	}
 	m.all = all
 	return m
@@ -129,6 +132,9 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 		send(m.clock, ahead.Seconds(), v.NodeName(id))
 	}
 	m.collectNetwork(send)
+	for _, p := range m.problems.scrape() {
+		send(m.clusterProblem, 1, p.Name, string(p.Severity))
+	}
 	table := m.replicas.all()
 	for id, r := range table.byID {
 		info := r.info()

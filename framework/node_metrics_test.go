@@ -19,7 +19,7 @@ func TestMetricsOfGroupsWithOneName(t *testing.T) {
 		n.replicas.put(n.replicas.newReplica(datadir.Record{Group: g}))
 	}
 	r := prometheus.NewRegistry()
-	r.MustRegister(newNodeMetrics(n.replicas, n.survey))
+	r.MustRegister(newNodeMetrics(n.replicas, n.survey, newProblemWatch(n.problemsToExport)))
 	families, err := r.Gather()
 	if err != nil {
 		t.Fatal(err)

@@ -6,6 +6,7 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"html/template"
 	"log/slog"
 	"net"
 	"net/http"
@@ -66,6 +67,8 @@ type Config struct {
 	Version, Commit string
 	// TermText formats a term in the words of the group's engine; nil formats "term N".
 	TermText func(engine string, term engine.Term) string
+	// Explain returns the runbook that the web UI shows for a problem's name, or "". May be nil.
+	Explain func(name string) template.HTML
 	// Gatherer provides the metrics for /metrics; without it the route does not exist.
 	Gatherer prometheus.Gatherer
 	// Metrics registers the server's own metrics; may be nil.

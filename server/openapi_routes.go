@@ -330,6 +330,7 @@ var parameters = map[string]parameter{
 	"seconds":     {aCount, "How long to profile."},
 	"name[]":      {object{"type": "array", "items": aText}, "Only the metrics with these names."},
 	"group":       {aText, "Shows this group."},
+	"explain":     {aText, "Shows the runbook of this problem, alert or error code."},
 	"filter":      {aText, "Chooses the groups of the list."},
 	"page":        {aCount, "The page of the list."},
 	"key":         {aText, "Shows this key."},

@@ -54,7 +54,7 @@ type route struct {
 // routeTable lists all plain HTTP endpoints; docs/reference/http-api.md and openapi_routes.go describe them.
 func (s *Server) routeTable() []route {
 	table := []route{
-		{"GET", "/", need{reader, clusterData}, "group filter page path from", s.getPage},
+		{"GET", "/", need{reader, clusterData}, "group filter page path from explain", s.getPage},
 		{"GET", "/events", need{reader, clusterData}, "group filter page path from", s.getEvents},
 		{"GET", keysPath, need{reader, keyData}, "prefix after key download", s.getKeysPage},
 		{"GET", "/page.css", public, "v", asset(page.ServeStyle)},

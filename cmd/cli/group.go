@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"io"
 	"slices"
 	"strings"
 	"time"
@@ -285,12 +286,7 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	if skipped = slices.Compact(skipped); len(skipped) > 0 {
 		fmt.Fprintf(w, "\n%s\n", skippedText(skipped))
 	}
-	for _, p := range s.Problems {
-		fmt.Fprintf(w, "\nproblem: %s\n", display.Cell(p))
-		if c := s.commandFor(p); c != "" {
-			fmt.Fprintf(w, "  $ %s\n", c)
-		}
-	}
+	s.printProblems(w)
 	return nil
 }
 
@@ -301,18 +297,20 @@ func (r *replicaRow) conditionText() string {
 	return orDash(r.Condition)
 }
 
-// commandFor returns the command that helps with a problem, unless it is this one or the problem's
-// text has it already.
-func (s *statusRow) commandFor(text string) string {
-	if s.Health == nil {
-		return ""
+func (s *statusRow) printProblems(w io.Writer) {
+	if s.Health == nil || len(s.Health.Problems) == 0 { // a node of an early release sends only the texts
+		for _, text := range s.Problems {
+			fmt.Fprintf(w, "\nproblem: %s\n", display.Cell(text))
+		}
+		return
 	}
 	for _, p := range s.Health.Problems {
-		if p.Text == text && p.Command != "diarchy group status "+s.Group.Name && !strings.Contains(text, p.Command) {
-			return p.Command
+		fmt.Fprintf(w, "\nproblem: %s [%s]\n", display.Cell(p.Text), p.Name)
+		if p.Command != "diarchy group status "+s.Group.Name && !strings.Contains(p.Text, p.Command) {
+			fmt.Fprintf(w, "  $ %s\n", p.Command)
 		}
 	}
-	return ""
+	fmt.Fprintf(w, "\n%s\n", problemHint(s.Health.Problems[0].Name))
 }
 
 // short shortens a replica's problem for the table, if the full text is printed below the

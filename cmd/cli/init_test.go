@@ -97,7 +97,7 @@ func TestJSONHasNoVariables(t *testing.T) {
 
 // The manual's script runs with nothing on its PATH but a stub of the provider's CLI.
 func TestCloudAutoJoinRecipe(t *testing.T) {
-	_, script, _ := strings.Cut(manual(t, "operating/autoscaling"), "```sh\n")
+	_, script, _ := strings.Cut(manualPage(t, "operating/autoscaling"), "```sh\n")
 	script, _, _ = strings.Cut(script, "```")
 	dir := t.TempDir()
 	t.Setenv("PATH", dir)

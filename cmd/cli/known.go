@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/agent"
+	"github.com/diarchy/diarchy/internal/manual"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -106,5 +107,5 @@ func (o Options) add() {
 
 // thisProgram returns the engines and machines for an agent.
 func thisProgram() agent.Program {
-	return agent.Program{Engines: engines, Builtins: builtins, TermText: termOf}
+	return agent.Program{Engines: engines, Builtins: builtins, TermText: termOf, Explain: manual.HTML}
 }

@@ -29,7 +29,7 @@ func followPages(t *testing.T, language string) {
 			if name == "machines" && language == "go" {
 				r.beforeDevEnds = r.checkPluginCluster
 			}
-			r.follow(manual(t, "developing/"+name))
+			r.follow(manualPage(t, "developing/"+name))
 		})
 	}
 }
@@ -44,7 +44,7 @@ func TestReadmeMachine_extended(t *testing.T) {
 func TestTestClusterPage_long(t *testing.T) {
 	r := newReader(t, "go")
 	r.newProject("orders")
-	r.follow(manual(t, "developing/test-cluster"))
+	r.follow(manualPage(t, "developing/test-cluster"))
 }
 
 func TestReadmeMachine_python(t *testing.T) {
@@ -55,7 +55,7 @@ func TestReadmeMachine_python(t *testing.T) {
 func TestPythonClientPage_long_python(t *testing.T) {
 	r := newReader(t, "python")
 	r.newProject("orders") // for its copy of the package
-	r.follow(manual(t, "developing/python-client"))
+	r.follow(manualPage(t, "developing/python-client"))
 }
 
 // checkPluginCluster checks some behaviour that the page does not describe.

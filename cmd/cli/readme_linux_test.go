@@ -19,7 +19,7 @@ func TestGuide_long_python(t *testing.T)     { followGuide(t, "python") }
 func TestGuide_long_typescript(t *testing.T) { followGuide(t, "typescript") }
 
 func followGuide(t *testing.T, language string) {
-	r, guide := newReader(t, language), manual(t, "getting-started/guide")
+	r, guide := newReader(t, language), manualPage(t, "getting-started/guide")
 	if language == "typescript" && typescript.CheckSQL(t.Context()) != nil {
 		t.Log("left out: the step on SQLite, for which the nodes need a newer Node")
 		guide, _, _ = strings.Cut(guide, "\n## 9. Records in SQLite")
@@ -35,7 +35,7 @@ func TestClusterPage_extended(t *testing.T) {
 	t.Parallel()
 	network := ownNetwork()
 	withoutDNS := strings.NewReplacer("ADDR=nodes.example:7960", fmt.Sprintf("ADDR=%s1:7960,%[1]s2:7960,%[1]s3:7960", network), "nodes.example", network+"1")
-	section, _, _ := strings.Cut(withoutDNS.Replace(manual(t, "operating/cluster")), "\n## Next steps")
+	section, _, _ := strings.Cut(withoutDNS.Replace(manualPage(t, "operating/cluster")), "\n## Next steps")
 	before, rest, _ := strings.Cut(section, "```hcl\n")
 	config, after, _ := strings.Cut(rest, "```")
 	commands := regexp.MustCompile(`(?m)(^    .*\n)+`)

@@ -17,8 +17,8 @@ func readme(t *testing.T) string {
 	return readAll(t, "../../README.md")
 }
 
-// manual returns a page of the manual.
-func manual(t *testing.T, name string) string {
+// manualPage returns a page of the manual.
+func manualPage(t *testing.T, name string) string {
 	t.Helper()
 	return readAll(t, "../../docs/"+name+".md")
 }
@@ -56,7 +56,7 @@ func TestReadmeCommands_extended(t *testing.T) {
 // configuration names.
 func TestCertificatesPageConfiguration(t *testing.T) {
 	dir := tempHere(t)
-	_, text, _ := strings.Cut(manual(t, "operating/certificates"), "```hcl\n")
+	_, text, _ := strings.Cut(manualPage(t, "operating/certificates"), "```hcl\n")
 	text, _, _ = strings.Cut(text, "```")
 	text = strings.ReplaceAll(text, "/etc/diarchy", dir)
 	text = strings.ReplaceAll(text, "/var/lib/diarchy", dir+"/data")

@@ -39,7 +39,7 @@ func TestZonesFromTheCommandLine_extended(t *testing.T) {
 	shows("group status orders", "the group is tied to its nodes\n")
 	shows("rebalance --dry-run", `left out: orders \(it is tied`)
 	shows("group untie orders", "is not tied")
-	shows("status", `warning +orders: the loss of zone a stops`, `\$ diarchy rebalance`)
+	shows("status", `warning +\[needs-zone\] orders: the loss of zone a stops`, `\$ diarchy rebalance`)
 	shows("rebalance --dry-run", `orders +n[12] +n4 +0 B +to survive`, "nothing was changed", "--auto on")
 	shows("rebalance", "made, which copied|nothing to move")
 	shows("status", "All is well", `(?m)^orders .* 1 loss, or 1 zone`)

@@ -100,7 +100,7 @@ func report(w io.Writer, cmd *cobra.Command, err error) {
 		printJSON(w, errorJSON(err))
 		return
 	}
-	fmt.Fprintf(w, "Error: %s%s\n", err, nextStep(err))
+	fmt.Fprintf(w, "Error: %s%s%s\n", err, nextStep(err), runbookHint(err))
 	if isUsage(err) {
 		fmt.Fprintf(w, "See '%s --help'.\n", cmd.CommandPath())
 	}
@@ -111,6 +111,7 @@ const rootLong = `Diarchy runs groups of replicated state machines on consensus 
   diarchy dev       start three nodes on this machine, to try things out
   diarchy agent     run one node of a real cluster
   diarchy status    show whether all is well, and what to do if not
+  diarchy explain   show the runbook for a problem, an alert or an error code
   other commands    talk to a running node, by default at 127.0.0.1:7960`
 
 // strconvNoise matches the part of a flag error that only repeats the flag's value.
@@ -129,7 +130,7 @@ func newRoot(io stdio) *cobra.Command {
 	})
 	root.PersistentFlags().StringP("output", "o", "table", "output format: table or json")
 	complete(root, "output", "table", "json")
-	section(root, "Get started", devCommand(io), statusCommand(io), versionCommand(io))
+	section(root, "Get started", devCommand(io), statusCommand(io), explainCommand(), versionCommand(io))
 	section(root, "Use a cluster", kvCommand(io), lockCommand(io), proposeCommand(io), queryCommand(io))
 	section(root, "Write and ship a state machine", pluginCommand(io), deployCommand(), groupCommand(io))
 	section(root, "Run nodes",

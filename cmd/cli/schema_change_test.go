@@ -16,7 +16,7 @@ import (
 // that docs/developing/upgrades.md has for a cluster.
 func TestSchemaChange_long(t *testing.T) {
 	t.Parallel()
-	page, seen, blocks := manual(t, "developing/schema-change")+manual(t, "developing/upgrades"), "", ""
+	page, seen, blocks := manualPage(t, "developing/schema-change")+manualPage(t, "developing/upgrades"), "", ""
 	r := newReader(t, "go")
 	r.newProject("orders")
 	build := func(version string, diffs ...[]string) string {

@@ -98,8 +98,8 @@ func TestSitesPage_long(t *testing.T) {
 		"w1.internal", west.hosts[0], "/var/lib/diarchy", "e1",
 		"$ diarchy status\n", "$ for i in $(seq 180); do diarchy status >/dev/null && break; sleep 1; done; diarchy status\n",
 	)
-	takeOver, rest, _ := strings.Cut(local.Replace(manual(t, "operating/failover")), "\n## The old site returns")
-	r.follow(local.Replace(manual(t, "operating/standby")))
+	takeOver, rest, _ := strings.Cut(local.Replace(manualPage(t, "operating/failover")), "\n## The old site returns")
+	r.follow(local.Replace(manualPage(t, "operating/standby")))
 	east.kill(t)
 	r.follow(takeOver)
 	west.kill(t) // so the east returns before its link does
@@ -108,7 +108,7 @@ func TestSitesPage_long(t *testing.T) {
 	west.start(r)
 	r.await("diarchy status | grep 'are out since a take-over'")
 	r.follow(rest)
-	for line := range strings.Lines(manual(t, "operating/disaster-recovery")) {
+	for line := range strings.Lines(manualPage(t, "operating/disaster-recovery")) {
 		if command, ok := strings.CutPrefix(line, "    diarchy "); ok {
 			r.run("diarchy "+strings.NewReplacer("east", "east-a", "west", "west-a").Replace(command), "")
 		}

@@ -21,7 +21,8 @@ func statusCommand(stdio) *cobra.Command {
 	return targetFlags(&cobra.Command{
 		Use: "status", Short: "Show the cluster's problems, nodes and groups",
 		Long: "Show the whole cluster on one screen: its problems, each with the command that helps, then\n" +
-			"its nodes, zones and groups. Long lists are cut short; -o json has everything. It needs no quorum.\n\n" +
+			"its nodes, zones and groups. Long lists are cut short; -o json has everything. It needs no quorum.\n" +
+			"Each problem has its name in brackets, and 'diarchy explain NAME' shows its runbook.\n\n" +
 			"The exit code is 0 only if all is well. A note is about something that you may have chosen\n" +
 			"or that passes by itself, and does not count.",
 		Example: "  diarchy status\n  diarchy status --addr n1.internal:7960,n2.internal:7960 -o json",
@@ -119,7 +120,7 @@ func printProblems(w io.Writer, problems []service.Problem) {
 		if len(p.Groups) > 0 {
 			groups = someOf(p.Groups) + ": "
 		}
-		fmt.Fprintf(w, "%-9s %s%s\n", p.Severity, groups, oneLine(p.Text))
+		fmt.Fprintf(w, "%-9s [%s] %s%s\n", p.Severity, p.Name, groups, oneLine(p.Text))
 		if p.Command != "" {
 			fmt.Fprintf(w, "%9s $ %s\n", "", p.Command)
 		}
@@ -128,7 +129,7 @@ func printProblems(w io.Writer, problems []service.Problem) {
 		fmt.Fprintf(w, "and %d more; 'diarchy status -o json' lists all\n", more)
 	}
 	if len(problems) > 0 {
-		fmt.Fprintln(w)
+		fmt.Fprintf(w, "%s\n\n", problemHint(problems[0].Name))
 	}
 }
 

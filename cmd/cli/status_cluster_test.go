@@ -95,7 +95,7 @@ func TestClusterFitsOnOneScreen(t *testing.T) {
 		want        []string // in this order
 	}{
 		{2, 0, []string{"All is well: 1 node, 2 groups", "yes", "g000", "3 of 3", "1 loss", "g001"}},
-		{2, 1, []string{"1 problem:", "critical  g001: it hurts", "$ diarchy mend g001", "no: needed by g001", "g001", "does not serve", "n2 disk hangs", "g000"}},
+		{2, 1, []string{"1 problem:", "critical  [x] g001: it hurts", "$ diarchy mend g001", "diarchy explain x", "no: needed by g001", "g001", "does not serve", "n2 disk hangs", "g000"}},
 		{1000, 0, []string{"All is well", "1000 groups without a problem"}},
 		{1000, 900, []string{"900 problems", "and 894 more", "g102 and 897 more", "g999", "g100", "no further failure", "and 890 more with problems", "100 groups without a problem"}},
 	} {
@@ -148,7 +148,7 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 	check("group list --addr DEAD,GONE", 1, "none of the 2 addresses works: no connection to DEAD")
 	check("group list --addr WELL,", 2, "expected HOST:PORT")
 	check("group list --addr http://WELL,https://ILL", 2, "not both")
-	for _, want := range []string{"voters that work: 2 of 3; the group takes no commands", "behind by 40s", "$ diarchy mend g001"} {
+	for _, want := range []string{"voters that work: 2 of 3; the group takes no commands", "behind by 40s", "$ diarchy mend g001", "hurts [x]", "diarchy explain x"} {
 		check("group status orders --addr ILL", 0, want)
 	}
 	check("group status orders --addr ILL -o json", 0, `"severity": "critical"`)

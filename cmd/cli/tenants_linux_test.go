@@ -19,7 +19,7 @@ import (
 )
 
 func TestTenantsPage_long_python(t *testing.T) {
-	newReader(t, "python").follow(manual(t, "developing/tenants"))
+	newReader(t, "python").follow(manualPage(t, "developing/tenants"))
 }
 
 // BenchmarkTenants has the figures of docs/performance/state-machines.md. It creates groups of the projects of 'plugin new' on three

@@ -369,6 +369,20 @@ func TestBadlyPlacedAlert_monitoring(t *testing.T) {
 	f.await("the metric", `diarchy_group_survives_zone_losses{group="orders"} == 0`)
 }
 
+// TestProblemAlert_monitoring causes a problem that belongs to no group.
+func TestProblemAlert_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	settings := []string{fmt.Sprintf("backup {\n schedule = \"@every 1h\"\n to = %q\n}\n", t.TempDir()), "", ""}
+	cl := start(t, func(node int) string { return settings[node] }, "system")
+	s := prometheus(t, configFor(cl), soon(t))
+	s.awaitAlert("Problem", `problem="backups-unscheduled"`, `severity="warning"`)
+	cl.Nodes[0].Process().Kill()
+	cl.Nodes[1].Process().Kill()
+	s.await("the metric without a leader", `diarchy_cluster_problem{problem="quorum-lost"}`)
+}
+
 func TestStandbyAlert_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")

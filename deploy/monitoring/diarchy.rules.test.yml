@@ -511,6 +511,18 @@ tests:
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBackupFails", alertstate="firing", job="diarchy", severity="warning"}', value: 1}]
   - interval: 1m
     input_series:
+      - *scraped
+      - {series: 'diarchy_cluster_problem{job="diarchy",instance="n1",problem="site-out",severity="warning"}', values: '1+0x4 stale'}
+      - {series: 'diarchy_cluster_problem{job="diarchy",instance="n2",problem="site-out",severity="warning"}', values: '_x6 1+0x9'}
+      - {series: 'diarchy_cluster_problem{job="diarchy",instance="n1",problem="switch-slow",severity="note"}', values: '1+0x15'}
+      - {series: 'diarchy_cluster_problem{job="diarchy",instance="n1",problem="moving",severity="warning"}', values: '1+0x15'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 9m}
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 11m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyProblem", alertstate="firing", job="diarchy", problem="site-out", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
       - {series: 'up{job="diarchy",instance="n1"}', values: '1+0x9 stale'}
       - {series: 'up{job="other",instance="n1"}', values: '1+0x20'}
     promql_expr_test:

@@ -17,11 +17,11 @@ import (
 )
 
 const problemsIntro = "# Problems and alerts\n\n" +
-	"Find a [problem](#problems) from `diarchy status`, or a Prometheus [alert](#alerts), and follow its runbook.\n\n" +
+	"Find a [problem](#problems) from `diarchy status`, or a Prometheus [alert](#alerts), and follow its runbook. `diarchy explain NAME` prints it.\n\n" +
 	"## Problems\n\n" +
-	"The names appear in `diarchy status -o json` and in the metric `diarchy_group_problem`.\n\n" +
+	"The names appear in `diarchy status`, in the web UI, and in the metrics `diarchy_cluster_problem` and `diarchy_group_problem`.\n\n" +
 	"- *Critical* means that a group accepts no writes or that its replicas disagree. A cluster with only *notes* is healthy.\n" +
-	"- `status` reports the cause, and lists its symptoms in the field `covers`. The metric includes the symptoms.\n" +
+	"- `status` reports the cause, and lists its symptoms in the field `covers`. `diarchy_group_problem` includes the symptoms.\n" +
 	"- The command printed below a problem never discards a node or data. Such commands appear only in the problem's text.\n\n" +
 	"| Problem | Severity | Meaning | Related alerts | Runbook |\n|---|---|---|---|---|\n"
 
@@ -34,7 +34,7 @@ type documentedProblem struct {
 	alerts                     []string
 }
 
-type alertRule struct{ severity, delay, summary, runbook string }
+type alertRule struct{ expr, severity, delay, summary, runbook string }
 
 func TestProblemReference(t *testing.T) {
 	problems, rules := documentedProblems(t), alertRules(t)
@@ -72,6 +72,23 @@ func TestEveryProblemIsDocumented(t *testing.T) {
 		if !reported[name] {
 			t.Errorf("testdata/problems.txt has the problem %q, which reportedProblems does not find in the source", name)
 		}
+	}
+}
+
+func TestEveryProblemHasAnAlert(t *testing.T) {
+	const catchAll = "DiarchyProblem"
+	var caught []string
+	for name, p := range documentedProblems(t) {
+		switch {
+		case slices.Contains(p.alerts, catchAll):
+			caught = append(caught, name)
+		case len(p.alerts) == 0 && p.severity != "note" && name != "moving" && name != "draining":
+			t.Errorf("testdata/problems.txt: give the problem %s an alert of its own, or %s", name, catchAll)
+		}
+	}
+	slices.Sort(caught)
+	if want := `problem=~"` + strings.Join(caught, "|") + `"`; !strings.Contains(alertRules(t)[catchAll].expr, want) {
+		t.Errorf("the rule of %s must match %s", catchAll, want)
 	}
 }
 
@@ -130,6 +147,7 @@ func alertRules(t *testing.T) map[string]alertRule {
 			return ""
 		}
 		rules[find(`^(\w+)`)] = alertRule{
+			expr:     find(`expr: (.*)`),
 			severity: cmp.Or(find(`severity: (\w+)`), "as the problem"),
 			delay:    cmp.Or(find(`\n +for: (\w+)`), "0m"),
 			summary:  label.ReplaceAllString(strings.ReplaceAll(find(`summary: '(.*)'`), "''", "'"), "*$1*"),

@@ -67,6 +67,8 @@ type Config struct {
 	CommandToken string
 	// MachineFirst is for the machine's author, whose saves reach the groups: a group's page begins with its machine.
 	MachineFirst bool
+	// Explain returns the runbook of a problem or another part of the manual, or "". With nil, problems have no links.
+	Explain func(name string) template.HTML
 	// ViewersMax limits how many viewers get live updates; default 64.
 	ViewersMax int
 	Logger     *slog.Logger
@@ -155,7 +157,11 @@ var ErrClosed = errors.New("the page is closed")
 
 // Whole writes the complete page in its current state. With ?group=NAME that is the page of a
 // group, where ?path and ?from choose a part of its state. Otherwise it is the front page, and ?filter=WORDS and ?page=N choose the groups of its list.
+// ?explain=NAME shows a runbook instead.
 func (p *Page) Whole(w http.ResponseWriter, r *http.Request) error {
+	if name := r.URL.Query().Get("explain"); name != "" {
+		return p.explain(w, name)
+	}
 	q := p.queryOf(r)
 	k, err := p.present(r.Context(), q)
 	if err != nil {
@@ -173,6 +179,18 @@ func (p *Page) Whole(w http.ResponseWriter, r *http.Request) error {
 	}
 	// A reload would wipe out what somebody types into the list's filter.
 	return p.write(w, status, document{Title: v.Title, Clock: v.Clock, Group: v.Group, Reload: v.List == nil, Parts: parts})
+}
+
+// explain does not poll, so it works whatever state the cluster is in.
+func (p *Page) explain(w http.ResponseWriter, name string) error {
+	var article template.HTML
+	if p.cfg.Explain != nil {
+		article = p.cfg.Explain(name)
+	}
+	if article == "" {
+		return p.write(w, http.StatusNotFound, document{Title: p.title(), Parts: []part{{"manual", "<h1>No such runbook</h1>"}}})
+	}
+	return p.write(w, http.StatusOK, document{Title: p.title(name), Parts: []part{{"manual", article}}})
 }
 
 // Refresh polls and redraws at once. Call it after a change that viewers should see.

@@ -58,6 +58,7 @@ type view struct {
 	Tone         string // of the worst of them
 	Problems     []problemView
 	MoreProblems int
+	Runbooks     bool // the problems' names are links
 	Groups       []groupView
 	System       *rowView
 	List         *listView
@@ -75,7 +76,7 @@ type view struct {
 func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 	k.mu.Lock()
 	defer k.mu.Unlock()
-	v := &view{now: now, Clock: now.Format("15:04:05"), Group: q.group}
+	v := &view{now: now, Clock: now.Format("15:04:05"), Group: q.group, Runbooks: p.cfg.Explain != nil}
 	charted, listed := q.charted(k.health.Groups)
 	var groups []*groupState
 	for _, s := range charted {

@@ -97,6 +97,7 @@ func (a *Agent) adjustMember(conf *member.Config) {
 
 func (a *Agent) adjustServer(s *server.Config) {
 	s.Plugins, s.TermText, s.Debug, s.Missing = &pluginAdapter{a.host}, a.program.TermText, a.debugFiles, a.missing
+	s.Explain = a.program.Explain
 	if a.tracer != nil {
 		s.Trace = a.tracer.Request
 	}

@@ -2,6 +2,7 @@ package agent
 
 import (
 	"fmt"
+	"html/template"
 	"maps"
 	"slices"
 	"strings"
@@ -22,6 +23,8 @@ type Program struct {
 	Builtins map[string]fsm.Factory
 	// TermText formats a term with an engine's own word for it. It may be nil.
 	TermText func(engine string, t engine.Term) string
+	// Explain is server.Config.Explain.
+	Explain func(name string) template.HTML
 }
 
 // Known returns the engines and machines that a configuration may name, and the checks of its

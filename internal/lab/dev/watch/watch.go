@@ -28,6 +28,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/manual"
 	"github.com/diarchy/diarchy/server/page"
 )
 
@@ -53,7 +54,7 @@ type site struct {
 func Serve(lab *dev.Lab, l net.Listener, version string, termText func(string, engine.Term) string) (stop func()) {
 	s := &site{lab: lab, source: newSource(lab), origin: http.NewCrossOriginProtection(), token: rand.Text()}
 	s.page = page.New(page.Config{
-		Source: s.source, NumbersOf: s.source.numbers, Keys: true, Name: "dev", Version: version, TermText: termText, Panel: s.panel,
+		Source: s.source, NumbersOf: s.source.numbers, Keys: true, Name: "dev", Version: version, TermText: termText, Panel: s.panel, Explain: manual.HTML,
 		CommandToken: s.token, MachineFirst: lab.Home() != "", ShowsOutput: func(*http.Request, string) bool { return true },
 	})
 	server := &http.Server{Handler: s, ReadHeaderTimeout: 10 * time.Second, IdleTimeout: time.Minute, MaxHeaderBytes: 32 << 10}
