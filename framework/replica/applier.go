@@ -29,6 +29,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -212,6 +213,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.limits.Store(&codec.Limits{Limits: c.Limits})
 	s.keys.Store(keys.New(c.Limits))
 	s.consumers.Store(new(consumers.Table))
+	s.consumers.changes = notify.New()
 	s.launcher = newLauncher(c, h, func() service.Limits { return s.limits.Load().Limits })
 	s.skipped.Store(new([]uint64))
 	s.renumbering.Store(c.Identity.Incarnation != 0)

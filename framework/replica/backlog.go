@@ -15,7 +15,7 @@ import (
 // consumerView is the table of consumers as of the last whole batch. It is safe for concurrent use.
 type consumerView struct {
 	atomic.Pointer[consumers.Table]
-	changes notify.Signal
+	changes *notify.Signal
 }
 
 func (v *consumerView) publish(t *consumers.Table) {
