@@ -24,10 +24,16 @@ func (m *tally) ofX() int {
 }
 
 // threeTallies returns the leader first.
-func threeTallies(t testing.TB, engineName string) (nodes []*diarchy.Node, groups []*diarchy.Group[string, int]) {
+func threeTallies(t testing.TB, engineName string) ([]*diarchy.Node, []*diarchy.Group[string, int]) {
+	return threeOf(t, engineName, newTally)
+}
+
+func threeOf(t testing.TB, engineName string, machine fsm.Factory) (nodes []*diarchy.Node, groups []*diarchy.Group[string, int]) {
 	var join []string
 	for i := range 3 {
-		n := got(diarchy.Open(t.Context(), config(t.TempDir(), fmt.Sprint(i), 3, join...)))(t)
+		c := config(t.TempDir(), fmt.Sprint(i), 3, join...)
+		c.Machines["tally"] = machine
+		n := got(diarchy.Open(t.Context(), c))(t)
 		t.Cleanup(func() { _ = n.Close() })
 		nodes, join = append(nodes, n), append(join, n.Addr())
 	}

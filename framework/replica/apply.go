@@ -29,6 +29,8 @@ type batch struct {
 	positions []engine.Position
 	// keys has the idempotency keys of the entries.
 	keys map[codec.KeyID]bool
+	// keyUses is the memory for step.key.
+	keyUses []keyUse
 	// skipText is the answer of the steps with the verdict sessions.Skipped.
 	skipText string
 	// weight is how large the results of the entries can get. It is counted only for a durable machine
@@ -70,11 +72,19 @@ func (b *batch) isFullFor(h *codec.Header) bool {
 	return b.weight >= portion.CallBytes || h.HasKey() && b.keys[h.Key.ID]
 }
 
+// keysClearedMax bounds the map that is reused, because clearing it costs as much as its largest batch.
+const keysClearedMax = 512
+
 func (b *batch) reset() {
 	clear(b.entries)
 	clear(b.results)
 	clear(b.steps)
-	b.keys = nil // clearing would cost as much as the largest batch
+	clear(b.keyUses)
+	if len(b.keys) > keysClearedMax {
+		b.keys = nil
+	}
+	clear(b.keys)
+	b.keyUses = b.keyUses[:0]
 	b.entries, b.results, b.steps, b.positions = b.entries[:0], b.results[:0], b.steps[:0], b.positions[:0]
 	b.began, b.took, b.weight, b.unexecuted, b.doneResults, b.doneSteps = time.Time{}, 0, 0, 0, 0, 0
 }

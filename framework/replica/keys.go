@@ -71,7 +71,8 @@ type keyUse struct {
 // command's result tells whether it has used its key up.
 func (a *applier) admitKeyed(s *step, h *codec.Header) {
 	a.st.keys.Expire(a.st.time)
-	k := &keyUse{record: keys.Record{Key: h.Key, Number: s.number, Time: a.st.time}}
+	k := extend(&a.batch.keyUses)
+	k.record = keys.Record{Key: h.Key, Number: s.number, Time: a.st.time}
 	if first, found := a.st.keys.Find(h.Key.ID); found {
 		k.record, k.isRepeat, k.isReused = first, true, first.Key != h.Key
 	}

@@ -4,6 +4,7 @@ import (
 	"crypto/sha256"
 	"encoding/binary"
 
+	"github.com/cespare/xxhash/v2"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -28,10 +29,9 @@ func IDOf(k service.IdempotencyKey) KeyID {
 	return KeyID(sum[:])
 }
 
-// KeyOf returns the Key of a command that has one.
+// KeyOf returns the Key of a command that has one. The command's hash only finds its owner's mistakes, so it need not be cryptographic.
 func KeyOf(c *service.Command) Key {
-	sum := sha256.Sum256(c.Data)
-	return Key{IDOf(c.Key), c.Key.Owner, binary.LittleEndian.Uint64(sum[:])}
+	return Key{IDOf(c.Key), c.Key.Owner, xxhash.Sum64(c.Data)}
 }
 
 // Append appends the fields in their order.

@@ -46,7 +46,7 @@ func (b *block) add(r *Record) {
 		b.weight += r.weight()
 	}
 	if b.len() == blockRecords { // release the spare capacity
-		b.heads, b.results = bytes.Clone(b.heads), bytes.Clone(b.results)
+		b.results = bytes.Clone(b.results)
 	}
 }
 
@@ -65,6 +65,7 @@ func (b *block) record(i int) (Record, bool) {
 
 // without returns a copy that lacks the oldest long results, with at least the given weight if there are so many.
 func (b *block) without(weight int) (next block) {
+	next.heads = make([]byte, 0, len(b.heads))
 	next.results = make([]byte, 0, len(b.results)-min(weight, b.weight))
 	for i := range b.len() {
 		r, _ := b.record(i)

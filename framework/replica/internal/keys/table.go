@@ -74,7 +74,7 @@ func (t *Table) Add(r *Record) {
 	}
 	i := t.expired + len(t.index)
 	if i == len(t.blocks)*blockRecords {
-		t.blocks = append(t.blocks, block{})
+		t.blocks = append(t.blocks, t.nextBlock())
 	}
 	last := &t.blocks[len(t.blocks)-1]
 	before := last.weight
@@ -85,6 +85,14 @@ func (t *Table) Add(r *Record) {
 	if budget := max(budgetMin, budgetPerKey*t.limit); t.weight > budget {
 		t.dropResults(budget - budget/4) // more than is needed, because it copies blocks
 	}
+}
+
+// nextBlock allocates all heads at once, unless the table may stay small.
+func (t *Table) nextBlock() block {
+	if len(t.blocks) == 0 {
+		return block{}
+	}
+	return block{heads: make([]byte, 0, blockRecords*headBytes)}
 }
 
 // dropResults drops the oldest long results until the others have the given weight.

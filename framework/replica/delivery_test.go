@@ -1,0 +1,265 @@
+package replica
+
+import (
+	"bytes"
+	"errors"
+	"os"
+	"path/filepath"
+	"reflect"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+func withConsumers(r *rig, _ *talker) { r.cfg.ClusterLevel = func() int { return level.Consumers } }
+
+// consuming runs a test with the consumer "c", which selects all events.
+func consuming(t *testing.T, set func(*rig, *talker), test func(*testing.T, *talkRig)) {
+	talking(t, func(r *rig, m *talker) {
+		withConsumers(r, m)
+		if set != nil {
+			set(r, m)
+		}
+	}, func(t *testing.T, r *talkRig) {
+		r.changeConsumer(service.ConsumerCreate, service.EventID{})
+		test(t, r)
+	})
+}
+
+func (r *talkRig) changeConsumer(op service.ConsumerOp, event service.EventID) {
+	r.t.Helper()
+	r.must(r.g.Consumers().Change(r.t.Context(), service.ConsumerChange{Op: op, Consumer: "c", Prefix: true, Event: event}))
+}
+
+func (r *talkRig) fetch(f service.Fetch) (service.Delivery, error) {
+	f.Consumer = "c"
+	return r.g.Consumers().Fetch(r.t.Context(), f)
+}
+
+func (r *talkRig) expectBacklog(topics string) []service.DeliveredEvent {
+	r.t.Helper()
+	d, err := r.fetch(service.Fetch{})
+	var got []string
+	for _, e := range d.Events {
+		got = append(got, e.Topic)
+	}
+	if err != nil || strings.Join(got, " ") != topics {
+		r.t.Fatalf("%q, %v; want %q", got, err, topics)
+	}
+	return d.Events
+}
+
+func (r *talkRig) expectRewind(survived service.EventID) {
+	r.t.Helper()
+	if _, err := r.fetch(service.Fetch{}); !errors.Is(err, engine.ErrConsumerRewound) || engine.AsError(err).LastEvent != survived.String() {
+		r.t.Fatalf("%v, want a rewind to %s", err, survived)
+	}
+}
+
+func TestBacklogSurvivesRestarts(t *testing.T) {
+	for _, isDurable := range []bool{false, true} {
+		consuming(t, func(r *rig, m *talker) {
+			m.can.Durable, r.cfg.Dir, r.cfg.Limits.ResultBytes = isDurable, t.TempDir(), 100
+		}, func(t *testing.T, r *talkRig) {
+			synctest.Wait()
+			r.session(1)
+			r.say(1, "emit acknowledged 1")
+			r.changeConsumer(service.ConsumerAck, r.expectBacklog("acknowledged")[0].ID)
+			r.say(0, "emit small 3")
+			r.must(r.g.CloseSessionAs(t.Context(), service.SessionID{1}, 0))
+			r.say(0, "emit large 101")
+			want := r.expectBacklog("small notice large")
+			if len(want[0].Data) != 3 || want[0].Oversized || !want[2].Oversized {
+				t.Fatalf("%+v", want)
+			}
+			r.restart()
+			if isDurable { // it has executed nothing again
+				r.expectNotices(fsm.Notice{Kind: fsm.CallerEnded, Caller: 1})
+			}
+			losePower := func() { r.must(os.RemoveAll(filepath.Join(r.cfg.Dir, emittedDir))) }
+			for i, before := range []func(){func() {}, losePower, r.snapshot} {
+				before()
+				r.restart()
+				if got := r.expectBacklog("small notice large"); !reflect.DeepEqual(got, want) {
+					t.Fatalf("durable %v, restart %d: %+v, want %+v", isDurable, i, got, want)
+				}
+			}
+		})
+	}
+}
+
+func TestEventsOfABatchThatWasStoredBeforeACrash(t *testing.T) {
+	consuming(t, func(_ *rig, m *talker) { m.can.Durable = true }, func(t *testing.T, r *talkRig) {
+		synctest.Wait()
+		r.m.diesLate = true
+		r.say(0, "emit a 1")
+		r.expectBacklog("a")
+	})
+}
+
+func TestConsumerGetsWhatTheRingDrops(t *testing.T) {
+	flooding(t, true, 100, func(t *testing.T, r *talkRig, _ *flooder) {
+		withConsumers(r.rig, nil)
+		r.restart()
+		r.changeConsumer(service.ConsumerCreate, service.EventID{})
+		r.say(2, "wait flood")
+		if d, err := r.fetch(service.Fetch{}); len(d.Events) != 100 {
+			t.Fatal(len(d.Events), err)
+		}
+	})
+}
+
+func TestRestoreStopsConsumers(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		r.say(0, "emit kept 1")
+		var archive bytes.Buffer
+		_, err := r.g.Backup(t.Context(), &archive)
+		r.must(err)
+		r.must(r.g.Consumers().Change(t.Context(), service.ConsumerChange{Op: service.ConsumerCreate, Consumer: "later", Topic: "lost"}))
+		r.say(0, "emit lost 1")
+		events := r.expectBacklog("kept lost")
+		r.changeConsumer(service.ConsumerAck, events[1].ID)
+		r.must(r.restore(t.Context(), r.stagedFrom(archive.Bytes())))
+		r.restart()
+		r.expectRewind(events[0].ID)
+		r.changeConsumer(service.ConsumerResume, events[0].ID)
+		if again := r.expectBacklog("kept notice"); again[0].ID != events[0].ID || again[1].ID.Compare(events[1].ID) <= 0 {
+			t.Errorf("%+v after %+v", again, events)
+		}
+		if later := r.g.Status().Consumers[1]; !later.Rewound || later.Events != 0 || later.Survived.Compare(events[1].ID) >= 0 {
+			t.Errorf("%+v", later)
+		}
+	})
+}
+
+func TestRecoveryStopsConsumersAndKeepsTheIDs(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		r.session(1)
+		r.say(1, "emit kept 1")
+		kept := r.expectBacklog("kept")[0].ID
+		r.cfg.Identity.Incarnation = 1 << 16
+		r.restart()
+		time.Sleep(time.Second)
+		r.expectRewind(kept)
+		r.changeConsumer(service.ConsumerResume, kept)
+		r.restart()
+		r.expectBacklog("kept notice")
+	})
+}
+
+func TestOneProcessIsActive(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		turnOf := func(process string) uint64 {
+			d, err := r.fetch(service.Fetch{Process: process, LeaseOnly: true, Wait: 4 * time.Second})
+			r.must(err)
+			return d.Turn
+		}
+		r.say(0, "emit a 1")
+		first := turnOf("ann")
+		for range 5 {
+			if turnOf("bob") != 0 || turnOf("ann") != first {
+				t.Fatal("a renewed lease has ended")
+			}
+		}
+		r.restart()
+		if turnOf("bob")+turnOf("cid") != 0 {
+			t.Fatal("a new leader has ended the lease early")
+		}
+		second := turnOf("bob")
+		ack := service.ConsumerChange{Op: service.ConsumerAck, Consumer: "c", Turn: first, Event: r.g.Status().Consumers[0].Newest}
+		_, err := r.fetch(service.Fetch{Process: "ann", Turn: first})
+		if second <= first || !errors.Is(err, engine.ErrConsumerReplaced) || !errors.Is(r.g.Consumers().Change(t.Context(), ack), engine.ErrConsumerReplaced) {
+			t.Fatal(first, second, err)
+		}
+		r.must(r.g.Consumers().Change(t.Context(), service.ConsumerChange{Op: service.ConsumerRelease, Consumer: "c", Turn: second}))
+		r.expectBacklog("a")
+	})
+}
+
+func TestWaitingFetchEnds(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(*talkRig)
+		want  error
+	}{
+		"event":      {func(r *talkRig) { r.say(0, "emit a 1") }, nil},
+		"deletion":   {func(r *talkRig) { r.changeConsumer(service.ConsumerDelete, service.EventID{}) }, engine.ErrNoSuchConsumer},
+		"quarantine": {func(r *talkRig) { r.quarantine() }, engine.ErrNotLeader},
+		"restart":    {func(r *talkRig) { r.restart() }, engine.ErrStopped},
+	} {
+		consuming(t, nil, func(t *testing.T, r *talkRig) {
+			ended := make(chan error, 1)
+			go func() {
+				_, err := r.fetch(service.Fetch{Wait: time.Hour, Lease: time.Hour})
+				ended <- err
+			}()
+			synctest.Wait()
+			endedEarly := len(ended) > 0
+			c.event(r)
+			time.Sleep(time.Second)
+			if endedEarly || len(ended) == 0 || !errors.Is(<-ended, c.want) {
+				t.Errorf("%s does not end the fetch with %v", name, c.want)
+			}
+		})
+	}
+}
+
+func TestFollowerDeliversNothing(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		r.say(0, "emit a 1")
+		r.expectBacklog("a")
+		r.restartAsFollower()
+		if _, err := r.fetch(service.Fetch{}); !errors.Is(err, engine.ErrNotLeader) {
+			t.Error(err)
+		}
+	})
+}
+
+func TestFullBacklogRejectsCommandsButNotRelays(t *testing.T) {
+	consuming(t, func(r *rig, _ *talker) { r.cfg.Limits.BacklogBytes = 1000 }, func(t *testing.T, r *talkRig) {
+		emit := []byte("emit a 1000")
+		r.expectResult(keyed("first", emit), nil, false)
+		_, err := r.g.Propose(t.Context(), service.Command{Data: emit})
+		r.expectRefusal(err, engine.ErrNoRoom, `consumer "c"`)
+		r.expectResult(keyed("first", emit), nil, true)
+		r.expectError(keyed("second", emit), engine.ErrNoRoom)
+		id := r.expectBacklog("a")[0].ID.String()
+		r.expectResult(keyed(id, emit), nil, false)
+		r.expectError(keyed(id+"/2", emit), engine.ErrNoRoom)
+		r.setLimits(service.Limits{BacklogBytes: 3000}, 1)
+		r.expectResult(keyed("second", emit), nil, false)
+		r.changeConsumer(service.ConsumerSkip, r.expectBacklog("a a a")[0].ID)
+		r.expectResult(keyed("third", emit), nil, false)
+	})
+}
+
+func TestDigestsCoverTheBacklog(t *testing.T) {
+	var points [2]service.DigestPoint
+	for i, size := range []int{1, 2} {
+		consuming(t, nil, func(t *testing.T, r *talkRig) {
+			r.say(0, "emit a", size)
+			_, err := r.g.proposer.control(t.Context(), (&digests.Comparison{Restart: true}).Encode()) // the sums forget the event
+			r.must(err)
+			points[i] = r.g.Status().Digests.Points[0]
+		})
+	}
+	if points[0] == points[1] {
+		t.Error("two backlogs have the same digest")
+	}
+}
+
+func TestConsumerNeedsItsLevelAndEvents(t *testing.T) {
+	for _, set := range []func(*rig, *talker){nil, func(r *rig, m *talker) { withConsumers(r, m); m.can.Events = false }} {
+		talking(t, set, func(t *testing.T, r *talkRig) {
+			if err := r.g.Consumers().Change(t.Context(), service.ConsumerChange{Op: service.ConsumerCreate, Consumer: "c"}); !errors.Is(err, engine.ErrUnsupported) {
+				t.Error(err)
+			}
+		})
+	}
+}
