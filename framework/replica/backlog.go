@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -18,10 +19,11 @@ type consumerView struct {
 	changes *notify.Signal
 }
 
-func (v *consumerView) publish(t *consumers.Table) {
-	if view := t.View(); v.Load() != view {
-		v.Store(view)
-		v.changes.Raise()
+func (a *applier) publishConsumers() {
+	if view := a.st.consumers.View(); a.consumers.Load() != view {
+		a.departure.deliveredTo.Store(max(a.departure.deliveredTo.Load(), uint64(a.at))) // an event counts as an answer
+		a.consumers.Store(view)
+		a.consumers.changes.Raise()
 	}
 }
 
@@ -44,7 +46,20 @@ func (a *applier) changeConsumer(d *codec.Decoder, at engine.Position) (refusal,
 
 // storesEvents reports whether a restart would need the events of the entry in hand (see storedResults).
 func (a *applier) storesEvents() bool {
-	return a.st.consumers.Len() > 0 && a.opened.Capabilities.Durable && a.opened.Capabilities.Events
+	return a.st.consumers.Len() > 0 && a.opened.Capabilities.Durable
+}
+
+// syncTickEvents stores the events of a tick, or recalls them if the machine had stored the tick.
+func (a *applier) syncTickEvents(at engine.Position) error {
+	switch {
+	case !a.storesEvents() || a.skipTick:
+	case at <= a.machineStoredTo:
+		return a.stored.recallEvents(&a.st.consumers, at, a.st.momentAt(a.st.number, a.st.time))
+	default:
+		a.stored.addEvents(at, a.st.time)
+		a.flushResults(a.stored.emitted)
+	}
+	return nil
 }
 
 // A restriction is why a leader takes only commands that free room. The zero value stands for none.
@@ -65,7 +80,7 @@ func (o *office) restriction() restriction {
 		return restriction{}
 	}
 	return restriction{
-		why: "its backlog of events is full: start consumer \"" + largest + "\", or see 'diarchy consumer list " + o.cfg.Identity.Name + "'",
+		why: fmt.Sprintf("its backlog of events is full: consumer %q must catch up, see 'diarchy explain backlog-full'", largest),
 		// Without this bound, a stopped consumer at the end of a chain of groups would fill the memory.
 		passesRelays: bytes/2 < limit,
 	}

@@ -74,7 +74,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 			return nil, unknownEntry(at, errUnknownControl)
 		}
 		if !a.opened.Capabilities.Ticks {
-			return nil, nil
+			return nil, a.syncTickEvents(at) // the former or the next build may have timers
 		}
 		return nil, a.callTick(at, late)
 	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlRestoreTried, codec.ControlRevert:
@@ -188,10 +188,7 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 		return nil
 	case at <= a.machineStoredTo:
 		a.missOutputs(at)
-		if a.storesEvents() {
-			return a.stored.recallEvents(&a.st.consumers, at, a.st.momentAt(a.st.number, a.st.time))
-		}
-		return nil
+		return a.syncTickEvents(at)
 	}
 	fb := fsm.Batch{Time: a.st.time, Notices: notices, Host: a.hostFor(at), Late: lateFor(a.opened.Capabilities, a.st.level, late)}
 	began := time.Now()
@@ -200,13 +197,9 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 		a.noteDeath(at, err, notices...)
 		return lostIn("tick", err)
 	}
-	if a.storesEvents() {
-		a.stored.addEvents(at, fb.Time)
-		a.flushResults(a.stored.emitted)
-	}
 	a.timekeeper.pace.observe(fb.Late.Fire, time.Since(began), isOverdue(due, fb.Time))
 	a.noteDue(due, fb.Time)
-	return nil
+	return a.syncTickEvents(at)
 }
 
 func (a *applier) hostBytes(to engine.Position) []byte {

@@ -47,12 +47,12 @@ func (cs Consumers) Change(ctx context.Context, c service.ConsumerChange) error 
 	if err := cmp.Or(c.Validate(), cs.checkReady()); err != nil {
 		return err
 	}
-	if c.Op == service.ConsumerCreate {
+	if cs.checkChange(&c) != nil { // perhaps only because this replica is behind
 		if _, err := cs.catchUp(ctx); err != nil {
 			return err
 		}
-		if !g.a.emits.Load() {
-			return engine.ErrUnsupported.Because("the state machine of group %q has no events: its Open does not return Capabilities.Events", g.cfg.Identity.Name)
+		if err := cs.checkChange(&c); err != nil {
+			return err
 		}
 	}
 	if err := g.proposer.followLevel(ctx); err != nil {
@@ -60,6 +60,14 @@ func (cs Consumers) Change(ctx context.Context, c service.ConsumerChange) error 
 	}
 	_, err := g.proposer.control(ctx, (&consumers.Change{ConsumerChange: c}).Encode())
 	return err
+}
+
+// checkChange has the checks that depend on the machine. In the log, a replay by another build could decide them otherwise.
+func (cs Consumers) checkChange(c *service.ConsumerChange) error {
+	if c.Op == service.ConsumerCreate && !cs.g.a.emits.Load() {
+		return engine.ErrUnsupported.Because("the state machine of group %q has no events: its Open does not return Capabilities.Events", cs.g.cfg.Identity.Name)
+	}
+	return cs.g.a.consumers.Load().CheckEvent(c)
 }
 
 func (cs Consumers) checkReady() error {

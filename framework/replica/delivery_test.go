@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -102,6 +103,31 @@ func TestEventsOfABatchThatWasStoredBeforeACrash(t *testing.T) {
 		r.say(0, "emit a 1")
 		r.expectBacklog("a")
 	})
+}
+
+func TestFirstTimerOfABuildCausesNoReplay(t *testing.T) {
+	consuming(t, func(r *rig, m *talker) { m.can.Durable, r.cfg.Dir = true, t.TempDir() }, func(t *testing.T, r *talkRig) {
+		synctest.Wait()
+		r.must(r.g.proposer.tick(t.Context()))
+		r.session(1)
+		r.say(1, "wait")
+		r.close()
+		r.m.can.Ticks = true
+		r.open()
+		r.expectBacklog("")
+		if len(r.m.waiting) != 1 {
+			t.Error("the command was executed again")
+		}
+	})
+}
+
+func TestAcknowledgementsHaveAReserve(t *testing.T) {
+	p := newPending(QueueLimits{Proposals: 1, ProposalBytes: 10})
+	for i, c := range []*call{{}, {}, {control: codec.ControlConsumer}} {
+		if isTaken := p.addLocked(c, 0, 10, 0, nil) != 0; isTaken != (i != 1) {
+			t.Errorf("entry %d: %v", i, isTaken)
+		}
+	}
 }
 
 func TestConsumerGetsWhatTheRingDrops(t *testing.T) {

@@ -75,7 +75,7 @@ func (b *barrier) awaitLease(ctx context.Context, id service.SessionID, readInde
 // the next may, and false if there is no session with a timeout.
 func (k *timekeeper) expireSessions(ctx context.Context, term uint64) (next time.Duration, some bool) {
 	expired, next, some := k.replica.leases.Expire(term, patienceOfLeader)
-	if len(expired) == 0 || k.proposer.canPropose(ctx) != nil {
+	if len(expired) == 0 || k.replica.renumbering.Load() || k.proposer.canPropose(ctx) != nil {
 		return next, some
 	}
 	closes := make([]service.Command, len(expired))

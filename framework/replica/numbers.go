@@ -86,13 +86,15 @@ func (l *leader) renumber(ctx context.Context) {
 }
 
 // renumberFirst keeps a tick from getting ahead of the jump. Consumers would take its events for some that have survived.
-func (p *proposer) renumberFirst(ctx context.Context, kind codec.Control) {
-	if !p.renumbering.Load() || kind != codec.ControlTick && kind != codec.ControlCloseSession && kind != codec.ControlGiveUp {
-		return
+func (p *proposer) renumberFirst(ctx context.Context, kind codec.Control) error {
+	makesTick := kind == codec.ControlTick || kind == codec.ControlCloseSession || kind == codec.ControlGiveUp
+	if !makesTick || !p.renumbering.Load() || p.awaitsRestore() {
+		return nil
 	}
 	if _, l := p.office.look(); l != nil {
 		l.renumber(ctx)
 	}
+	return p.checkRenumbered()
 }
 
 // recovered executes a codec.ControlRecovered. Only the first entry for an incarnation counts.

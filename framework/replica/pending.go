@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -59,7 +60,11 @@ func newPending(l QueueLimits) *pending {
 
 // addLocked registers a waiter and returns its ref, 0 when the queue is full.
 func (p *pending) addLocked(caller *call, index, bytes int, began time.Duration, times *commandTimes) uint64 {
-	if p.count >= p.limit.Proposals || p.bytes+bytes > p.limit.ProposalBytes {
+	reserve := 0
+	if caller.control == codec.ControlConsumer { // a flood of commands must not keep their events from being acknowledged
+		reserve = service.ConsumersMax
+	}
+	if p.count >= p.limit.Proposals+reserve || p.bytes+bytes > p.limit.ProposalBytes+reserve*service.ControlBytesMax {
 		return 0
 	}
 	if times != nil {

@@ -48,8 +48,10 @@ func (g *Group) Propose(ctx context.Context, c service.Command) (service.Receipt
 
 // control proposes one of the framework's own entries and waits for the answer.
 func (p *proposer) control(ctx context.Context, body []byte) (service.Receipt, error) {
-	p.renumberFirst(ctx, codec.Control(body[0]))
 	if err := p.canPropose(ctx); err != nil {
+		return service.Receipt{}, err
+	}
+	if err := p.renumberFirst(ctx, codec.Control(body[0])); err != nil {
 		return service.Receipt{}, err
 	}
 	return p.controlUnchecked(ctx, body)

@@ -81,7 +81,7 @@ func (a *applier) publishUsage() {
 		return
 	}
 	a.keys.Store(a.st.keys)
-	a.consumers.publish(&a.st.consumers)
+	a.publishConsumers()
 	now := service.Usage{Quota: a.st.quota.Bytes, QuotaAt: a.st.quota.At, LimitsAt: a.st.limits.At}
 	if size := a.opened.Size; size != nil {
 		now.Counted, now.Size = true, size()

@@ -71,7 +71,8 @@ func (r *roomMaker) shrink(ctx context.Context, free int64) {
 		return
 	}
 	at := r.progress.position()
-	if at <= r.consensus.status().Snapshot || r.snapshotsFail() || !r.forSelf.due(at, r.group.Usage().Size, free, time.Now()) {
+	backlog, _ := r.consumers.Load().Backlog()
+	if at <= r.consensus.status().Snapshot || r.snapshotsFail() || !r.forSelf.due(at, r.group.Usage().Size+int64(backlog), free, time.Now()) {
 		return
 	}
 	var err error

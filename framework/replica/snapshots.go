@@ -45,6 +45,7 @@ func (a *applier) countWork(took time.Duration) {
 
 // snapshotIfDue starts a snapshot if one is due. Only the applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
+	a.stored.prune(a.newestSnapshot.Load().At)
 	// The slot comes first, because the snapshot that is being written changes what is due.
 	if a.noSnapshots || a.isDistrusted() || a.captures.areBusy() {
 		return

@@ -142,5 +142,11 @@ func (a *applier) flushResults(log *resultlog.Log) {
 	}
 	s.isFailing = err != nil || s.isFailing && n == 0
 	a.schedule.AddBytes(n)
-	log.Prune(a.newestSnapshot.Load().At)
+}
+
+func (s *storedResults) prune(snapshot engine.Position) {
+	if s.log != nil {
+		s.log.Prune(snapshot)
+		s.emitted.Prune(snapshot)
+	}
 }

@@ -41,6 +41,18 @@ func ReadChange(d *codec.Decoder) (c Change) {
 	return c
 }
 
+// CheckEvent returns an error if a change would acknowledge or skip an event that its consumer has never had.
+func (t *Table) CheckEvent(change *service.ConsumerChange) error {
+	if change.Op != service.ConsumerAck && change.Op != service.ConsumerSkip {
+		return nil
+	}
+	c, err := t.Find(change.Consumer)
+	if id := change.Event; err == nil && id != c.position && id.Compare(c.position) >= 0 && !c.backlog.has(id) {
+		return c.unknownEvent(id)
+	}
+	return err
+}
+
 // Apply makes a change, or returns why it is refused.
 func (t *Table) Apply(change *Change, at Moment) error {
 	t.view = nil
@@ -58,9 +70,11 @@ func (t *Table) Apply(change *Change, at Moment) error {
 		if err := c.Check(change.Turn); err != nil {
 			return err
 		}
-		return c.advance(change.Event, true)
+		if t.advance(c, change.Event) {
+			c.acked = change.Event
+		}
 	case service.ConsumerSkip:
-		return c.advance(change.Event, false)
+		t.advance(c, change.Event)
 	case service.ConsumerResume:
 		if change.Event.IsZero() || change.Event == c.survived {
 			c.isRewound = false
@@ -78,6 +92,23 @@ func (t *Table) Apply(change *Change, at Moment) error {
 		}
 	}
 	return nil
+}
+
+// advance drops the events through an id, unless they are gone already. A replay by another build may not have
+// emitted that very event.
+func (t *Table) advance(c *Consumer, id service.EventID) bool {
+	if id.Compare(c.position) <= 0 {
+		return false
+	}
+	c.backlog.dropThrough(id)
+	c.position = id
+	if c.backlog.count == 0 {
+		c.newest = id
+	}
+	if id.Compare(t.last) > 0 {
+		t.last = id
+	}
+	return true
 }
 
 func (t *Table) create(change *Change, at Moment) error {

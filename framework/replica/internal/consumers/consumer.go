@@ -79,9 +79,19 @@ func (c *Consumer) unknownEvent(id service.EventID) error {
 	if c.survived.IsZero() {
 		return engine.ErrInvalid.Because("consumer %q has no event %s: that id is from another consumer or group", c.name, id)
 	}
-	return withEvent(c.survived, engine.ErrConsumerRewound.Because(
+	survived := c.survived
+	if id.Compare(survived) < 0 { // an earlier rewind has undone it
+		survived = c.position
+		for r := range c.backlog.from(c.position) {
+			if r.id.Compare(id) >= 0 {
+				break
+			}
+			survived = r.id
+		}
+	}
+	return withEvent(survived, engine.ErrConsumerRewound.Because(
 		"consumer %q has no event %s. Its last event that has survived a restore, revert or recovery is %s: undo the effects of later ones, and go on from that position",
-		c.name, id, c.survived))
+		c.name, id, survived))
 }
 
 // Next returns the events for a fetch, and whether they fill it.
@@ -105,22 +115,6 @@ func (c *Consumer) Next(f *service.Fetch) (events []service.DeliveredEvent, isFu
 		events = append(events, service.DeliveredEvent{ID: r.id, Time: time.Unix(0, r.time), Topic: topic, Data: slices.Clip(r.data), Oversized: r.isOversized})
 	}
 	return events, false, nil
-}
-
-// advance drops the events through an id. It does nothing for an event that is gone already, so it can be repeated.
-func (c *Consumer) advance(id service.EventID, isAck bool) error {
-	if id == c.position || id.Compare(c.position) < 0 {
-		return nil
-	}
-	if !c.backlog.has(id) {
-		return c.unknownEvent(id)
-	}
-	c.backlog.dropThrough(id)
-	c.position = id
-	if isAck {
-		c.acked = id
-	}
-	return nil
 }
 
 // Status takes the cluster's time.

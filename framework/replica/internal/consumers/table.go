@@ -114,16 +114,21 @@ func (t *Table) Replay(at Moment, records []byte) bool {
 // Rewind stops all consumers, because their processes may have got events that the group has lost.
 func (t *Table) Rewind() {
 	for c := range t.All() {
-		c.isRewound, c.survived, c.Turn = true, c.newest, Turn{}
+		if !c.isRewound { // otherwise it has got none of the events since
+			c.isRewound, c.survived, c.Turn = true, c.newest, Turn{}
+		}
 	}
 	t.view = nil
 }
 
 // Replace is called on the table of a backup, which was taken at the given moment. The consumers that the group has
-// got since then remain, or they would miss all events until somebody created them again.
+// got since then remain, and all keep their present topics. Otherwise they would miss events until somebody noticed.
 func (t *Table) Replace(present *Table, taken Moment) {
 	for _, c := range present.list {
-		if i, found := t.search(c.name); !found {
+		if i, found := t.search(c.name); found {
+			t.list[i].topic, t.list[i].isPrefix = c.topic, c.isPrefix
+		} else {
+			c.isRewound = false
 			c.startAt(t.nextID(taken))
 			t.list = slices.Insert(t.list, i, c)
 		}

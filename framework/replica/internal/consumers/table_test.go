@@ -24,6 +24,9 @@ type group struct {
 }
 
 func (g *group) try(c service.ConsumerChange) error {
+	if err := g.CheckEvent(&c); err != nil {
+		return err
+	}
 	d := codec.Decoder{Rest: (&Change{ConsumerChange: c}).Encode()[1:]}
 	return g.Apply(new(ReadChange(&d)), g.now)
 }
@@ -158,14 +161,31 @@ func TestLostEventIsNotTakenForOneWithItsNumber(t *testing.T) {
 	if other := g.emit("a", nil); other == lost || other.Compare(lost) != 0 {
 		t.Fatalf("%s and %s", lost, other)
 	}
+	g.emit("a", nil)
+	g.Rewind()
 	wrongResume := g.try(service.ConsumerChange{Op: service.ConsumerResume, Consumer: "a", Event: lost})
 	g.do(service.ConsumerResume, "a", survived)
 	_, fetched := next(&g.Table, service.Fetch{Consumer: "a", After: lost})
-	for i, err := range []error{wrongResume, fetched, g.try(service.ConsumerChange{Op: service.ConsumerAck, Consumer: "a", Event: lost})} {
+	g.Rewind()
+	acked := g.try(service.ConsumerChange{Op: service.ConsumerAck, Consumer: "a", Event: lost})
+	for i, err := range []error{wrongResume, fetched, acked} {
 		if !errors.Is(err, engine.ErrConsumerRewound) || engine.AsError(err).LastEvent != survived.String() {
 			t.Errorf("%d: %v", i, err)
 		}
 	}
+}
+
+func TestAcknowledgementHoldsInAReplayWithFewerEvents(t *testing.T) {
+	g := &group{t: t}
+	g.do(service.ConsumerCreate, "a", service.EventID{})
+	g.emit("a", nil)
+	replay := loaded(t, g.Capture())
+	ack := service.ConsumerChange{Op: service.ConsumerAck, Consumer: "a", Event: g.emit("a", nil)}
+	err := errors.Join(replay.Apply(&Change{ConsumerChange: ack}, g.now), replay.Verify())
+	if _, fetched := next(&replay, service.Fetch{Consumer: "a", After: ack.Event}); err != nil || fetched != nil {
+		t.Fatal(err, fetched)
+	}
+	expectBacklog(t, &replay, "a", nil)
 }
 
 func TestCreateRefusesConflictsAndTooMany(t *testing.T) {
@@ -206,8 +226,9 @@ func FuzzLoad(f *testing.F) {
 		}
 		for c := range table.All() {
 			c.Status(time.Now())
-			if err := c.advance(c.newest, true); err != nil || c.backlog.bytes != 0 {
-				t.Fatal(err, c.backlog.bytes)
+			table.advance(c, c.newest)
+			if c.backlog.bytes != 0 {
+				t.Fatal(c.backlog.bytes)
 			}
 		}
 	})
