@@ -17,6 +17,7 @@ func isFinal(code engine.Code) bool {
 	case codeRefused, codeOverQuota, codeSkipped, codeGivenUp, engine.CodeDeadline, engine.CodeTooLarge, engine.CodeInvalid, engine.CodeUnsupported, engine.CodeDenied, engine.CodeConflict,
 		engine.CodeNoSuchGroup, engine.CodeGroupExists, engine.CodeNoSuchNode, engine.CodeGroupDown, engine.CodeHalted,
 		engine.CodeSessionExpired, engine.CodeResultGone, engine.CodeCompacted, engine.CodeOtherHistory, engine.CodeKeyReused, engine.CodeWaiting,
+		engine.CodeNoSuchConsumer, engine.CodeConsumerReplaced, engine.CodeConsumerRewound,
 		engine.CodeMembershipChanged, engine.CodeChangeInProgress, engine.CodeWouldLoseQuorum, engine.CodeNotCaughtUp, engine.CodeNotUpgraded:
 		return true
 	}

@@ -42,6 +42,8 @@ type Error struct {
 	RetryAfter time.Duration
 	// Duplicate is true if this is the outcome of an earlier attempt, or of an earlier call with the same idempotency key.
 	Duplicate bool
+	// LastEvent is the id of a consumer's last event that has survived (consumer_rewound), or that is gone (compacted).
+	LastEvent string
 
 	cause       error
 	permanent   bool // only a changed setting helps: see reason.go
@@ -145,6 +147,9 @@ var (
 	ErrRateLimited    = &Error{Code: pb.CodeRateLimited}
 	ErrUnavailable    = &Error{Code: pb.CodeUnavailable}
 	ErrClosed         = &Error{Code: pb.CodeClosed}
+
+	ErrNoSuchConsumer  = &Error{Code: pb.CodeNoSuchConsumer}
+	ErrConsumerRewound = &Error{Code: pb.CodeConsumerRewound}
 )
 
 var (
@@ -193,7 +198,7 @@ func errorFrom(m *pb.Error) *Error {
 	// Earlier releases lack the field. Only the session table reports result_gone without a number.
 	duplicate := m.Duplicate || m.Code == pb.CodeResultGone && m.Index == 0
 	return &Error{Code: m.Code, Happened: h, Message: m.Message, Leader: m.Leader, LeaderAddr: m.LeaderAddr, Index: m.Index,
-		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond, Duplicate: duplicate}
+		RetryAfter: time.Duration(m.RetryAfterMs) * time.Millisecond, Duplicate: duplicate, LastEvent: m.LastEvent}
 }
 
 // fromConnect converts the error of a call, or that which has ended a stream.

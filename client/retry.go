@@ -330,7 +330,7 @@ func afterDoubt(e *Error) *Error {
 		return e
 	}
 	return &Error{Code: e.Code, Happened: Maybe, Message: e.Error() + " (an earlier attempt may have taken effect)",
-		Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, cause: e.cause}
+		Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, LastEvent: e.LastEvent, cause: e.cause}
 }
 
 // giveUp is the error of a call whose context or client has ended.
@@ -340,7 +340,7 @@ func (t *try) giveUp(ctx context.Context) *Error {
 	if ctx.Err() != nil {
 		cause = ctx.Err()
 	}
-	out := &Error{Code: e.Code, Happened: e.Happened, Message: e.Error(), Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, cause: cause}
+	out := &Error{Code: e.Code, Happened: e.Happened, Message: e.Error(), Leader: e.Leader, LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfter: e.RetryAfter, LastEvent: e.LastEvent, cause: cause}
 	if cause != nil && e.cause == nil {
 		out.Message = cause.Error() + ", last: " + e.Error()
 		if errors.Is(cause, context.DeadlineExceeded) {

@@ -14,7 +14,7 @@ import (
 // This file applies the access rules that name commands, queries and consumers.
 
 // toConsume is the need of fetching and acknowledging. For a gRPC method, the gate checks the field "consumer" of its
-// first message. The handler of an HTTP route must call checkConsumer itself.
+// first message. For an HTTP route, checkRoute checks {consumer}.
 var toConsume = need{writer, consumerData}
 
 // narrowRights lists all that each narrow right allows in its groups.

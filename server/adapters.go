@@ -20,6 +20,7 @@ type adapters struct {
 	accepter      optional[service.Accepter]
 	access        optional[service.Access] // also: only the tokens of Config are known
 	callers       optional[service.Callers]
+	consumers     optional[service.Consumers]
 	copier        optional[service.Copier]
 	crashPolicies optional[service.CrashPolicies]
 	deployer      optional[service.Deployer]
@@ -61,6 +62,7 @@ func adapt(s service.Service) adapters {
 		accepter:      orRefuse[service.Accepter](s, "this node cannot accept a group's state"),
 		access:        orRefuse[service.Access](s, "this node cannot keep access rules"),
 		callers:       orRefuse[service.Callers](s, "this node serves neither sessions with a timeout nor answers that come later"),
+		consumers:     orRefuse[service.Consumers](s, "this node does not serve consumers"),
 		copier:        orRefuse[service.Copier](s, "this node cannot give one group's program to another"),
 		crashPolicies: orRefuse[service.CrashPolicies](s, "this node cannot skip commands that crash"),
 		deployer:      orRefuse[service.Deployer](s, "this node has no deployed programs"),

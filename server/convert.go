@@ -110,7 +110,7 @@ func statusPB(st service.GroupStatus) *pb.GroupStatusResponse {
 			}),
 		},
 		Replicas: each(st.Replicas, replicaPB), Problems: st.Problems, Health: healthPB(st.Health), Usage: usagePB(health.UsageOf(&st)),
-		SwitchProgress: st.SwitchProgress(),
+		SwitchProgress: st.SwitchProgress(), Consumers: each(st.Consumers(), consumerPB),
 	}
 }
 

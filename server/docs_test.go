@@ -32,9 +32,9 @@ func TestDocsHaveEveryRoute(t *testing.T) {
 		if r.path == directPath {
 			continue // for the Go client only; see docs/internals/adr/0003-client-stream.md
 		}
-		row := regexp.MustCompile(`(?m)^\| [^|]*` + r.method + `[^|]*` + regexp.QuoteMeta(shown) + "[`?][^|]*\\| " + rightWords[r.need.permission] + ` \|`)
+		row := regexp.MustCompile(`(?m)^\| [^|]*` + r.method + `[^|]*` + regexp.QuoteMeta(shown) + "[`?][^|]*\\| " + r.need.right() + ` \|`)
 		if !row.MatchString(page) {
-			t.Errorf("no row for %s %s with permission %q", r.method, shown, rightWords[r.need.permission])
+			t.Errorf("no row for %s %s with permission %q", r.method, shown, r.need.right())
 		}
 		if strings.HasPrefix(r.path, "/v1/") {
 			for _, p := range strings.Fields(r.params) {

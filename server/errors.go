@@ -23,7 +23,8 @@ type errorBody struct {
 	Leader string `json:"leader,omitempty"`
 	Index  uint64 `json:"index,omitempty"`
 	// RetryAfterMs is more exact than the header Retry-After.
-	RetryAfterMs int64 `json:"retry_after_ms,omitempty"`
+	RetryAfterMs int64  `json:"retry_after_ms,omitempty"`
+	LastEvent    string `json:"last_event,omitempty"`
 }
 
 func happenedOf(e *engine.Error) pb.Happened { return pb.Happened(e.Happened) }
@@ -31,7 +32,7 @@ func happenedOf(e *engine.Error) pb.Happened { return pb.Happened(e.Happened) }
 func bodyOf(e *engine.Error) errorBody {
 	return errorBody{
 		Code: string(e.Code), Message: e.Error(), Happened: happenedOf(e).Word(),
-		Leader: e.LeaderAddr, Index: e.Index, RetryAfterMs: e.RetryAfter.Milliseconds(),
+		Leader: e.LeaderAddr, Index: e.Index, RetryAfterMs: e.RetryAfter.Milliseconds(), LastEvent: e.LastEvent,
 	}
 }
 
@@ -113,7 +114,7 @@ func errorPB(e *engine.Error) *pb.Error {
 	return &pb.Error{
 		Code: string(e.Code), Message: service.ValidText(e.Error()), Happened: happenedOf(e),
 		Leader: string(e.Leader), LeaderAddr: e.LeaderAddr, Index: e.Index, RetryAfterMs: uint32(e.RetryAfter.Milliseconds()),
-		Duplicate: e.Duplicate,
+		Duplicate: e.Duplicate, LastEvent: e.LastEvent,
 	}
 }
 

@@ -91,7 +91,7 @@ func (g gate) ended(call *callInfo, procedure string, message any, err error) {
 	call.noted = true
 	method := path.Base(rpcRoute(procedure))
 	g.s.refusals.note(call.sender, call.from, method, err)
-	if procedures[procedure].permission == admin {
+	if procedures[procedure].permission == admin || procedure == pb.DiarchyResumeConsumerProcedure {
 		g.s.audit(call.sender, call.allowed, call.from, method, message, err)
 	}
 }

@@ -88,10 +88,18 @@ func describe(routes []route, version string) object {
 
 var rightWords = map[permission]string{anyone: "none", reader: "read", writer: "write", admin: "admin"}
 
+// right names the least right that meets the need.
+func (n need) right() string {
+	if n == toConsume {
+		return "consume"
+	}
+	return rightWords[n.permission]
+}
+
 func (op *operation) describe(rt route, types schemas) object {
 	o := object{
 		"tags": []string{op.tag}, "operationId": op.id, "summary": op.summary,
-		"description": strings.TrimSpace(op.more + "\n\nRight: " + rightWords[rt.need.permission] + "."),
+		"description": strings.TrimSpace(op.more + "\n\nRight: " + rt.need.right() + "."),
 		"parameters":  op.parameters(rt), "responses": op.responses(rt, types),
 	}
 	if op.body != nil {

@@ -272,6 +272,7 @@ func TestAnswersFitTheOpenAPI_extended(t *testing.T) {
 				}
 				useKeys(a)
 				useMachine(a)
+				useConsumers(a)
 				useGroups(a, engines[1])
 				usePlay(a, c.Running()[0].Node)
 				useCluster(a)
@@ -375,6 +376,40 @@ func useMachine(a *describedAPI) {
 	a.call(200, "restoreBackup", g, "body="+a.call(200, "saveBackup", g).text)
 	tail.readUntil(a.t, "other_history")
 	events.readUntil(a.t, "other_history")
+}
+
+func useConsumers(a *describedAPI) {
+	const g, c = "group=desk", "consumer=mail"
+	a.call(200, "listConsumers", g)
+	a.call(404, "fetchEvents", g, c)
+	a.call(400, "createConsumer", g, c, "prefix=pa", "topic=paid")
+	a.call(204, "createConsumer", g, c, "prefix=pa")
+	a.call(409, "createConsumer", g, c, "topic=pa")
+	a.call(200, "fetchEvents", g, c, "wait=1s")
+	for _, text := range []string{"emit paid 1", "emit sent 2", "emit paid 3"} {
+		a.call(200, "propose", g, "body="+string(desk.Command(text)))
+	}
+	var got struct {
+		Turn      uint64
+		Last      string
+		LastEvent string `json:"last_event"`
+	}
+	noError(a.t, json.Unmarshal([]byte(a.call(200, "fetchEvents", g, c, "max_events=1").text), &got))
+	turn := fmt.Sprint("turn=", got.Turn)
+	a.call(400, "ackEvents", g, c, "through=first")
+	a.call(204, "ackEvents", g, c, "through="+got.Last, turn)
+	a.call(204, "releaseConsumer", g, c, turn)
+	a.call(409, "fetchEvents", g, c, turn)
+	if list := a.call(200, "listConsumers", g).text; !strings.Contains(list, `"events":1,`) {
+		a.t.Errorf("one event should be left: %s", list)
+	}
+	a.call(200, "restoreBackup", g, "body="+a.call(200, "saveBackup", g).text)
+	noError(a.t, json.Unmarshal([]byte(a.call(412, "fetchEvents", g, c).text), &got))
+	a.call(200, "getGroup", g)
+	a.call(412, "resumeConsumer", g, c, "last_event="+got.Last)
+	a.call(204, "resumeConsumer", g, c, "last_event="+got.LastEvent)
+	a.call(204, "skipEvents", g, c, "through="+got.LastEvent)
+	a.call(204, "deleteConsumer", g, c)
 }
 
 func usePlay(a *describedAPI, n *framework.Node) {

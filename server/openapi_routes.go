@@ -25,6 +25,7 @@ const aboutAPI = "The plain HTTP routes of a node. Any node answers for any grou
 var tags = []object{
 	{"name": "machines", "description": "Commands, queries and events of any state machine."},
 	{"name": "keys", "description": "The key-value machine."},
+	{"name": "consumers", "description": "Durable delivery of events to other systems."},
 	{"name": "sessions", "description": "Safe retries, timeouts, and answers that come later."},
 	{"name": "groups", "description": "The status, backups, programs and engines of groups."},
 	{"name": "cluster", "description": "The health of the cluster and of this node."},
@@ -58,6 +59,7 @@ var (
 	ofCommands = []string{pb.CodeRefused, pb.CodeOverQuota, pb.CodeSkipped, pb.CodeNoRoom, pb.CodeKeyReused, pb.CodeTooManyKeys, pb.CodeOutcomeUnknown, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofCalls    = []string{pb.CodeRefused, pb.CodeWaiting, pb.CodeGivenUp, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofStreams  = []string{pb.CodeCompacted, pb.CodeOtherHistory}
+	ofTurns    = []string{pb.CodeNoSuchConsumer, pb.CodeConsumerReplaced, pb.CodeConsumerRewound}
 )
 
 // operations has every route, by its method and path.
@@ -87,6 +89,50 @@ var operations = map[string]operation{
 		params: map[string]parameter{"from": {aCount, "The number of the first command. Without it, the next command is the first."}},
 		sends:  []string{headerHistory, headerLastEvent}, errors: ofStreams,
 		answers: gives("The commands in order. Empty lines keep the connection alive.", asLines(tailLine{})),
+	},
+
+	"GET " + consumersRoute: {
+		tag: "consumers", id: "listConsumers", summary: "List the consumers", answers: gives("The consumers and their backlogs.", asJSON(consumerList{})),
+	},
+	"PUT " + consumerRoute: {
+		tag: "consumers", id: "createConsumer", summary: "Create a consumer",
+		more:    "Without `topic` or `prefix` it selects all events. The group keeps them until they are acknowledged, and rejects commands when its backlog is full.",
+		params:  map[string]parameter{"prefix": {aText, "Selects the topics that begin with this."}},
+		answers: givesNothing("The consumer exists."), errors: []string{pb.CodeConflict},
+	},
+	"DELETE " + consumerRoute: {
+		tag: "consumers", id: "deleteConsumer", summary: "Delete a consumer",
+		answers: givesNothing("The consumer and its backlog are deleted."), errors: []string{pb.CodeNoSuchConsumer},
+	},
+	"POST " + fetchRoute: {
+		tag: "consumers", id: "fetchEvents", summary: "Fetch a consumer's next events",
+		more: "Makes the caller the active process if no other is, and renews its lease. It acknowledges nothing, and may be repeated.",
+		params: map[string]parameter{
+			"wait":       {aDuration, "How long to wait for the turn and for events: not at all unless given, at most 30s and half of the lease."},
+			"after":      {aText, "The id of the last event that you have. Without it, the last one that was acknowledged."},
+			"max_events": {aCount, "The most events to return."},
+			"max_bytes":  {aCount, "The most bytes of events to return: 256 KiB unless given, at most 1 MiB. One event always fits."},
+			"process":    {aText, "The caller's name. Callers with the same name count as one process, also those without a name."},
+			"lease":      {aDuration, "How long the caller stays active without another fetch: 10s unless given, 1s to 1h."},
+			"lease_only": {aFlag, "Return as soon as the caller is active, without events."},
+		},
+		answers: gives("The events. `turn` is 0 if another process is active.", asJSON(eventBatch{})), errors: slices.Concat(ofTurns, []string{pb.CodeCompacted}),
+	},
+	"POST " + ackRoute: {
+		tag: "consumers", id: "ackEvents", summary: "Acknowledge events", answers: givesNothing("The events will not be delivered again."), errors: ofTurns,
+	},
+	"POST " + skipRoute: {
+		tag: "consumers", id: "skipEvents", summary: "Drop events without delivering them",
+		answers: givesNothing("The events are dropped."), errors: []string{pb.CodeNoSuchConsumer},
+	},
+	"POST " + releaseRoute: {
+		tag: "consumers", id: "releaseConsumer", summary: "End a turn",
+		answers: givesNothing("Another process can take over at once."), errors: []string{pb.CodeNoSuchConsumer},
+	},
+	"POST " + resumeRoute: {
+		tag: "consumers", id: "resumeConsumer", summary: "Resume a consumer after a restore, revert or recovery",
+		params:  map[string]parameter{"last_event": {aText, "From the error `consumer_rewound`. With it, a further restore cannot go unnoticed."}},
+		answers: givesNothing("The consumer delivers events again."), errors: []string{pb.CodeNoSuchConsumer, pb.CodeConsumerRewound},
 	},
 
 	"GET /v1/groups/{group}/kv/{key...}": {
@@ -304,6 +350,10 @@ var parameters = map[string]parameter{
 	"{call}":    {aCount, "The number of the command that waits: `index` in the error `waiting`."},
 	"{machine}": {aText, "The name of a deployed program, which begins with `deployed:`."},
 	"{name}":    {aText, "The profile's name, such as `heap`."},
+
+	"{consumer}": {aText, "The consumer's name."},
+	"through":    {aText, "The id of the last event that is meant."},
+	"turn":       {aCount, "`turn` of an earlier fetch. It fences a process that another has replaced."},
 
 	"timeout":     {aDuration, "How long the request may take: 10s unless given, at most 10m."},
 	"wait":        {aDuration, "How long to wait for a later answer, a lock, or a change after `index`: 30s unless given, at most 10m."},

@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // Schemas of single values. The format uint64 is not used, because many generators take an unknown
@@ -42,6 +43,7 @@ var encodedTypes = map[reflect.Type]object{
 	reflect.TypeFor[time.Time]():       aTime,
 	reflect.TypeFor[time.Duration]():   {"type": "integer", "format": "int64", "description": "In nanoseconds."},
 	reflect.TypeFor[engine.UUID]():     anID,
+	reflect.TypeFor[service.EventID](): aText,
 	reflect.TypeFor[[]byte]():          inBase64,
 	reflect.TypeFor[json.RawMessage](): {"description": "Any JSON."},
 }

@@ -66,6 +66,7 @@ func (s sender) groupFor(group string, st service.GroupStatus) service.GroupStat
 func (s sender) replicaFor(group string, r service.ReplicaStatus) service.ReplicaStatus {
 	if !s.mayReadAll(group) {
 		r = withoutTexts(r)
+		r.Consumers = nil // their topics may be keys
 		leaveOut(&r.Err)
 		leaveOut(&r.Era.NextErr)
 		r.Leaderships = slices.Clone(r.Leaderships)

@@ -77,6 +77,14 @@ func (s *Server) routeTable() []route {
 		{"GET", activityPath, need{reader, groupData}, "brief output after timeout", s.getActivity},
 		{"GET", tailPath, need{reader, groupData}, "from", s.getTail},
 		{"GET", eventsPath, need{reader, topicData}, "topic prefix after", s.getGroupEvents},
+		{"GET", consumersRoute, need{reader, groupData}, "timeout", s.getConsumers},
+		{"PUT", consumerRoute, need{admin, groupData}, "topic prefix timeout", s.onConsumer(service.ConsumerCreate)},
+		{"DELETE", consumerRoute, need{admin, groupData}, "timeout", s.onConsumer(service.ConsumerDelete)},
+		{"POST", skipRoute, need{admin, groupData}, "through timeout", s.onConsumer(service.ConsumerSkip)},
+		{"POST", fetchRoute, toConsume, "wait after max_events max_bytes process lease turn lease_only", s.postFetch},
+		{"POST", ackRoute, toConsume, "through turn timeout", s.onConsumer(service.ConsumerAck)},
+		{"POST", releaseRoute, toConsume, "turn timeout", s.onConsumer(service.ConsumerRelease)},
+		{"POST", resumeRoute, toConsume, "last_event timeout", s.onConsumer(service.ConsumerResume)},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},
 		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version", s.putSnapshot},
 		{"POST", playPath, need{admin, clusterData}, "until", s.postPlay},
@@ -133,8 +141,8 @@ type request struct {
 	audited proto.Message
 }
 
-// vars are the values of {group}, {session}, {call}, {machine} and {key} in a route's path.
-type vars struct{ group, session, call, machine, key string }
+// vars are the values of {group}, {session}, {call}, {consumer}, {machine} and {key} in a route's path.
+type vars struct{ group, session, call, consumer, machine, key string }
 
 func (v *vars) set(name, value string) {
 	switch name {
@@ -144,6 +152,8 @@ func (v *vars) set(name, value string) {
 		v.session = value
 	case "call":
 		v.call = value
+	case "consumer":
+		v.consumer = value
 	case "machine":
 		v.machine = value
 	case "key":
@@ -198,7 +208,7 @@ func (s *Server) serveFound(w *statusWriter, r *http.Request, rt *route, v vars,
 	if err != nil {
 		s.refusals.note(who, r.RemoteAddr, rt.method+" "+rt.path, err)
 	}
-	if rt.need.permission == admin && (rt.method != http.MethodGet || reasonOf(err) != "") {
+	if rt.need.permission == admin && (rt.method != http.MethodGet || reasonOf(err) != "") || rt.path == resumeRoute {
 		s.audit(who, allowed, r.RemoteAddr, r.Method+" "+r.URL.Path, req.audited, err)
 	}
 	return err
@@ -214,6 +224,11 @@ func (s *Server) checkRoute(r *http.Request, rt *route, v vars, who sender) erro
 	}
 	if _, err := who.check(rt.need, v.group); err != nil {
 		return err
+	}
+	if rt.need == toConsume {
+		if err := who.checkConsumer(v.group, v.consumer); err != nil {
+			return err
+		}
 	}
 	return s.letIn(r, who)
 }

@@ -76,6 +76,15 @@ var procedures = map[string]need{
 	pb.DiarchySetQuotaProcedure:       {admin, groupData},
 	pb.DiarchySwitchEngineProcedure:   {admin, groupData},
 
+	pb.DiarchyListConsumersProcedure:   {reader, groupData},
+	pb.DiarchyCreateConsumerProcedure:  {admin, groupData},
+	pb.DiarchyDeleteConsumerProcedure:  {admin, groupData},
+	pb.DiarchySkipEventsProcedure:      {admin, groupData},
+	pb.DiarchyFetchEventsProcedure:     toConsume,
+	pb.DiarchyAckEventsProcedure:       toConsume,
+	pb.DiarchyReleaseConsumerProcedure: toConsume,
+	pb.DiarchyResumeConsumerProcedure:  toConsume,
+
 	pb.DiarchyListAccessProcedure:   {reader, clusterData},
 	pb.DiarchySetAccessProcedure:    {admin, clusterData},
 	pb.DiarchyRemoveAccessProcedure: {admin, clusterData},
@@ -120,7 +129,7 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 		pb.DiarchyVersionProcedure, pb.DiarchyListAccessProcedure: // and these never wait
 		return ctx, func() {}
 	case pb.DiarchyRebuildProcedure, pb.DiarchyAcceptProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
-		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure, pb.DiarchyRevertProcedure,
+		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure, pb.DiarchyRevertProcedure, pb.DiarchyFetchEventsProcedure,
 		pb.DiarchyCheckStatesProcedure, pb.DiarchyShrinkProcedure: // no limit unless the client has set one
 		limit = 0
 	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,

@@ -14,6 +14,8 @@ const (
 	noUpkeep upkeep = iota
 	keepsAlive
 	letsGo // closes a session, or gives a call up
+	// consumes gets the room too, since a backlog must drain in an overload. It counts against the usual rate limit.
+	consumes
 )
 
 const (
@@ -42,6 +44,9 @@ func upkeepOf(r *http.Request) upkeep {
 		return keepsAlive
 	case path == pb.DiarchyCloseSessionProcedure, path == pb.DiarchyGiveUpProcedure, is(http.MethodDelete, sessionRoute), is(http.MethodDelete, callRoute):
 		return letsGo
+	case path == pb.DiarchyFetchEventsProcedure, path == pb.DiarchyAckEventsProcedure, path == pb.DiarchyReleaseConsumerProcedure,
+		is(http.MethodPost, fetchRoute), is(http.MethodPost, ackRoute), is(http.MethodPost, releaseRoute):
+		return consumes
 	}
 	return noUpkeep
 }

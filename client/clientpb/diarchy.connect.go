@@ -55,6 +55,22 @@ const (
 	DiarchyEventsProcedure = "/diarchy.v1.Diarchy/Events"
 	// DiarchyWatchKeysProcedure is the fully-qualified name of the Diarchy's WatchKeys RPC.
 	DiarchyWatchKeysProcedure = "/diarchy.v1.Diarchy/WatchKeys"
+	// DiarchyListConsumersProcedure is the fully-qualified name of the Diarchy's ListConsumers RPC.
+	DiarchyListConsumersProcedure = "/diarchy.v1.Diarchy/ListConsumers"
+	// DiarchyCreateConsumerProcedure is the fully-qualified name of the Diarchy's CreateConsumer RPC.
+	DiarchyCreateConsumerProcedure = "/diarchy.v1.Diarchy/CreateConsumer"
+	// DiarchyDeleteConsumerProcedure is the fully-qualified name of the Diarchy's DeleteConsumer RPC.
+	DiarchyDeleteConsumerProcedure = "/diarchy.v1.Diarchy/DeleteConsumer"
+	// DiarchyFetchEventsProcedure is the fully-qualified name of the Diarchy's FetchEvents RPC.
+	DiarchyFetchEventsProcedure = "/diarchy.v1.Diarchy/FetchEvents"
+	// DiarchyAckEventsProcedure is the fully-qualified name of the Diarchy's AckEvents RPC.
+	DiarchyAckEventsProcedure = "/diarchy.v1.Diarchy/AckEvents"
+	// DiarchySkipEventsProcedure is the fully-qualified name of the Diarchy's SkipEvents RPC.
+	DiarchySkipEventsProcedure = "/diarchy.v1.Diarchy/SkipEvents"
+	// DiarchyReleaseConsumerProcedure is the fully-qualified name of the Diarchy's ReleaseConsumer RPC.
+	DiarchyReleaseConsumerProcedure = "/diarchy.v1.Diarchy/ReleaseConsumer"
+	// DiarchyResumeConsumerProcedure is the fully-qualified name of the Diarchy's ResumeConsumer RPC.
+	DiarchyResumeConsumerProcedure = "/diarchy.v1.Diarchy/ResumeConsumer"
 	// DiarchyTailProcedure is the fully-qualified name of the Diarchy's Tail RPC.
 	DiarchyTailProcedure = "/diarchy.v1.Diarchy/Tail"
 	// DiarchyWaitIndexProcedure is the fully-qualified name of the Diarchy's WaitIndex RPC.
@@ -191,6 +207,21 @@ type DiarchyClient interface {
 	// to their queries. All watches of a client share one call, and so their messages.
 	// They end when the client closes its side of the call.
 	WatchKeys(context.Context) (*connect.BidiStreamForClientSimple[WatchKeysRequest, WatchKeysResponse], error)
+	// A durable consumer gets every matching event from its creation on, in order and at least once. These calls may be
+	// repeated, but a repeated DeleteConsumer gets no_such_consumer.
+	ListConsumers(context.Context, *ListConsumersRequest) (*ListConsumersResponse, error)
+	CreateConsumer(context.Context, *CreateConsumerRequest) (*ConsumerChanged, error)
+	// DeleteConsumer also drops the consumer's backlog.
+	DeleteConsumer(context.Context, *DeleteConsumerRequest) (*ConsumerChanged, error)
+	// FetchEvents makes the caller the consumer's active process if no other is, renews its lease, and returns the next events.
+	FetchEvents(context.Context, *FetchEventsRequest) (*FetchEventsResponse, error)
+	// AckEvents drops events that the caller has processed, and SkipEvents those that nobody has.
+	AckEvents(context.Context, *AckEventsRequest) (*ConsumerChanged, error)
+	SkipEvents(context.Context, *SkipEventsRequest) (*ConsumerChanged, error)
+	// ReleaseConsumer ends a turn, so that another process takes over at once.
+	ReleaseConsumer(context.Context, *ReleaseConsumerRequest) (*ConsumerChanged, error)
+	// ResumeConsumer lets a consumer continue after consumer_rewound.
+	ResumeConsumer(context.Context, *ResumeConsumerRequest) (*ConsumerChanged, error)
 	// Tail sends committed commands in order until the client disconnects.
 	Tail(context.Context, *TailRequest) (*connect.ServerStreamForClient[TailResponse], error)
 	// WaitIndex waits until the node has applied a command numbered above the given one,
@@ -368,6 +399,54 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			httpClient,
 			baseURL+DiarchyWatchKeysProcedure,
 			connect.WithSchema(diarchyMethods.ByName("WatchKeys")),
+			connect.WithClientOptions(opts...),
+		),
+		listConsumers: connect.NewClient[ListConsumersRequest, ListConsumersResponse](
+			httpClient,
+			baseURL+DiarchyListConsumersProcedure,
+			connect.WithSchema(diarchyMethods.ByName("ListConsumers")),
+			connect.WithClientOptions(opts...),
+		),
+		createConsumer: connect.NewClient[CreateConsumerRequest, ConsumerChanged](
+			httpClient,
+			baseURL+DiarchyCreateConsumerProcedure,
+			connect.WithSchema(diarchyMethods.ByName("CreateConsumer")),
+			connect.WithClientOptions(opts...),
+		),
+		deleteConsumer: connect.NewClient[DeleteConsumerRequest, ConsumerChanged](
+			httpClient,
+			baseURL+DiarchyDeleteConsumerProcedure,
+			connect.WithSchema(diarchyMethods.ByName("DeleteConsumer")),
+			connect.WithClientOptions(opts...),
+		),
+		fetchEvents: connect.NewClient[FetchEventsRequest, FetchEventsResponse](
+			httpClient,
+			baseURL+DiarchyFetchEventsProcedure,
+			connect.WithSchema(diarchyMethods.ByName("FetchEvents")),
+			connect.WithClientOptions(opts...),
+		),
+		ackEvents: connect.NewClient[AckEventsRequest, ConsumerChanged](
+			httpClient,
+			baseURL+DiarchyAckEventsProcedure,
+			connect.WithSchema(diarchyMethods.ByName("AckEvents")),
+			connect.WithClientOptions(opts...),
+		),
+		skipEvents: connect.NewClient[SkipEventsRequest, ConsumerChanged](
+			httpClient,
+			baseURL+DiarchySkipEventsProcedure,
+			connect.WithSchema(diarchyMethods.ByName("SkipEvents")),
+			connect.WithClientOptions(opts...),
+		),
+		releaseConsumer: connect.NewClient[ReleaseConsumerRequest, ConsumerChanged](
+			httpClient,
+			baseURL+DiarchyReleaseConsumerProcedure,
+			connect.WithSchema(diarchyMethods.ByName("ReleaseConsumer")),
+			connect.WithClientOptions(opts...),
+		),
+		resumeConsumer: connect.NewClient[ResumeConsumerRequest, ConsumerChanged](
+			httpClient,
+			baseURL+DiarchyResumeConsumerProcedure,
+			connect.WithSchema(diarchyMethods.ByName("ResumeConsumer")),
 			connect.WithClientOptions(opts...),
 		),
 		tail: connect.NewClient[TailRequest, TailResponse](
@@ -691,6 +770,14 @@ type diarchyClient struct {
 	giveUp           *connect.Client[GiveUpRequest, CallEnd]
 	events           *connect.Client[EventsRequest, EventsResponse]
 	watchKeys        *connect.Client[WatchKeysRequest, WatchKeysResponse]
+	listConsumers    *connect.Client[ListConsumersRequest, ListConsumersResponse]
+	createConsumer   *connect.Client[CreateConsumerRequest, ConsumerChanged]
+	deleteConsumer   *connect.Client[DeleteConsumerRequest, ConsumerChanged]
+	fetchEvents      *connect.Client[FetchEventsRequest, FetchEventsResponse]
+	ackEvents        *connect.Client[AckEventsRequest, ConsumerChanged]
+	skipEvents       *connect.Client[SkipEventsRequest, ConsumerChanged]
+	releaseConsumer  *connect.Client[ReleaseConsumerRequest, ConsumerChanged]
+	resumeConsumer   *connect.Client[ResumeConsumerRequest, ConsumerChanged]
 	tail             *connect.Client[TailRequest, TailResponse]
 	waitIndex        *connect.Client[WaitIndexRequest, WaitIndexResponse]
 	listGroups       *connect.Client[ListGroupsRequest, ListGroupsResponse]
@@ -820,6 +907,78 @@ func (c *diarchyClient) Events(ctx context.Context, req *EventsRequest) (*connec
 // WatchKeys calls diarchy.v1.Diarchy.WatchKeys.
 func (c *diarchyClient) WatchKeys(ctx context.Context) (*connect.BidiStreamForClientSimple[WatchKeysRequest, WatchKeysResponse], error) {
 	return c.watchKeys.CallBidiStreamSimple(ctx)
+}
+
+// ListConsumers calls diarchy.v1.Diarchy.ListConsumers.
+func (c *diarchyClient) ListConsumers(ctx context.Context, req *ListConsumersRequest) (*ListConsumersResponse, error) {
+	response, err := c.listConsumers.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// CreateConsumer calls diarchy.v1.Diarchy.CreateConsumer.
+func (c *diarchyClient) CreateConsumer(ctx context.Context, req *CreateConsumerRequest) (*ConsumerChanged, error) {
+	response, err := c.createConsumer.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// DeleteConsumer calls diarchy.v1.Diarchy.DeleteConsumer.
+func (c *diarchyClient) DeleteConsumer(ctx context.Context, req *DeleteConsumerRequest) (*ConsumerChanged, error) {
+	response, err := c.deleteConsumer.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// FetchEvents calls diarchy.v1.Diarchy.FetchEvents.
+func (c *diarchyClient) FetchEvents(ctx context.Context, req *FetchEventsRequest) (*FetchEventsResponse, error) {
+	response, err := c.fetchEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// AckEvents calls diarchy.v1.Diarchy.AckEvents.
+func (c *diarchyClient) AckEvents(ctx context.Context, req *AckEventsRequest) (*ConsumerChanged, error) {
+	response, err := c.ackEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// SkipEvents calls diarchy.v1.Diarchy.SkipEvents.
+func (c *diarchyClient) SkipEvents(ctx context.Context, req *SkipEventsRequest) (*ConsumerChanged, error) {
+	response, err := c.skipEvents.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReleaseConsumer calls diarchy.v1.Diarchy.ReleaseConsumer.
+func (c *diarchyClient) ReleaseConsumer(ctx context.Context, req *ReleaseConsumerRequest) (*ConsumerChanged, error) {
+	response, err := c.releaseConsumer.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ResumeConsumer calls diarchy.v1.Diarchy.ResumeConsumer.
+func (c *diarchyClient) ResumeConsumer(ctx context.Context, req *ResumeConsumerRequest) (*ConsumerChanged, error) {
+	response, err := c.resumeConsumer.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
 }
 
 // Tail calls diarchy.v1.Diarchy.Tail.
@@ -1296,6 +1455,21 @@ type DiarchyHandler interface {
 	// to their queries. All watches of a client share one call, and so their messages.
 	// They end when the client closes its side of the call.
 	WatchKeys(context.Context, *connect.BidiStream[WatchKeysRequest, WatchKeysResponse]) error
+	// A durable consumer gets every matching event from its creation on, in order and at least once. These calls may be
+	// repeated, but a repeated DeleteConsumer gets no_such_consumer.
+	ListConsumers(context.Context, *ListConsumersRequest) (*ListConsumersResponse, error)
+	CreateConsumer(context.Context, *CreateConsumerRequest) (*ConsumerChanged, error)
+	// DeleteConsumer also drops the consumer's backlog.
+	DeleteConsumer(context.Context, *DeleteConsumerRequest) (*ConsumerChanged, error)
+	// FetchEvents makes the caller the consumer's active process if no other is, renews its lease, and returns the next events.
+	FetchEvents(context.Context, *FetchEventsRequest) (*FetchEventsResponse, error)
+	// AckEvents drops events that the caller has processed, and SkipEvents those that nobody has.
+	AckEvents(context.Context, *AckEventsRequest) (*ConsumerChanged, error)
+	SkipEvents(context.Context, *SkipEventsRequest) (*ConsumerChanged, error)
+	// ReleaseConsumer ends a turn, so that another process takes over at once.
+	ReleaseConsumer(context.Context, *ReleaseConsumerRequest) (*ConsumerChanged, error)
+	// ResumeConsumer lets a consumer continue after consumer_rewound.
+	ResumeConsumer(context.Context, *ResumeConsumerRequest) (*ConsumerChanged, error)
 	// Tail sends committed commands in order until the client disconnects.
 	Tail(context.Context, *TailRequest, *connect.ServerStream[TailResponse]) error
 	// WaitIndex waits until the node has applied a command numbered above the given one,
@@ -1469,6 +1643,54 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		DiarchyWatchKeysProcedure,
 		svc.WatchKeys,
 		connect.WithSchema(diarchyMethods.ByName("WatchKeys")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyListConsumersHandler := connect.NewUnaryHandlerSimple(
+		DiarchyListConsumersProcedure,
+		svc.ListConsumers,
+		connect.WithSchema(diarchyMethods.ByName("ListConsumers")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyCreateConsumerHandler := connect.NewUnaryHandlerSimple(
+		DiarchyCreateConsumerProcedure,
+		svc.CreateConsumer,
+		connect.WithSchema(diarchyMethods.ByName("CreateConsumer")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyDeleteConsumerHandler := connect.NewUnaryHandlerSimple(
+		DiarchyDeleteConsumerProcedure,
+		svc.DeleteConsumer,
+		connect.WithSchema(diarchyMethods.ByName("DeleteConsumer")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyFetchEventsHandler := connect.NewUnaryHandlerSimple(
+		DiarchyFetchEventsProcedure,
+		svc.FetchEvents,
+		connect.WithSchema(diarchyMethods.ByName("FetchEvents")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyAckEventsHandler := connect.NewUnaryHandlerSimple(
+		DiarchyAckEventsProcedure,
+		svc.AckEvents,
+		connect.WithSchema(diarchyMethods.ByName("AckEvents")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchySkipEventsHandler := connect.NewUnaryHandlerSimple(
+		DiarchySkipEventsProcedure,
+		svc.SkipEvents,
+		connect.WithSchema(diarchyMethods.ByName("SkipEvents")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyReleaseConsumerHandler := connect.NewUnaryHandlerSimple(
+		DiarchyReleaseConsumerProcedure,
+		svc.ReleaseConsumer,
+		connect.WithSchema(diarchyMethods.ByName("ReleaseConsumer")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyResumeConsumerHandler := connect.NewUnaryHandlerSimple(
+		DiarchyResumeConsumerProcedure,
+		svc.ResumeConsumer,
+		connect.WithSchema(diarchyMethods.ByName("ResumeConsumer")),
 		connect.WithHandlerOptions(opts...),
 	)
 	diarchyTailHandler := connect.NewServerStreamHandlerSimple(
@@ -1799,6 +2021,22 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyEventsHandler.ServeHTTP(w, r)
 		case DiarchyWatchKeysProcedure:
 			diarchyWatchKeysHandler.ServeHTTP(w, r)
+		case DiarchyListConsumersProcedure:
+			diarchyListConsumersHandler.ServeHTTP(w, r)
+		case DiarchyCreateConsumerProcedure:
+			diarchyCreateConsumerHandler.ServeHTTP(w, r)
+		case DiarchyDeleteConsumerProcedure:
+			diarchyDeleteConsumerHandler.ServeHTTP(w, r)
+		case DiarchyFetchEventsProcedure:
+			diarchyFetchEventsHandler.ServeHTTP(w, r)
+		case DiarchyAckEventsProcedure:
+			diarchyAckEventsHandler.ServeHTTP(w, r)
+		case DiarchySkipEventsProcedure:
+			diarchySkipEventsHandler.ServeHTTP(w, r)
+		case DiarchyReleaseConsumerProcedure:
+			diarchyReleaseConsumerHandler.ServeHTTP(w, r)
+		case DiarchyResumeConsumerProcedure:
+			diarchyResumeConsumerHandler.ServeHTTP(w, r)
 		case DiarchyTailProcedure:
 			diarchyTailHandler.ServeHTTP(w, r)
 		case DiarchyWaitIndexProcedure:
@@ -1948,6 +2186,38 @@ func (UnimplementedDiarchyHandler) Events(context.Context, *EventsRequest, *conn
 
 func (UnimplementedDiarchyHandler) WatchKeys(context.Context, *connect.BidiStream[WatchKeysRequest, WatchKeysResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.WatchKeys is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) ListConsumers(context.Context, *ListConsumersRequest) (*ListConsumersResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.ListConsumers is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) CreateConsumer(context.Context, *CreateConsumerRequest) (*ConsumerChanged, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.CreateConsumer is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) DeleteConsumer(context.Context, *DeleteConsumerRequest) (*ConsumerChanged, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.DeleteConsumer is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) FetchEvents(context.Context, *FetchEventsRequest) (*FetchEventsResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.FetchEvents is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) AckEvents(context.Context, *AckEventsRequest) (*ConsumerChanged, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.AckEvents is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) SkipEvents(context.Context, *SkipEventsRequest) (*ConsumerChanged, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.SkipEvents is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) ReleaseConsumer(context.Context, *ReleaseConsumerRequest) (*ConsumerChanged, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.ReleaseConsumer is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) ResumeConsumer(context.Context, *ResumeConsumerRequest) (*ConsumerChanged, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.ResumeConsumer is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Tail(context.Context, *TailRequest, *connect.ServerStream[TailResponse]) error {

@@ -262,7 +262,9 @@ type Error struct {
 	RetryAfterMs uint32 `protobuf:"varint,7,opt,name=retry_after_ms,json=retryAfterMs,proto3" json:"retry_after_ms,omitempty"`
 	// With result_gone: the session already had a command with this sequence number, so this
 	// request executed nothing.
-	Duplicate     bool `protobuf:"varint,8,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	Duplicate bool `protobuf:"varint,8,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
+	// The id of a consumer's event: the last one that has survived (consumer_rewound), or the last one that is gone (compacted).
+	LastEvent     string `protobuf:"bytes,9,opt,name=last_event,json=lastEvent,proto3" json:"last_event,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -351,6 +353,13 @@ func (x *Error) GetDuplicate() bool {
 		return x.Duplicate
 	}
 	return false
+}
+
+func (x *Error) GetLastEvent() string {
+	if x != nil {
+		return x.LastEvent
+	}
+	return ""
 }
 
 // Token names a state of a group: a command number within a history.
@@ -2562,8 +2571,10 @@ type Limits struct {
 	SessionResultBytes int64                  `protobuf:"varint,5,opt,name=session_result_bytes,json=sessionResultBytes,proto3" json:"session_result_bytes,omitempty"`
 	CompareSeconds     int64                  `protobuf:"varint,6,opt,name=compare_seconds,json=compareSeconds,proto3" json:"compare_seconds,omitempty"`
 	// How many idempotency keys the group holds, and for how long; 0 for a million, and for an hour.
-	Keys          int64 `protobuf:"varint,7,opt,name=keys,proto3" json:"keys,omitempty"`
-	KeySeconds    int64 `protobuf:"varint,8,opt,name=key_seconds,json=keySeconds,proto3" json:"key_seconds,omitempty"`
+	Keys       int64 `protobuf:"varint,7,opt,name=keys,proto3" json:"keys,omitempty"`
+	KeySeconds int64 `protobuf:"varint,8,opt,name=key_seconds,json=keySeconds,proto3" json:"key_seconds,omitempty"`
+	// The size of all consumers' backlogs at which commands are rejected; 0 for 64 MiB.
+	BacklogBytes  int64 `protobuf:"varint,9,opt,name=backlog_bytes,json=backlogBytes,proto3" json:"backlog_bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2650,6 +2661,13 @@ func (x *Limits) GetKeys() int64 {
 func (x *Limits) GetKeySeconds() int64 {
 	if x != nil {
 		return x.KeySeconds
+	}
+	return 0
+}
+
+func (x *Limits) GetBacklogBytes() int64 {
+	if x != nil {
+		return x.BacklogBytes
 	}
 	return 0
 }
@@ -4120,8 +4138,10 @@ type GroupStatusResponse struct {
 	Usage *Usage `protobuf:"bytes,8,opt,name=usage,proto3" json:"usage,omitempty"`
 	// How far the switch in GroupInfo has come, in a few words; empty if there is none.
 	SwitchProgress string `protobuf:"bytes,9,opt,name=switch_progress,json=switchProgress,proto3" json:"switch_progress,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// Only for callers who may read the whole group. Not set by earlier releases.
+	Consumers     []*Consumer `protobuf:"bytes,10,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *GroupStatusResponse) Reset() {
@@ -4215,6 +4235,13 @@ func (x *GroupStatusResponse) GetSwitchProgress() string {
 		return x.SwitchProgress
 	}
 	return ""
+}
+
+func (x *GroupStatusResponse) GetConsumers() []*Consumer {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
 }
 
 // Usage is the size of a group's state and its quota, in bytes.
@@ -6085,7 +6112,7 @@ type SetLimitsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Those that are 0 stay as they are. result_bytes, sessions and session_result_bytes can rise. keys and
-	// key_seconds can also fall. The others cannot change.
+	// key_seconds can also fall, like backlog_bytes. The others cannot change.
 	Limits        *Limits `protobuf:"bytes,2,opt,name=limits,proto3" json:"limits,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -10753,12 +10780,896 @@ func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{162}
 }
 
+// Consumer describes a durable consumer and its backlog.
+type Consumer struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Name   string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Topic  string                 `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	Prefix bool                   `protobuf:"varint,3,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	// The size of the backlog, and the age of its oldest event in ns.
+	Events int64 `protobuf:"varint,4,opt,name=events,proto3" json:"events,omitempty"`
+	Bytes  int64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
+	Age    int64 `protobuf:"varint,6,opt,name=age,proto3" json:"age,omitempty"`
+	// The backlog has the events after position, through newest.
+	Position string `protobuf:"bytes,7,opt,name=position,proto3" json:"position,omitempty"`
+	Newest   string `protobuf:"bytes,8,opt,name=newest,proto3" json:"newest,omitempty"`
+	// The active process, if there is one.
+	Process string `protobuf:"bytes,9,opt,name=process,proto3" json:"process,omitempty"`
+	// A restore, revert or recovery has stopped the consumer until ResumeConsumer.
+	Rewound bool `protobuf:"varint,10,opt,name=rewound,proto3" json:"rewound,omitempty"`
+	// Its last event that has survived the latest of these.
+	Survived      string `protobuf:"bytes,11,opt,name=survived,proto3" json:"survived,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Consumer) Reset() {
+	*x = Consumer{}
+	mi := &file_diarchy_proto_msgTypes[163]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Consumer) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Consumer) ProtoMessage() {}
+
+func (x *Consumer) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[163]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
+func (*Consumer) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{163}
+}
+
+func (x *Consumer) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *Consumer) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *Consumer) GetPrefix() bool {
+	if x != nil {
+		return x.Prefix
+	}
+	return false
+}
+
+func (x *Consumer) GetEvents() int64 {
+	if x != nil {
+		return x.Events
+	}
+	return 0
+}
+
+func (x *Consumer) GetBytes() int64 {
+	if x != nil {
+		return x.Bytes
+	}
+	return 0
+}
+
+func (x *Consumer) GetAge() int64 {
+	if x != nil {
+		return x.Age
+	}
+	return 0
+}
+
+func (x *Consumer) GetPosition() string {
+	if x != nil {
+		return x.Position
+	}
+	return ""
+}
+
+func (x *Consumer) GetNewest() string {
+	if x != nil {
+		return x.Newest
+	}
+	return ""
+}
+
+func (x *Consumer) GetProcess() string {
+	if x != nil {
+		return x.Process
+	}
+	return ""
+}
+
+func (x *Consumer) GetRewound() bool {
+	if x != nil {
+		return x.Rewound
+	}
+	return false
+}
+
+func (x *Consumer) GetSurvived() string {
+	if x != nil {
+		return x.Survived
+	}
+	return ""
+}
+
+type ListConsumersRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListConsumersRequest) Reset() {
+	*x = ListConsumersRequest{}
+	mi := &file_diarchy_proto_msgTypes[164]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListConsumersRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListConsumersRequest) ProtoMessage() {}
+
+func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[164]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
+func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{164}
+}
+
+func (x *ListConsumersRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+type ListConsumersResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Consumers     []*Consumer            `protobuf:"bytes,1,rep,name=consumers,proto3" json:"consumers,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ListConsumersResponse) Reset() {
+	*x = ListConsumersResponse{}
+	mi := &file_diarchy_proto_msgTypes[165]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ListConsumersResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ListConsumersResponse) ProtoMessage() {}
+
+func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[165]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
+func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{165}
+}
+
+func (x *ListConsumersResponse) GetConsumers() []*Consumer {
+	if x != nil {
+		return x.Consumers
+	}
+	return nil
+}
+
+type ConsumerChanged struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumerChanged) Reset() {
+	*x = ConsumerChanged{}
+	mi := &file_diarchy_proto_msgTypes[166]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumerChanged) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumerChanged) ProtoMessage() {}
+
+func (x *ConsumerChanged) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[166]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumerChanged.ProtoReflect.Descriptor instead.
+func (*ConsumerChanged) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{166}
+}
+
+type CreateConsumerRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Group    string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Consumer string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// Empty for all topics.
+	Topic string `protobuf:"bytes,3,opt,name=topic,proto3" json:"topic,omitempty"`
+	// Select all topics that begin with topic.
+	Prefix        bool `protobuf:"varint,4,opt,name=prefix,proto3" json:"prefix,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *CreateConsumerRequest) Reset() {
+	*x = CreateConsumerRequest{}
+	mi := &file_diarchy_proto_msgTypes[167]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *CreateConsumerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*CreateConsumerRequest) ProtoMessage() {}
+
+func (x *CreateConsumerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[167]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use CreateConsumerRequest.ProtoReflect.Descriptor instead.
+func (*CreateConsumerRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{167}
+}
+
+func (x *CreateConsumerRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *CreateConsumerRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *CreateConsumerRequest) GetTopic() string {
+	if x != nil {
+		return x.Topic
+	}
+	return ""
+}
+
+func (x *CreateConsumerRequest) GetPrefix() bool {
+	if x != nil {
+		return x.Prefix
+	}
+	return false
+}
+
+type DeleteConsumerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Consumer      string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *DeleteConsumerRequest) Reset() {
+	*x = DeleteConsumerRequest{}
+	mi := &file_diarchy_proto_msgTypes[168]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *DeleteConsumerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*DeleteConsumerRequest) ProtoMessage() {}
+
+func (x *DeleteConsumerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[168]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use DeleteConsumerRequest.ProtoReflect.Descriptor instead.
+func (*DeleteConsumerRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{168}
+}
+
+func (x *DeleteConsumerRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *DeleteConsumerRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+type FetchEventsRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Group    string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Consumer string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// Callers with the same name count as one process, also those without a name.
+	Process string `protobuf:"bytes,3,opt,name=process,proto3" json:"process,omitempty"`
+	// How long the caller stays active without another fetch: 1 s to 1 h; 0 for 10 s.
+	LeaseMs uint32 `protobuf:"varint,4,opt,name=lease_ms,json=leaseMs,proto3" json:"lease_ms,omitempty"`
+	// From an earlier response. If that turn has ended, the error is consumer_replaced.
+	Turn uint64 `protobuf:"varint,5,opt,name=turn,proto3" json:"turn,omitempty"`
+	// The id of the last event that the caller has; empty for the last one that was acknowledged.
+	After string `protobuf:"bytes,6,opt,name=after,proto3" json:"after,omitempty"`
+	// Return as soon as the caller is active, without events.
+	LeaseOnly bool `protobuf:"varint,7,opt,name=lease_only,json=leaseOnly,proto3" json:"lease_only,omitempty"`
+	// How long to wait for the turn and for events. The node waits for at most 30 s, and half of the lease.
+	WaitMs uint32 `protobuf:"varint,8,opt,name=wait_ms,json=waitMs,proto3" json:"wait_ms,omitempty"`
+	// At most 1 MiB; 0 for 256 KiB. One event always fits.
+	MaxBytes uint32 `protobuf:"varint,9,opt,name=max_bytes,json=maxBytes,proto3" json:"max_bytes,omitempty"`
+	// 0 for no limit.
+	MaxEvents     uint32 `protobuf:"varint,10,opt,name=max_events,json=maxEvents,proto3" json:"max_events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchEventsRequest) Reset() {
+	*x = FetchEventsRequest{}
+	mi := &file_diarchy_proto_msgTypes[169]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchEventsRequest) ProtoMessage() {}
+
+func (x *FetchEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[169]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchEventsRequest.ProtoReflect.Descriptor instead.
+func (*FetchEventsRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{169}
+}
+
+func (x *FetchEventsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *FetchEventsRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *FetchEventsRequest) GetProcess() string {
+	if x != nil {
+		return x.Process
+	}
+	return ""
+}
+
+func (x *FetchEventsRequest) GetLeaseMs() uint32 {
+	if x != nil {
+		return x.LeaseMs
+	}
+	return 0
+}
+
+func (x *FetchEventsRequest) GetTurn() uint64 {
+	if x != nil {
+		return x.Turn
+	}
+	return 0
+}
+
+func (x *FetchEventsRequest) GetAfter() string {
+	if x != nil {
+		return x.After
+	}
+	return ""
+}
+
+func (x *FetchEventsRequest) GetLeaseOnly() bool {
+	if x != nil {
+		return x.LeaseOnly
+	}
+	return false
+}
+
+func (x *FetchEventsRequest) GetWaitMs() uint32 {
+	if x != nil {
+		return x.WaitMs
+	}
+	return 0
+}
+
+func (x *FetchEventsRequest) GetMaxBytes() uint32 {
+	if x != nil {
+		return x.MaxBytes
+	}
+	return 0
+}
+
+func (x *FetchEventsRequest) GetMaxEvents() uint32 {
+	if x != nil {
+		return x.MaxEvents
+	}
+	return 0
+}
+
+type FetchEventsResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Identifies the time for which the caller is the active process; 0 if another process is.
+	Turn          uint64           `protobuf:"varint,1,opt,name=turn,proto3" json:"turn,omitempty"`
+	Events        []*ConsumedEvent `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *FetchEventsResponse) Reset() {
+	*x = FetchEventsResponse{}
+	mi := &file_diarchy_proto_msgTypes[170]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *FetchEventsResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*FetchEventsResponse) ProtoMessage() {}
+
+func (x *FetchEventsResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[170]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use FetchEventsResponse.ProtoReflect.Descriptor instead.
+func (*FetchEventsResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{170}
+}
+
+func (x *FetchEventsResponse) GetTurn() uint64 {
+	if x != nil {
+		return x.Turn
+	}
+	return 0
+}
+
+func (x *FetchEventsResponse) GetEvents() []*ConsumedEvent {
+	if x != nil {
+		return x.Events
+	}
+	return nil
+}
+
+type ConsumedEvent struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// No other event has this id. The ids of a group sort like its events.
+	Id    string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
+	Topic []byte `protobuf:"bytes,2,opt,name=topic,proto3" json:"topic,omitempty"`
+	Data  []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	// Unix nanoseconds.
+	Time int64 `protobuf:"varint,4,opt,name=time,proto3" json:"time,omitempty"`
+	// The data is missing, because it was over limits.result_bytes.
+	Oversized     bool `protobuf:"varint,5,opt,name=oversized,proto3" json:"oversized,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ConsumedEvent) Reset() {
+	*x = ConsumedEvent{}
+	mi := &file_diarchy_proto_msgTypes[171]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ConsumedEvent) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ConsumedEvent) ProtoMessage() {}
+
+func (x *ConsumedEvent) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[171]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ConsumedEvent.ProtoReflect.Descriptor instead.
+func (*ConsumedEvent) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{171}
+}
+
+func (x *ConsumedEvent) GetId() string {
+	if x != nil {
+		return x.Id
+	}
+	return ""
+}
+
+func (x *ConsumedEvent) GetTopic() []byte {
+	if x != nil {
+		return x.Topic
+	}
+	return nil
+}
+
+func (x *ConsumedEvent) GetData() []byte {
+	if x != nil {
+		return x.Data
+	}
+	return nil
+}
+
+func (x *ConsumedEvent) GetTime() int64 {
+	if x != nil {
+		return x.Time
+	}
+	return 0
+}
+
+func (x *ConsumedEvent) GetOversized() bool {
+	if x != nil {
+		return x.Oversized
+	}
+	return false
+}
+
+type AckEventsRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Group    string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Consumer string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// The id of the last event to acknowledge.
+	Through string `protobuf:"bytes,3,opt,name=through,proto3" json:"through,omitempty"`
+	// If it is set and has ended, the error is consumer_replaced.
+	Turn          uint64 `protobuf:"varint,4,opt,name=turn,proto3" json:"turn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AckEventsRequest) Reset() {
+	*x = AckEventsRequest{}
+	mi := &file_diarchy_proto_msgTypes[172]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AckEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AckEventsRequest) ProtoMessage() {}
+
+func (x *AckEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[172]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AckEventsRequest.ProtoReflect.Descriptor instead.
+func (*AckEventsRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{172}
+}
+
+func (x *AckEventsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *AckEventsRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *AckEventsRequest) GetThrough() string {
+	if x != nil {
+		return x.Through
+	}
+	return ""
+}
+
+func (x *AckEventsRequest) GetTurn() uint64 {
+	if x != nil {
+		return x.Turn
+	}
+	return 0
+}
+
+type SkipEventsRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Group    string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Consumer string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// The id of the last event to drop.
+	Through       string `protobuf:"bytes,3,opt,name=through,proto3" json:"through,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *SkipEventsRequest) Reset() {
+	*x = SkipEventsRequest{}
+	mi := &file_diarchy_proto_msgTypes[173]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *SkipEventsRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*SkipEventsRequest) ProtoMessage() {}
+
+func (x *SkipEventsRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[173]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use SkipEventsRequest.ProtoReflect.Descriptor instead.
+func (*SkipEventsRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{173}
+}
+
+func (x *SkipEventsRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *SkipEventsRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *SkipEventsRequest) GetThrough() string {
+	if x != nil {
+		return x.Through
+	}
+	return ""
+}
+
+type ReleaseConsumerRequest struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Consumer      string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	Turn          uint64                 `protobuf:"varint,3,opt,name=turn,proto3" json:"turn,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseConsumerRequest) Reset() {
+	*x = ReleaseConsumerRequest{}
+	mi := &file_diarchy_proto_msgTypes[174]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseConsumerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseConsumerRequest) ProtoMessage() {}
+
+func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[174]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseConsumerRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseConsumerRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{174}
+}
+
+func (x *ReleaseConsumerRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ReleaseConsumerRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *ReleaseConsumerRequest) GetTurn() uint64 {
+	if x != nil {
+		return x.Turn
+	}
+	return 0
+}
+
+type ResumeConsumerRequest struct {
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Group    string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Consumer string                 `protobuf:"bytes,2,opt,name=consumer,proto3" json:"consumer,omitempty"`
+	// If set, it must be Error.last_event of the latest rewind. That keeps a further restore from going unnoticed.
+	LastEvent     string `protobuf:"bytes,3,opt,name=last_event,json=lastEvent,proto3" json:"last_event,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ResumeConsumerRequest) Reset() {
+	*x = ResumeConsumerRequest{}
+	mi := &file_diarchy_proto_msgTypes[175]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ResumeConsumerRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ResumeConsumerRequest) ProtoMessage() {}
+
+func (x *ResumeConsumerRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[175]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ResumeConsumerRequest.ProtoReflect.Descriptor instead.
+func (*ResumeConsumerRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{175}
+}
+
+func (x *ResumeConsumerRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *ResumeConsumerRequest) GetConsumer() string {
+	if x != nil {
+		return x.Consumer
+	}
+	return ""
+}
+
+func (x *ResumeConsumerRequest) GetLastEvent() string {
+	if x != nil {
+		return x.LastEvent
+	}
+	return ""
+}
+
 var File_diarchy_proto protoreflect.FileDescriptor
 
 const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"\rdiarchy.proto\x12\n" +
-	"diarchy.v1\"\xfa\x01\n" +
+	"diarchy.v1\"\x99\x02\n" +
 	"\x05Error\x12\x12\n" +
 	"\x04code\x18\x01 \x01(\tR\x04code\x12\x18\n" +
 	"\amessage\x18\x02 \x01(\tR\amessage\x120\n" +
@@ -10768,7 +11679,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"leaderAddr\x12\x14\n" +
 	"\x05index\x18\x06 \x01(\x04R\x05index\x12$\n" +
 	"\x0eretry_after_ms\x18\a \x01(\rR\fretryAfterMs\x12\x1c\n" +
-	"\tduplicate\x18\b \x01(\bR\tduplicate\"9\n" +
+	"\tduplicate\x18\b \x01(\bR\tduplicate\x12\x1d\n" +
+	"\n" +
+	"last_event\x18\t \x01(\tR\tlastEvent\"9\n" +
 	"\x05Token\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\fR\ahistory\x12\x16\n" +
 	"\x06number\x18\x02 \x01(\x04R\x06number\"i\n" +
@@ -10931,7 +11844,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\ahistory\x18\x04 \x01(\fR\ahistory\"E\n" +
 	"\x11WaitIndexResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
-	"\ahistory\x18\x02 \x01(\fR\ahistory\"\xa3\x02\n" +
+	"\ahistory\x18\x02 \x01(\fR\ahistory\"\xc8\x02\n" +
 	"\x06Limits\x12#\n" +
 	"\rcommand_bytes\x18\x01 \x01(\x03R\fcommandBytes\x12!\n" +
 	"\fresult_bytes\x18\x02 \x01(\x03R\vresultBytes\x12\x1a\n" +
@@ -10941,7 +11854,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fcompare_seconds\x18\x06 \x01(\x03R\x0ecompareSeconds\x12\x12\n" +
 	"\x04keys\x18\a \x01(\x03R\x04keys\x12\x1f\n" +
 	"\vkey_seconds\x18\b \x01(\x03R\n" +
-	"keySeconds\"\x9b\x03\n" +
+	"keySeconds\x12#\n" +
+	"\rbacklog_bytes\x18\t \x01(\x03R\fbacklogBytes\"\x9b\x03\n" +
 	"\tGroupSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06engine\x18\x02 \x01(\tR\x06engine\x12\x18\n" +
@@ -11084,7 +11998,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2\x15.diarchy.v1.GroupInfoR\x06groups\"@\n" +
 	"\x12GroupStatusRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
-	"\x05local\x18\x02 \x01(\bR\x05local\"\xfa\x02\n" +
+	"\x05local\x18\x02 \x01(\bR\x05local\"\xae\x03\n" +
 	"\x13GroupStatusResponse\x12)\n" +
 	"\x04info\x18\x01 \x01(\v2\x15.diarchy.v1.GroupInfoR\x04info\x12\x16\n" +
 	"\x06leader\x18\x02 \x01(\tR\x06leader\x12\x12\n" +
@@ -11096,7 +12010,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\bproblems\x18\x06 \x03(\tR\bproblems\x12/\n" +
 	"\x06health\x18\a \x01(\v2\x17.diarchy.v1.GroupHealthR\x06health\x12'\n" +
 	"\x05usage\x18\b \x01(\v2\x11.diarchy.v1.UsageR\x05usage\x12'\n" +
-	"\x0fswitch_progress\x18\t \x01(\tR\x0eswitchProgress\"_\n" +
+	"\x0fswitch_progress\x18\t \x01(\tR\x0eswitchProgress\x122\n" +
+	"\tconsumers\x18\n" +
+	" \x03(\v2\x14.diarchy.v1.ConsumerR\tconsumers\"_\n" +
 	"\x05Usage\x12\x18\n" +
 	"\acounted\x18\x01 \x01(\bR\acounted\x12\x12\n" +
 	"\x04size\x18\x02 \x01(\x03R\x04size\x12\x14\n" +
@@ -11527,7 +12443,74 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x11SetAccessResponse\")\n" +
 	"\x13RemoveAccessRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
-	"\x14RemoveAccessResponse*A\n" +
+	"\x14RemoveAccessResponse\"\x90\x02\n" +
+	"\bConsumer\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x16\n" +
+	"\x06prefix\x18\x03 \x01(\bR\x06prefix\x12\x16\n" +
+	"\x06events\x18\x04 \x01(\x03R\x06events\x12\x14\n" +
+	"\x05bytes\x18\x05 \x01(\x03R\x05bytes\x12\x10\n" +
+	"\x03age\x18\x06 \x01(\x03R\x03age\x12\x1a\n" +
+	"\bposition\x18\a \x01(\tR\bposition\x12\x16\n" +
+	"\x06newest\x18\b \x01(\tR\x06newest\x12\x18\n" +
+	"\aprocess\x18\t \x01(\tR\aprocess\x12\x18\n" +
+	"\arewound\x18\n" +
+	" \x01(\bR\arewound\x12\x1a\n" +
+	"\bsurvived\x18\v \x01(\tR\bsurvived\",\n" +
+	"\x14ListConsumersRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"K\n" +
+	"\x15ListConsumersResponse\x122\n" +
+	"\tconsumers\x18\x01 \x03(\v2\x14.diarchy.v1.ConsumerR\tconsumers\"\x11\n" +
+	"\x0fConsumerChanged\"w\n" +
+	"\x15CreateConsumerRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x14\n" +
+	"\x05topic\x18\x03 \x01(\tR\x05topic\x12\x16\n" +
+	"\x06prefix\x18\x04 \x01(\bR\x06prefix\"I\n" +
+	"\x15DeleteConsumerRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\"\x99\x02\n" +
+	"\x12FetchEventsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x18\n" +
+	"\aprocess\x18\x03 \x01(\tR\aprocess\x12\x19\n" +
+	"\blease_ms\x18\x04 \x01(\rR\aleaseMs\x12\x12\n" +
+	"\x04turn\x18\x05 \x01(\x04R\x04turn\x12\x14\n" +
+	"\x05after\x18\x06 \x01(\tR\x05after\x12\x1d\n" +
+	"\n" +
+	"lease_only\x18\a \x01(\bR\tleaseOnly\x12\x17\n" +
+	"\await_ms\x18\b \x01(\rR\x06waitMs\x12\x1b\n" +
+	"\tmax_bytes\x18\t \x01(\rR\bmaxBytes\x12\x1d\n" +
+	"\n" +
+	"max_events\x18\n" +
+	" \x01(\rR\tmaxEvents\"\\\n" +
+	"\x13FetchEventsResponse\x12\x12\n" +
+	"\x04turn\x18\x01 \x01(\x04R\x04turn\x121\n" +
+	"\x06events\x18\x02 \x03(\v2\x19.diarchy.v1.ConsumedEventR\x06events\"{\n" +
+	"\rConsumedEvent\x12\x0e\n" +
+	"\x02id\x18\x01 \x01(\tR\x02id\x12\x14\n" +
+	"\x05topic\x18\x02 \x01(\fR\x05topic\x12\x12\n" +
+	"\x04data\x18\x03 \x01(\fR\x04data\x12\x12\n" +
+	"\x04time\x18\x04 \x01(\x03R\x04time\x12\x1c\n" +
+	"\toversized\x18\x05 \x01(\bR\toversized\"r\n" +
+	"\x10AckEventsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x18\n" +
+	"\athrough\x18\x03 \x01(\tR\athrough\x12\x12\n" +
+	"\x04turn\x18\x04 \x01(\x04R\x04turn\"_\n" +
+	"\x11SkipEventsRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x18\n" +
+	"\athrough\x18\x03 \x01(\tR\athrough\"^\n" +
+	"\x16ReleaseConsumerRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x12\n" +
+	"\x04turn\x18\x03 \x01(\x04R\x04turn\"h\n" +
+	"\x15ResumeConsumerRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
+	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x1d\n" +
+	"\n" +
+	"last_event\x18\x03 \x01(\tR\tlastEvent*A\n" +
 	"\bHappened\x12\x0f\n" +
 	"\vHAPPENED_NO\x10\x00\x12\x12\n" +
 	"\x0eHAPPENED_MAYBE\x10\x01\x12\x10\n" +
@@ -11548,7 +12531,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\xbb#\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xbd(\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -11560,7 +12543,16 @@ const file_diarchy_proto_rawDesc = "" +
 	"AwaitCalls\x12\x1d.diarchy.v1.AwaitCallsRequest\x1a\x1e.diarchy.v1.AwaitCallsResponse\x128\n" +
 	"\x06GiveUp\x12\x19.diarchy.v1.GiveUpRequest\x1a\x13.diarchy.v1.CallEnd\x12A\n" +
 	"\x06Events\x12\x19.diarchy.v1.EventsRequest\x1a\x1a.diarchy.v1.EventsResponse0\x01\x12L\n" +
-	"\tWatchKeys\x12\x1c.diarchy.v1.WatchKeysRequest\x1a\x1d.diarchy.v1.WatchKeysResponse(\x010\x01\x12;\n" +
+	"\tWatchKeys\x12\x1c.diarchy.v1.WatchKeysRequest\x1a\x1d.diarchy.v1.WatchKeysResponse(\x010\x01\x12T\n" +
+	"\rListConsumers\x12 .diarchy.v1.ListConsumersRequest\x1a!.diarchy.v1.ListConsumersResponse\x12P\n" +
+	"\x0eCreateConsumer\x12!.diarchy.v1.CreateConsumerRequest\x1a\x1b.diarchy.v1.ConsumerChanged\x12P\n" +
+	"\x0eDeleteConsumer\x12!.diarchy.v1.DeleteConsumerRequest\x1a\x1b.diarchy.v1.ConsumerChanged\x12N\n" +
+	"\vFetchEvents\x12\x1e.diarchy.v1.FetchEventsRequest\x1a\x1f.diarchy.v1.FetchEventsResponse\x12F\n" +
+	"\tAckEvents\x12\x1c.diarchy.v1.AckEventsRequest\x1a\x1b.diarchy.v1.ConsumerChanged\x12H\n" +
+	"\n" +
+	"SkipEvents\x12\x1d.diarchy.v1.SkipEventsRequest\x1a\x1b.diarchy.v1.ConsumerChanged\x12R\n" +
+	"\x0fReleaseConsumer\x12\".diarchy.v1.ReleaseConsumerRequest\x1a\x1b.diarchy.v1.ConsumerChanged\x12P\n" +
+	"\x0eResumeConsumer\x12!.diarchy.v1.ResumeConsumerRequest\x1a\x1b.diarchy.v1.ConsumerChanged\x12;\n" +
 	"\x04Tail\x12\x17.diarchy.v1.TailRequest\x1a\x18.diarchy.v1.TailResponse0\x01\x12H\n" +
 	"\tWaitIndex\x12\x1c.diarchy.v1.WaitIndexRequest\x1a\x1d.diarchy.v1.WaitIndexResponse\x12K\n" +
 	"\n" +
@@ -11633,7 +12625,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 165)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 178)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                    // 0: diarchy.v1.Happened
 	(Consistency)(0),                 // 1: diarchy.v1.Consistency
@@ -11802,8 +12794,21 @@ var file_diarchy_proto_goTypes = []any{
 	(*SetAccessResponse)(nil),        // 164: diarchy.v1.SetAccessResponse
 	(*RemoveAccessRequest)(nil),      // 165: diarchy.v1.RemoveAccessRequest
 	(*RemoveAccessResponse)(nil),     // 166: diarchy.v1.RemoveAccessResponse
-	nil,                              // 167: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 168: diarchy.v1.EngineSettings.OptionsEntry
+	(*Consumer)(nil),                 // 167: diarchy.v1.Consumer
+	(*ListConsumersRequest)(nil),     // 168: diarchy.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),    // 169: diarchy.v1.ListConsumersResponse
+	(*ConsumerChanged)(nil),          // 170: diarchy.v1.ConsumerChanged
+	(*CreateConsumerRequest)(nil),    // 171: diarchy.v1.CreateConsumerRequest
+	(*DeleteConsumerRequest)(nil),    // 172: diarchy.v1.DeleteConsumerRequest
+	(*FetchEventsRequest)(nil),       // 173: diarchy.v1.FetchEventsRequest
+	(*FetchEventsResponse)(nil),      // 174: diarchy.v1.FetchEventsResponse
+	(*ConsumedEvent)(nil),            // 175: diarchy.v1.ConsumedEvent
+	(*AckEventsRequest)(nil),         // 176: diarchy.v1.AckEventsRequest
+	(*SkipEventsRequest)(nil),        // 177: diarchy.v1.SkipEventsRequest
+	(*ReleaseConsumerRequest)(nil),   // 178: diarchy.v1.ReleaseConsumerRequest
+	(*ResumeConsumerRequest)(nil),    // 179: diarchy.v1.ResumeConsumerRequest
+	nil,                              // 180: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                              // 181: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -11827,11 +12832,11 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	167, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	180, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	168, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	181, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
@@ -11847,166 +12852,185 @@ var file_diarchy_proto_depIdxs = []int32{
 	50,  // 38: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
 	56,  // 39: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
 	55,  // 40: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
-	57,  // 41: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
-	39,  // 42: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
-	39,  // 43: diarchy.v1.CreateGroupFromRequest.spec:type_name -> diarchy.v1.GroupSpec
-	40,  // 44: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
-	3,   // 45: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
-	67,  // 46: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
-	72,  // 47: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
-	73,  // 48: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
-	86,  // 49: diarchy.v1.TakeOverResponse.groups:type_name -> diarchy.v1.TakenGroup
-	38,  // 50: diarchy.v1.SetLimitsRequest.limits:type_name -> diarchy.v1.Limits
-	41,  // 51: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
-	41,  // 52: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
-	41,  // 53: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	103, // 54: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	104, // 55: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
-	5,   // 56: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
-	117, // 57: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
-	123, // 58: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	122, // 59: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	128, // 60: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	131, // 61: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	121, // 62: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	136, // 63: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	140, // 64: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	139, // 65: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	150, // 66: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	149, // 67: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	149, // 68: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	136, // 69: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	50,  // 70: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	159, // 71: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	160, // 72: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	160, // 73: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	7,   // 74: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 75: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 76: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 77: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 78: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 79: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 80: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 81: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 82: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 83: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	33,  // 84: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 85: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	51,  // 86: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	53,  // 87: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	58,  // 88: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	59,  // 89: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
-	61,  // 90: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	63,  // 91: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	97,  // 92: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	99,  // 93: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	101, // 94: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	101, // 95: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	107, // 96: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
-	109, // 97: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	111, // 98: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	115, // 99: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
-	113, // 100: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
-	118, // 101: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	120, // 102: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	124, // 103: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	126, // 104: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	129, // 105: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	132, // 106: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	133, // 107: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	135, // 108: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	137, // 109: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	141, // 110: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	143, // 111: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	145, // 112: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	147, // 113: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	151, // 114: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	153, // 115: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	155, // 116: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	157, // 117: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	65,  // 118: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	68,  // 119: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	95,  // 120: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	70,  // 121: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	74,  // 122: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	76,  // 123: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	78,  // 124: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	80,  // 125: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
-	82,  // 126: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
-	84,  // 127: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
-	87,  // 128: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	89,  // 129: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
-	91,  // 130: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	93,  // 131: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	161, // 132: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	163, // 133: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	165, // 134: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 135: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 136: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 137: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 138: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 139: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 140: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 141: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 142: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 143: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 144: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	35,  // 145: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 146: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 147: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 148: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	60,  // 149: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 150: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
-	62,  // 151: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	64,  // 152: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	98,  // 153: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	100, // 154: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	102, // 155: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	102, // 156: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	108, // 157: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	110, // 158: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	112, // 159: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	116, // 160: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
-	114, // 161: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
-	119, // 162: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	121, // 163: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	125, // 164: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	127, // 165: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	130, // 166: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	134, // 167: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	134, // 168: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	121, // 169: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	138, // 170: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	142, // 171: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	144, // 172: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	146, // 173: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	148, // 174: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	152, // 175: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	154, // 176: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	156, // 177: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	158, // 178: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	66,  // 179: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	69,  // 180: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	96,  // 181: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	71,  // 182: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	75,  // 183: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	77,  // 184: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	79,  // 185: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	81,  // 186: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
-	83,  // 187: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
-	85,  // 188: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
-	88,  // 189: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	90,  // 190: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
-	92,  // 191: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	94,  // 192: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	162, // 193: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	164, // 194: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	166, // 195: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	135, // [135:196] is the sub-list for method output_type
-	74,  // [74:135] is the sub-list for method input_type
-	74,  // [74:74] is the sub-list for extension type_name
-	74,  // [74:74] is the sub-list for extension extendee
-	0,   // [0:74] is the sub-list for field type_name
+	167, // 41: diarchy.v1.GroupStatusResponse.consumers:type_name -> diarchy.v1.Consumer
+	57,  // 42: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
+	39,  // 43: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
+	39,  // 44: diarchy.v1.CreateGroupFromRequest.spec:type_name -> diarchy.v1.GroupSpec
+	40,  // 45: diarchy.v1.CreateGroupResponse.group:type_name -> diarchy.v1.GroupInfo
+	3,   // 46: diarchy.v1.ChangeMembershipRequest.op:type_name -> diarchy.v1.ChangeOp
+	67,  // 47: diarchy.v1.ReleaseStatusResponse.nodes:type_name -> diarchy.v1.NodeRelease
+	72,  // 48: diarchy.v1.RebalanceResponse.moves:type_name -> diarchy.v1.PlannedMove
+	73,  // 49: diarchy.v1.RebalanceResponse.skipped:type_name -> diarchy.v1.SkippedGroup
+	86,  // 50: diarchy.v1.TakeOverResponse.groups:type_name -> diarchy.v1.TakenGroup
+	38,  // 51: diarchy.v1.SetLimitsRequest.limits:type_name -> diarchy.v1.Limits
+	41,  // 52: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
+	41,  // 53: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
+	41,  // 54: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
+	103, // 55: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	104, // 56: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
+	5,   // 57: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
+	117, // 58: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
+	123, // 59: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	122, // 60: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	128, // 61: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	131, // 62: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	121, // 63: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	136, // 64: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	140, // 65: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	139, // 66: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	150, // 67: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	149, // 68: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	149, // 69: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	136, // 70: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 71: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	159, // 72: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	160, // 73: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	160, // 74: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	167, // 75: diarchy.v1.ListConsumersResponse.consumers:type_name -> diarchy.v1.Consumer
+	175, // 76: diarchy.v1.FetchEventsResponse.events:type_name -> diarchy.v1.ConsumedEvent
+	7,   // 77: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 78: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 79: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 80: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 81: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 82: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 83: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 84: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 85: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 86: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	168, // 87: diarchy.v1.Diarchy.ListConsumers:input_type -> diarchy.v1.ListConsumersRequest
+	171, // 88: diarchy.v1.Diarchy.CreateConsumer:input_type -> diarchy.v1.CreateConsumerRequest
+	172, // 89: diarchy.v1.Diarchy.DeleteConsumer:input_type -> diarchy.v1.DeleteConsumerRequest
+	173, // 90: diarchy.v1.Diarchy.FetchEvents:input_type -> diarchy.v1.FetchEventsRequest
+	176, // 91: diarchy.v1.Diarchy.AckEvents:input_type -> diarchy.v1.AckEventsRequest
+	177, // 92: diarchy.v1.Diarchy.SkipEvents:input_type -> diarchy.v1.SkipEventsRequest
+	178, // 93: diarchy.v1.Diarchy.ReleaseConsumer:input_type -> diarchy.v1.ReleaseConsumerRequest
+	179, // 94: diarchy.v1.Diarchy.ResumeConsumer:input_type -> diarchy.v1.ResumeConsumerRequest
+	33,  // 95: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 96: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 97: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 98: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 99: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	59,  // 100: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
+	61,  // 101: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	63,  // 102: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	97,  // 103: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	99,  // 104: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	101, // 105: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	101, // 106: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	107, // 107: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	109, // 108: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	111, // 109: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	115, // 110: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
+	113, // 111: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
+	118, // 112: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	120, // 113: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	124, // 114: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	126, // 115: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	129, // 116: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	132, // 117: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	133, // 118: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	135, // 119: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	137, // 120: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	141, // 121: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	143, // 122: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	145, // 123: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	147, // 124: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	151, // 125: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	153, // 126: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	155, // 127: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	157, // 128: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	65,  // 129: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	68,  // 130: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	95,  // 131: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	70,  // 132: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	74,  // 133: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	76,  // 134: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	78,  // 135: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	80,  // 136: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	82,  // 137: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	84,  // 138: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	87,  // 139: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	89,  // 140: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
+	91,  // 141: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	93,  // 142: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	161, // 143: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	163, // 144: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	165, // 145: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 146: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 147: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 148: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 149: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 150: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 151: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 152: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 153: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 154: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 155: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	169, // 156: diarchy.v1.Diarchy.ListConsumers:output_type -> diarchy.v1.ListConsumersResponse
+	170, // 157: diarchy.v1.Diarchy.CreateConsumer:output_type -> diarchy.v1.ConsumerChanged
+	170, // 158: diarchy.v1.Diarchy.DeleteConsumer:output_type -> diarchy.v1.ConsumerChanged
+	174, // 159: diarchy.v1.Diarchy.FetchEvents:output_type -> diarchy.v1.FetchEventsResponse
+	170, // 160: diarchy.v1.Diarchy.AckEvents:output_type -> diarchy.v1.ConsumerChanged
+	170, // 161: diarchy.v1.Diarchy.SkipEvents:output_type -> diarchy.v1.ConsumerChanged
+	170, // 162: diarchy.v1.Diarchy.ReleaseConsumer:output_type -> diarchy.v1.ConsumerChanged
+	170, // 163: diarchy.v1.Diarchy.ResumeConsumer:output_type -> diarchy.v1.ConsumerChanged
+	35,  // 164: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 165: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 166: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 167: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	60,  // 168: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 169: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
+	62,  // 170: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	64,  // 171: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	98,  // 172: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	100, // 173: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	102, // 174: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	102, // 175: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	108, // 176: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	110, // 177: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	112, // 178: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	116, // 179: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
+	114, // 180: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
+	119, // 181: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	121, // 182: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	125, // 183: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	127, // 184: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	130, // 185: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	134, // 186: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	134, // 187: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	121, // 188: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	138, // 189: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	142, // 190: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	144, // 191: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	146, // 192: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	148, // 193: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	152, // 194: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	154, // 195: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	156, // 196: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	158, // 197: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	66,  // 198: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	69,  // 199: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	96,  // 200: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	71,  // 201: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	75,  // 202: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	77,  // 203: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	79,  // 204: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	81,  // 205: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	83,  // 206: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	85,  // 207: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	88,  // 208: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	90,  // 209: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
+	92,  // 210: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	94,  // 211: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	162, // 212: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	164, // 213: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	166, // 214: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	146, // [146:215] is the sub-list for method output_type
+	77,  // [77:146] is the sub-list for method input_type
+	77,  // [77:77] is the sub-list for extension type_name
+	77,  // [77:77] is the sub-list for extension extendee
+	0,   // [0:77] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }
@@ -12021,7 +13045,7 @@ func file_diarchy_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   165,
+			NumMessages:   178,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

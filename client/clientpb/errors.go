@@ -87,6 +87,9 @@ const (
 	CodeNoRoom            = "no_room"
 	CodeKeyReused         = "key_reused"
 	CodeTooManyKeys       = "too_many_keys"
+	CodeNoSuchConsumer    = "no_such_consumer"
+	CodeConsumerReplaced  = "consumer_replaced"
+	CodeConsumerRewound   = "consumer_rewound"
 	CodeInternal          = "internal"
 
 	CodeRefused          = "refused"
@@ -147,7 +150,7 @@ var Table = []Row{
 	{CodeSessionOrder, no, connect.CodeAborted, http.StatusConflict, 1, Later,
 		"An earlier command of this ordered session has not arrived yet."},
 	{CodeCompacted, no, connect.CodeOutOfRange, http.StatusGone, 1, Return,
-		"The requested commands or events are no longer kept; `index` is the oldest command that is."},
+		"The requested commands or events are no longer kept; `index` is the oldest command that is. For a consumer, `last_event` is the last event that is gone."},
 	{CodeOtherHistory, no, connect.CodeFailedPrecondition, http.StatusPreconditionFailed, 1, Return,
 		"The group was restored, recovered or created again after the token or position was issued: read again without it."},
 	{CodeUnsupported, no, connect.CodeUnimplemented, http.StatusNotImplemented, 1, Return,
@@ -175,11 +178,17 @@ var Table = []Row{
 	{CodeDenied, no, connect.CodePermissionDenied, http.StatusForbidden, 1, Return,
 		"The token allows only reads, or the operation is not allowed here."},
 	{CodeNoRoom, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Briefly,
-		"A node of the group is short of memory or disk; the message names it and its limit. Reads and commands that free room still work, and the others do again when there is room."},
+		"A node of the group is short of memory or disk, or the backlog of its consumers is full; the message names the node or the consumer. Reads and commands that free room still work, and the others do again when there is room."},
 	{CodeKeyReused, no, connect.CodeFailedPrecondition, http.StatusUnprocessableEntity, 1, Return,
 		"A command with other bytes has used this idempotency key. Give each command its own key, and repeat it unchanged."},
 	{CodeTooManyKeys, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Briefly,
 		"The group has no room for a new idempotency key of this caller, until older ones expire or `diarchy group limits` raises the limit. Repeats and commands without a key still work."},
+	{CodeNoSuchConsumer, no, connect.CodeNotFound, http.StatusNotFound, 1, Return,
+		"The group has no consumer of this name; see `diarchy consumer list`."},
+	{CodeConsumerReplaced, no, connect.CodeAborted, http.StatusConflict, 1, Return,
+		"The caller is no longer the consumer's active process. Fetch without a turn to wait for the next one, as the libraries' loops do."},
+	{CodeConsumerRewound, no, connect.CodeFailedPrecondition, http.StatusPreconditionFailed, 1, Return,
+		"A restore, revert or recovery has stopped the consumer. `last_event` is its last event that has survived. Undo the effects of later ones, then resume it."},
 	{CodeInternal, maybe, connect.CodeInternal, http.StatusInternalServerError, 1, InSession,
 		"An internal error of the server; see its log."},
 

@@ -158,3 +158,18 @@ type ConsumerStatus struct {
 	Rewound  bool    `json:"rewound,omitempty"`
 	Survived EventID `json:"survived,omitzero"`
 }
+
+// Consumers returns the group's consumers as its leader knows them, or else the replica that has applied most.
+func (s *GroupStatus) Consumers() (list []ConsumerStatus) {
+	var applied engine.Position
+	for i := range s.Replicas {
+		switch r := &s.Replicas[i]; {
+		case !r.Reachable:
+		case r.Node == s.Leader:
+			return r.Consumers
+		case r.Applied >= applied:
+			list, applied = r.Consumers, r.Applied
+		}
+	}
+	return list
+}

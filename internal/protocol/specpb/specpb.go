@@ -41,6 +41,7 @@ func Limits(l *pb.Limits) service.Limits {
 		CommandBytes: int(l.GetCommandBytes()), ResultBytes: int(l.GetResultBytes()), Sessions: int(l.GetSessions()),
 		SessionWindow: int(l.GetSessionWindow()), SessionResultBytes: int(l.GetSessionResultBytes()),
 		CompareSeconds: int(l.GetCompareSeconds()), Keys: int(l.GetKeys()), KeySeconds: int(l.GetKeySeconds()),
+		BacklogBytes: int(l.GetBacklogBytes()),
 	}
 }
 
@@ -50,6 +51,7 @@ func LimitsMessage(l service.Limits) *pb.Limits {
 		CommandBytes: int64(l.CommandBytes), ResultBytes: int64(l.ResultBytes), Sessions: int64(l.Sessions),
 		SessionWindow: int64(l.SessionWindow), SessionResultBytes: int64(l.SessionResultBytes),
 		CompareSeconds: int64(l.CompareSeconds), Keys: int64(l.Keys), KeySeconds: int64(l.KeySeconds),
+		BacklogBytes: int64(l.BacklogBytes),
 	}
 }
 
