@@ -19,6 +19,7 @@ import (
 
 	"github.com/diarchy/diarchy/internal/protocol/address"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/origin"
 )
 
 // Config configures a client. Zero fields take the defaults named below.
@@ -62,6 +63,10 @@ type Config struct {
 	// attempt. It is called from many goroutines and must not block.
 	OnRetry func(*Error)
 
+	// Traceparent, when set, returns the W3C traceparent of the span in a call's context, or "". Nodes
+	// continue that trace. For OpenTelemetry, use clientotel.Traceparent. It is called concurrently.
+	Traceparent func(context.Context) string
+
 	// Dial opens connections; nil uses a net.Dialer.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
 	// Logger may be nil. Then only a watch that reaches no node is reported, to slog.Default.
@@ -93,6 +98,17 @@ func (c Config) withDefaults() (Config, error) {
 	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, nil
+}
+
+// traceparent returns "" in place of a malformed value, which could break a stream for all its calls.
+func (c *Config) traceparent(ctx context.Context) string {
+	if c.Traceparent == nil {
+		return ""
+	}
+	if value := c.Traceparent(ctx); origin.TraceID(value) != "" {
+		return value
+	}
+	return ""
 }
 
 // setDefault replaces values that are not positive.

@@ -68,11 +68,11 @@ func encode(batch []request) *pb.StreamRequest {
 		last = r
 		run.AckedBelow = max(run.AckedBelow, r.acked)
 		if r.read {
-			run.Reads = append(run.Reads, &pb.Read{Id: r.id, Consistency: levelPB[r.level], Data: r.data, After: r.after.pb()})
+			run.Reads = append(run.Reads, &pb.Read{Id: r.id, Consistency: levelPB[r.level], Data: r.data, After: r.after.pb(), Traceparent: r.trace})
 		} else {
 			p := &proposals[0]
 			proposals = proposals[1:]
-			p.Id, p.Seq, p.Data, p.IdempotencyKey = r.id, r.seq, r.data, r.key
+			p.Id, p.Seq, p.Data, p.IdempotencyKey, p.Traceparent = r.id, r.seq, r.data, r.key, r.trace
 			run.Proposals = append(run.Proposals, p)
 		}
 		run.TimeoutMs = max(run.TimeoutMs, uint32(timeout.Milliseconds()))

@@ -7,6 +7,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/origin"
 )
 
 // An address that the client has learned may belong to another cluster by now. So every request to
@@ -34,6 +35,9 @@ func (n *node) introduce(h http.Header) (incarnation string) {
 // Do implements connect.HTTPClient, for all calls outside the data path.
 func (n *node) Do(r *http.Request) (*http.Response, error) {
 	asked := n.introduce(r.Header)
+	if parent := n.c.cfg.traceparent(r.Context()); parent != "" {
+		r.Header.Set(origin.Header, parent)
+	}
 	res, err := (&http.Client{Transport: n.transport}).Do(r)
 	if err != nil {
 		return nil, err

@@ -49,6 +49,7 @@ type request struct {
 	group     string
 	data      []byte
 	key       string // the idempotency key; empty for none
+	trace     string // the traceparent; empty for none
 	session   SessionID
 	seq       uint64
 	acked     uint64
@@ -74,7 +75,7 @@ const (
 	// Messages are split at messageBytes. Every node accepts this much: a node's limit for
 	// a message is its limit for a command plus 1 MiB.
 	messageBytes = 1 << 20
-	// callBytes is an upper bound for a call's overhead, without its data, key and group name.
+	// callBytes is an upper bound for a call's overhead, without its data, key, traceparent and group name.
 	callBytes = 128
 )
 
@@ -157,6 +158,7 @@ func (s *stream) do(ctx context.Context, r request) (answer, *Error) {
 	if !utf8.ValidString(r.group) { // protobuf cannot encode such a name, and the error would end the stream
 		return answer{}, &Error{Code: pb.CodeNoSuchGroup, Message: fmt.Sprintf("no such group: %q", r.group)}
 	}
+	r.trace = s.n.c.cfg.traceparent(ctx)
 	ans, err := s.calls.Do(ctx, r)
 	if errors.Is(err, pipeline.ErrFull) {
 		return answer{}, &Error{Code: pb.CodeDeadline, Message: "too many requests are in flight, and the caller stopped waiting: " + ctx.Err().Error(), cause: ctx.Err()}
@@ -175,7 +177,7 @@ func (s *stream) send() {
 	ping, size := s.ping.Swap(false), 0
 	s.calls.Take(func(id uint64, queued *request) bool {
 		r := *queued
-		if size += len(r.data) + len(r.key) + len(r.group) + callBytes; size > messageBytes && len(s.batch) > 0 {
+		if size += len(r.data) + len(r.key) + len(r.trace) + len(r.group) + callBytes; size > messageBytes && len(s.batch) > 0 {
 			return false
 		}
 		at := len(s.arena)

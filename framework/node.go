@@ -115,9 +115,10 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	env.lineage = newLineage(env, replicas)
 	env.probation, env.links = watchNetwork(env, replicas)
 
-	n := &Node{nodeEnv: env, replicas: replicas, watcher: &watcher{nodeEnv: env}, creating: make(chan struct{}, 1)}
+	n := &Node{nodeEnv: env, replicas: replicas, creating: make(chan struct{}, 1)}
 	n.survey = &survey{nodeEnv: env, replicas: n.replicas}
 	n.router = &router{nodeEnv: env, replicas: n.replicas, survey: n.survey}
+	n.watcher = &watcher{nodeEnv: env, router: n.router}
 	n.catalogue = &catalogueClient{nodeEnv: env, replicas: n.replicas, router: n.router}
 	n.registration = &registration{nodeEnv: env, catalogue: n.catalogue, registered: errNotRegistered}
 	n.levels = &levels{env, n.replicas, n.survey, n.catalogue}

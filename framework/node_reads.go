@@ -29,14 +29,15 @@ var reads = &requestKind[service.ReadQuery, service.Answer]{
 
 // Query implements Service.
 func (n *Node) Query(ctx context.Context, group string, q service.ReadQuery) (a service.Answer, err error) {
-	ended := n.watcher.watch(ctx, group, "read")
+	ctx, watch := n.watcher.begin(ctx, group)
+	ended := watch.add(watchedRead(&q))
 	t, err := n.catalogue.resolve(ctx, group)
 	if err == nil {
 		a, err = n.router.query(ctx, t, q)
 		err = n.catalogue.confirmEnded(ctx, t, q.After.History, err)
 	}
 	if ended != nil {
-		ended(service.Stages{}, err)
+		ended(a.Token, service.Stages{}, err)
 	}
 	return a, err
 }
@@ -88,8 +89,9 @@ func (r *router) queryElsewhere(ctx context.Context, t target, q service.ReadQue
 }
 
 // QueryAsync implements service.AsyncReader.
-func (n *Node) QueryAsync(ctx context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
-	b := readBatch{queries, n.watcher.watchReads(ctx, group, len(queries), done)}
+func (n *Node) QueryAsync(parent context.Context, group string, queries []service.ReadQuery, done func(i int, a service.Answer, err error)) {
+	ctx, watch := n.watcher.begin(parent, group)
+	b := readBatch{queries, watch.addReads(queries, done)}
 	if t, ok := n.router.lookup(group); ok {
 		n.router.queryAll(ctx, t, n.confirmingEnds(ctx, t, b))
 		return

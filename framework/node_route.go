@@ -98,6 +98,7 @@ func (j *journey[Q, A]) awaitLeader(asked engine.NodeID, pause time.Duration) (e
 	}
 	ctx, cancel := context.WithDeadline(j.ctx, j.until)
 	defer cancel()
+	defer noteLeaderless(ctx, time.Now())
 	return j.leader(ctx, &j.t, asked, pause)
 }
 

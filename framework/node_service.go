@@ -24,13 +24,14 @@ func (n *Node) resolveForCommand(ctx context.Context, group string) (target, err
 
 // Propose implements Service.
 func (n *Node) Propose(ctx context.Context, group string, c service.Command) (service.Receipt, error) {
-	ended := n.watcher.watch(ctx, group, "write")
+	ctx, watch := n.watcher.begin(ctx, group)
+	ended := watch.add(watchedCommand(&c))
 	if ended == nil {
 		return n.proposeIn(ctx, group, c)
 	}
 	c.Measure = true
 	r, err := n.proposeIn(ctx, group, c)
-	ended(r.Stages, err)
+	ended(r.Token, r.Stages, err)
 	return r, err
 }
 
@@ -54,8 +55,9 @@ func (r *router) propose(ctx context.Context, t target, c service.Command) (serv
 }
 
 // ProposeAsync implements Service.
-func (n *Node) ProposeAsync(ctx context.Context, group string, cs []service.Command, done func(i int, r service.Receipt, err error)) {
-	watched, ended := n.watcher.watchAll(ctx, group, cs, done)
+func (n *Node) ProposeAsync(parent context.Context, group string, cs []service.Command, done func(i int, r service.Receipt, err error)) {
+	ctx, watch := n.watcher.begin(parent, group)
+	watched, ended := watch.addCommands(cs, done)
 	b := batch[service.Command, service.Receipt]{watched, ended}
 	doubtsKeys := slices.ContainsFunc(cs, hasKey) && !n.HonorsKeys()
 	if t, ok := n.router.lookup(group); ok && !t.info.System && !doubtsKeys {
@@ -99,7 +101,13 @@ func (n *Node) OpenSession(ctx context.Context, group string, id service.Session
 		}
 	}
 	q := &peerpb.SessionRequest{Id: id[:], Ordered: o.Ordered, Owner: uint64(o.Owner), TimeoutNs: int64(o.Timeout), Name: []byte(o.Name)}
-	return n.session(ctx, group, q, func(g *replica.Group) error { return g.OpenSession(ctx, id, o) })
+	ctx, watch := n.watcher.begin(ctx, group)
+	ended := watch.add(watchedRequest{kind: "write", name: "open-session"}) // a new client's first command waits here
+	err := n.session(ctx, group, q, func(g *replica.Group) error { return g.OpenSession(ctx, id, o) })
+	if ended != nil {
+		ended(service.Token{}, service.Stages{}, err)
+	}
+	return err
 }
 
 var _ service.OwnedSessions = (*Node)(nil)

@@ -11,10 +11,11 @@ func TestWatchIsFreeWhileOff(t *testing.T) {
 	w := unopenedNode(t).watcher
 	cs, done := make([]service.Command, 3), func(int, service.Receipt, error) {}
 	if count := testing.AllocsPerRun(1000, func() {
-		if w.watch(t.Context(), "notes", "write") != nil {
+		_, watch := w.begin(t.Context(), "notes")
+		if watch.add(watchedCommand(&cs[0])) != nil {
 			t.Error("a command is watched")
 		}
-		w.watchAll(t.Context(), "notes", cs, done)
+		watch.addCommands(cs, done)
 	}); count != 0 {
 		t.Errorf("%v allocations for each command", count)
 	}

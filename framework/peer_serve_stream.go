@@ -71,6 +71,8 @@ func (s *peerService) proposeRun(ctx context.Context, f *forwardedCommands, ops 
 			out.AppError, out.Duplicate = service.ValidText(r.Err), r.Duplicate
 			if cs[i].Measure {
 				out.StagesNs = []int64{int64(r.Stages.Replicating), int64(r.Stages.Waiting), int64(r.Stages.Executing)}
+				pause := g.PauseWithin(r.Stages.Replicating + r.Stages.Waiting + r.Stages.Executing)
+				out.PauseCause, out.PauseNs = string(pause.Cause), int64(pause.Took)
 			}
 		}
 		f.answer(out.Ref, out)

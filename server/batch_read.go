@@ -35,6 +35,7 @@ func (r *run) read(m *pb.Run) {
 			r.finish(i, outcome{err: err})
 			continue
 		}
+		query.Traceparent = q.Traceparent
 		queries, index = append(queries, query), append(index, i)
 	}
 	r.ask(queries, index, false)

@@ -110,10 +110,10 @@ func measure(in *pb.StreamRequest) (group string, bytes int) {
 	for _, r := range in.Runs {
 		n := len(r.Group) + len(r.Session) + (1+len(r.Proposals)+len(r.Reads))*callBytes
 		for _, p := range r.Proposals {
-			n += len(p.Data)
+			n += len(p.Data) + len(p.Traceparent)
 		}
 		for _, q := range r.Reads {
-			n += len(q.Data) + len(q.After.GetHistory())
+			n += len(q.Data) + len(q.After.GetHistory()) + len(q.Traceparent)
 		}
 		if bytes += n; n > longest {
 			group, longest = r.Group, n
@@ -207,7 +207,7 @@ func (r *run) propose(m *pb.Run) {
 			r.finish(i, outcome{err: err})
 			continue
 		}
-		commands = append(commands, service.Command{Data: p.Data, Session: session, Key: key, NoForward: m.NoForward, Client: b.tab.client})
+		commands = append(commands, service.Command{Data: p.Data, Session: session, Key: key, NoForward: m.NoForward, Client: b.tab.client, Traceparent: p.Traceparent})
 		index, kind = append(index, i), max(kind, kindOf(p.Data))
 	}
 	for len(index) > 0 {

@@ -12,6 +12,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/protocol/frames"
+	"github.com/diarchy/diarchy/internal/protocol/origin"
 )
 
 const (
@@ -56,7 +57,7 @@ func (f *framesServer) start(s *Server, conn net.Conn, who sender, owner string)
 		defer conn.Close()
 		defer context.AfterFunc(f.life, func() { conn.Close() })()
 		p := newFramesPipe(s, conn)
-		why := s.serveBatches(s.newTab(nil, owner).in(f.life), who, p)
+		why := s.serveBatches(s.newTab(nil, owner).in(origin.Origin{Caller: owner}.In(f.life)), who, p)
 		s.refusals.note(who, conn.RemoteAddr().String(), "Stream", why)
 		p.close(why, s.cfg.HeaderTimeout)
 	})

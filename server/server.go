@@ -19,6 +19,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/protocol/origin"
 	"github.com/diarchy/diarchy/server/page"
 )
 
@@ -205,7 +206,8 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	t := s.newTab(conn, owner)
 	defer t.close()
-	switch r = r.WithContext(t.in(r.Context())); {
+	from := origin.Origin{Caller: owner, Traceparent: r.Header.Get(origin.Header)}
+	switch r = r.WithContext(t.in(from.In(r.Context()))); {
 	case !t.begin(status, r, who, isRPC):
 		s.count("none", status)
 	case upgraded:

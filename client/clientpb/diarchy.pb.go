@@ -425,8 +425,10 @@ type Proposal struct {
 	Data []byte `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
 	// As in ProposeRequest.
 	IdempotencyKey string `protobuf:"bytes,4,opt,name=idempotency_key,json=idempotencyKey,proto3" json:"idempotency_key,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// The caller's span, as in the W3C header; empty for none. It is not replicated. A malformed one is ignored.
+	Traceparent   string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Proposal) Reset() {
@@ -483,6 +485,13 @@ func (x *Proposal) GetData() []byte {
 func (x *Proposal) GetIdempotencyKey() string {
 	if x != nil {
 		return x.IdempotencyKey
+	}
+	return ""
+}
+
+func (x *Proposal) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
 	}
 	return ""
 }
@@ -803,11 +812,13 @@ func (x *QueryResponse) GetAge() int64 {
 
 // Read is one query in a stream.
 type Read struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Id            uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
-	Consistency   Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=diarchy.v1.Consistency" json:"consistency,omitempty"`
-	Data          []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
-	After         *Token                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	state       protoimpl.MessageState `protogen:"open.v1"`
+	Id          uint64                 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
+	Consistency Consistency            `protobuf:"varint,2,opt,name=consistency,proto3,enum=diarchy.v1.Consistency" json:"consistency,omitempty"`
+	Data        []byte                 `protobuf:"bytes,3,opt,name=data,proto3" json:"data,omitempty"`
+	After       *Token                 `protobuf:"bytes,4,opt,name=after,proto3" json:"after,omitempty"`
+	// As in Proposal.
+	Traceparent   string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -868,6 +879,13 @@ func (x *Read) GetAfter() *Token {
 		return x.After
 	}
 	return nil
+}
+
+func (x *Read) GetTraceparent() string {
+	if x != nil {
+		return x.Traceparent
+	}
+	return ""
 }
 
 // Run is the part of a batch that belongs to one group and one session.
@@ -11684,12 +11702,13 @@ const file_diarchy_proto_rawDesc = "" +
 	"last_event\x18\t \x01(\tR\tlastEvent\"9\n" +
 	"\x05Token\x12\x18\n" +
 	"\ahistory\x18\x01 \x01(\fR\ahistory\x12\x16\n" +
-	"\x06number\x18\x02 \x01(\x04R\x06number\"i\n" +
+	"\x06number\x18\x02 \x01(\x04R\x06number\"\x8b\x01\n" +
 	"\bProposal\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
 	"\x03seq\x18\x02 \x01(\x04R\x03seq\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12'\n" +
-	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\"\xcf\x01\n" +
+	"\x0fidempotency_key\x18\x04 \x01(\tR\x0eidempotencyKey\x12 \n" +
+	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\"\xcf\x01\n" +
 	"\x0eProposeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x18\n" +
@@ -11716,12 +11735,13 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12'\n" +
 	"\x05token\x18\x02 \x01(\v2\x11.diarchy.v1.TokenR\x05token\x12\x12\n" +
 	"\x04time\x18\x03 \x01(\x03R\x04time\x12\x10\n" +
-	"\x03age\x18\x04 \x01(\x03R\x03age\"\x8e\x01\n" +
+	"\x03age\x18\x04 \x01(\x03R\x03age\"\xb0\x01\n" +
 	"\x04Read\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x129\n" +
 	"\vconsistency\x18\x02 \x01(\x0e2\x17.diarchy.v1.ConsistencyR\vconsistency\x12\x12\n" +
 	"\x04data\x18\x03 \x01(\fR\x04data\x12'\n" +
-	"\x05after\x18\x04 \x01(\v2\x11.diarchy.v1.TokenR\x05after\"\xf0\x01\n" +
+	"\x05after\x18\x04 \x01(\v2\x11.diarchy.v1.TokenR\x05after\x12 \n" +
+	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\"\xf0\x01\n" +
 	"\x03Run\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\asession\x18\x02 \x01(\fR\asession\x12\x1f\n" +

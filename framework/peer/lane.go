@@ -146,6 +146,7 @@ func (l *lane) unpack(m *peerpb.Outcomes) {
 		copy(r.Token.History[:], o.History)
 		if d := o.StagesNs; len(d) >= 3 {
 			r.Stages = service.Stages{Replicating: time.Duration(d[0]), Waiting: time.Duration(d[1]), Executing: time.Duration(d[2]), Leader: l.node}
+			r.Stages.Pause = service.Pause{Cause: service.PauseCause(o.PauseCause), Took: time.Duration(o.PauseNs)}
 		}
 		l.mux.Receive(o.Ref, r, nil)
 	}

@@ -1046,7 +1046,10 @@ type Outcome struct {
 	AppError  string                 `protobuf:"bytes,6,opt,name=app_error,json=appError,proto3" json:"app_error,omitempty"`
 	Duplicate bool                   `protobuf:"varint,7,opt,name=duplicate,proto3" json:"duplicate,omitempty"`
 	// How long the stages of the command took: see service.Stages.
-	StagesNs      []int64 `protobuf:"varint,8,rep,packed,name=stages_ns,json=stagesNs,proto3" json:"stages_ns,omitempty"`
+	StagesNs []int64 `protobuf:"varint,8,rep,packed,name=stages_ns,json=stagesNs,proto3" json:"stages_ns,omitempty"`
+	// See service.Pause. Earlier releases leave both empty.
+	PauseCause    string `protobuf:"bytes,9,opt,name=pause_cause,json=pauseCause,proto3" json:"pause_cause,omitempty"`
+	PauseNs       int64  `protobuf:"varint,10,opt,name=pause_ns,json=pauseNs,proto3" json:"pause_ns,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1135,6 +1138,20 @@ func (x *Outcome) GetStagesNs() []int64 {
 		return x.StagesNs
 	}
 	return nil
+}
+
+func (x *Outcome) GetPauseCause() string {
+	if x != nil {
+		return x.PauseCause
+	}
+	return ""
+}
+
+func (x *Outcome) GetPauseNs() int64 {
+	if x != nil {
+		return x.PauseNs
+	}
+	return 0
 }
 
 type QueryRequest struct {
@@ -3866,7 +3883,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x03key\x18\v \x01(\fR\x03key\x12\x1b\n" +
 	"\tkey_owner\x18\f \x01(\x06R\bkeyOwner\"@\n" +
 	"\bOutcomes\x124\n" +
-	"\boutcomes\x18\x01 \x03(\v2\x18.diarchy.peer.v1.OutcomeR\boutcomes\"\xe9\x01\n" +
+	"\boutcomes\x18\x01 \x03(\v2\x18.diarchy.peer.v1.OutcomeR\boutcomes\"\xa5\x02\n" +
 	"\aOutcome\x12\x10\n" +
 	"\x03ref\x18\x01 \x01(\x04R\x03ref\x12,\n" +
 	"\x05error\x18\x02 \x01(\v2\x16.diarchy.peer.v1.ErrorR\x05error\x12\x18\n" +
@@ -3875,7 +3892,11 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05value\x18\x05 \x01(\fR\x05value\x12\x1b\n" +
 	"\tapp_error\x18\x06 \x01(\tR\bappError\x12\x1c\n" +
 	"\tduplicate\x18\a \x01(\bR\tduplicate\x12\x1b\n" +
-	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\"\xcb\x02\n" +
+	"\tstages_ns\x18\b \x03(\x03R\bstagesNs\x12\x1f\n" +
+	"\vpause_cause\x18\t \x01(\tR\n" +
+	"pauseCause\x12\x19\n" +
+	"\bpause_ns\x18\n" +
+	" \x01(\x03R\apauseNs\"\xcb\x02\n" +
 	"\fQueryRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12 \n" +

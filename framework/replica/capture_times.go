@@ -82,6 +82,7 @@ func (a *applier) timeCapture() (end func(succeeded bool)) {
 		a.changed()
 	}
 	c.inCall.Store(true)
+	endPause := a.pause(service.PauseSnapshot)
 	stop := func() bool { return false }
 	if c.areLong() {
 		holdUp()
@@ -93,6 +94,7 @@ func (a *applier) timeCapture() (end func(succeeded bool)) {
 			<-told
 		}
 		c.inCall.Store(false)
+		endPause()
 		if succeeded {
 			c.last.Store(&lastCapture{a.at, time.Since(began)})
 		}

@@ -76,6 +76,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		if !a.opened.Capabilities.Ticks {
 			return nil, a.syncTickEvents(at) // the former or the next build may have timers
 		}
+		defer a.pause(service.PauseTimers)()
 		return nil, a.callTick(at, late)
 	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlRestoreTried, codec.ControlRevert:
 		r := d.Restore(kind)

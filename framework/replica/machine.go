@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/pauses"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -34,6 +35,7 @@ type machineState struct {
 	restoring atomic.Pointer[statefile.PayloadReader] // the snapshot that is being restored
 
 	unsaved unsaved
+	pauses  pauses.History
 }
 
 // life returns the present state of the machine's life. It takes no lock.
@@ -42,6 +44,11 @@ func (s *shared) life() *life.State { return s.state.life.Load() }
 // changeLocked is the only place where the life changes.
 func (s *machineState) changeLocked(next *life.State) {
 	s.life.Store(next)
+	if p := next.Phase(); p == life.Running || p == life.Halted {
+		s.pauses.End(service.PauseRestart)
+	} else {
+		s.pauses.Begin(service.PauseRestart)
+	}
 	if s.nextLife != nil {
 		close(s.nextLife)
 		s.nextLife = nil

@@ -109,6 +109,7 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 // payload, it fetches the payload now. After an error, the applier starts a new machine,
 // which reaches the same entry again, and may halt there (restore_halt.go).
 func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) error {
+	defer a.pause(service.PauseRestore)()
 	a.state.beginLoad(at)
 	defer a.state.end()
 	before, opened := a.st, withoutFuncs(a.opened)

@@ -93,6 +93,7 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 	if err != nil || outcome == outcomeAbort {
 		return aborted, err
 	}
+	defer a.pause(service.PauseDeploy)()
 	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
 	defer a.state.upgrade.Store(nil)
 	if untried == nil && a.takesOver(to, at) {

@@ -139,6 +139,8 @@ type Command struct {
 	Client uint64
 	// Key makes a retry safe from any process, with or without a session. See the interface Keys.
 	Key IdempotencyKey
+	// Traceparent is the caller's span, as in the W3C header, for the node's reports. It is not replicated.
+	Traceparent string
 }
 
 // Token lets a client read its own writes on any replica.
@@ -168,7 +170,29 @@ type Stages struct {
 	Replicating, Waiting, Executing time.Duration
 	// Leader is set if another node led the group: the command was forwarded.
 	Leader engine.NodeID
+	// Pause overlaps with the other stages. A Receipt has it only if the command was forwarded.
+	Pause Pause
 }
+
+// A Pause is the time for which something other than earlier requests has held a request up. Of several causes it has
+// the longest. The zero value means none.
+type Pause struct {
+	Cause PauseCause
+	Took  time.Duration
+}
+
+// PauseCause says why a group executed no commands. Later releases may add values.
+type PauseCause string
+
+// The causes of pauses.
+const (
+	PauseDeploy   PauseCause = "deploy"   // the state is transferred to another version of the state machine
+	PauseRestore  PauseCause = "restore"  // a backup is loaded
+	PauseRestart  PauseCause = "restart"  // the state machine starts, or replays the log
+	PauseSnapshot PauseCause = "snapshot" // it captures its state
+	PauseTimers   PauseCause = "timers"   // it fires timers
+	PauseElection PauseCause = "election" // the node knows no leader
+)
 
 // Consistency is a read level.
 type Consistency uint8
@@ -215,6 +239,8 @@ type ReadQuery struct {
 	Client uint64
 	// PositionOnly asks for Answer.Position in place of a value. The state machine gets no query.
 	PositionOnly bool
+	// Traceparent is as in Command.
+	Traceparent string
 }
 
 // Answer is the result of a read.

@@ -2,8 +2,8 @@
 // standard OTEL_ environment variables name a receiver.
 //
 // A trace has a span for the request and a span for the command. Below the command's span is
-// a span for each stage: forward, replicate, wait and execute. The node that the client talks
-// to sends all spans: the leader has told that node how long the stages took.
+// a span for each stage: forward, replicate, wait and execute. Another names a pause, such as a deploy.
+// The node that the client talks to sends all spans: the leader has told that node how long the stages took.
 package tracing
 
 import (
@@ -28,6 +28,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/protocol/origin"
 )
 
 // Tracer traces the requests of one node.
@@ -99,16 +100,26 @@ func (t *Tracer) Request(r *http.Request, route string, stream bool) (*http.Requ
 
 // Command implements framework.NodeConfig.Trace.
 func (t *Tracer) Command(ctx context.Context) func(framework.CommandReport) {
-	ctx, span := t.tracer.Start(ctx, "command")
+	kind := trace.SpanKindInternal
+	if parent := trace.SpanContextFromContext(ctx); !parent.IsValid() || parent.IsRemote() { // the request has no span, as on a stream
+		kind = trace.SpanKindServer
+		ctx = propagation.TraceContext{}.Extract(ctx, propagation.MapCarrier{"traceparent": origin.Of(ctx).Traceparent})
+	}
+	ctx, span := t.tracer.Start(ctx, "command", trace.WithSpanKind(kind))
 	if !span.IsRecording() {
 		return nil
 	}
 	return func(r framework.CommandReport) {
 		end := r.Start.Add(r.Total)
 		span.SetName(r.Kind + " " + r.Group)
-		span.SetAttributes(attribute.String("diarchy.group", r.Group), attribute.String("diarchy.kind", r.Kind))
+		span.SetAttributes(attributesOf(&r)...)
 		if r.Err != nil {
 			span.SetStatus(codes.Error, string(engine.AsError(r.Err).Code))
+		}
+		if p := r.Pause; p.Cause != "" {
+			resumed := r.Start.Add(max(p.Took, r.Total-r.Executing)) // only its length is known
+			_, s := t.tracer.Start(ctx, "wait for "+string(p.Cause), trace.WithTimestamp(resumed.Add(-p.Took)))
+			s.End(trace.WithTimestamp(resumed))
 		}
 		at, parent := r.Start, ctx
 		if r.Leader != "" {
@@ -129,4 +140,21 @@ func (t *Tracer) Command(ctx context.Context) func(framework.CommandReport) {
 		}
 		span.End(trace.WithTimestamp(end))
 	}
+}
+
+func attributesOf(r *framework.CommandReport) []attribute.KeyValue {
+	all := []attribute.KeyValue{attribute.String("diarchy.group", r.Group), attribute.String("diarchy.kind", r.Kind)}
+	if r.Name != "" {
+		all = append(all, attribute.String("diarchy.name", r.Name))
+	}
+	if r.Number != 0 {
+		all = append(all, attribute.Int64("diarchy.number", int64(r.Number)))
+	}
+	if r.Caller != "" {
+		all = append(all, attribute.String("diarchy.caller", r.Caller))
+	}
+	if r.Pause.Cause != "" {
+		all = append(all, attribute.String("diarchy.waited_for", string(r.Pause.Cause)))
+	}
+	return all
 }

@@ -4,6 +4,7 @@ import { setImmediate } from "node:timers"; // a test's fake timers replace the 
 
 import { DiarchyError } from "../errors.js";
 import { type Answer, type Command, type Line, type Pending, type Query, Stream } from "./stream.js";
+import { currentTraceparent } from "./tracing.js";
 import { onAbort } from "./waiting.js";
 
 const LONG_BYTES = 32 << 10;
@@ -45,6 +46,7 @@ export class Batches {
       const timer = setTimeout(() => this.#abandon(pending, "the operation timed out"), Math.max(Math.ceil(timeoutMs), 1));
       const pending: Pending = {
         request,
+        traceparent: currentTraceparent(),
         deadline: performance.now() + timeoutMs,
         stream: undefined,
         id: 0,

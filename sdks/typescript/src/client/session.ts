@@ -7,6 +7,7 @@ import { Calls } from "./calls.js";
 import { checkKey, requireKeys } from "./idempotency.js";
 import { Attempts, type Route } from "./retry.js";
 import type { Answer } from "./stream.js";
+import { currentTraceparent } from "./tracing.js";
 import { type ProposeOptions, Result, toBytes, toToken } from "./values.js";
 import { Limit, milliseconds, Places, sleep } from "./waiting.js";
 
@@ -150,8 +151,9 @@ export class Session implements AsyncDisposable {
   async #register(limit: Limit): Promise<void> {
     let sentAt = (this.#firstSentAt = Math.min(this.#firstSentAt, performance.now()));
     const timeoutMs = this.ttlMs ?? 0;
+    const traceparent = currentTraceparent();
     const opened = await new Attempts(this.route, limit).ask(
-      (rpc, call) => rpc.openSession({ ...this.#names, timeoutMs }, call),
+      (rpc, call) => rpc.openSession({ ...this.#names, timeoutMs }, traceparent ? { ...call, headers: { traceparent } } : call),
       () => this.throwIfEnded(),
     );
     if (opened.timeoutMs !== timeoutMs) {

@@ -66,6 +66,7 @@ export interface Answer {
 /** A request with a caller that waits. */
 export interface Pending {
   readonly request: Command | Query;
+  readonly traceparent: string;
   /** As performance.now() counts. */
   readonly deadline: number;
   /** Both are set when it is sent. */
@@ -254,7 +255,7 @@ function lengthOf(head: Buffer): number {
 function toMessage(batch: readonly Pending[]): pb.StreamRequest {
   const runs: pb.Run[] = [];
   let run: pb.Run | undefined;
-  for (const { request, id } of batch) {
+  for (const { request, id, traceparent } of batch) {
     const { group, data, noForward, session = NO_SESSION } = request;
     if (run?.session !== session || run.noForward !== noForward) {
       run = { $typeName: "diarchy.v1.Run", group, session, ackedBelow: 0n, noForward, proposals: [], reads: [], timeoutMs: 0 };
@@ -263,10 +264,17 @@ function toMessage(batch: readonly Pending[]): pb.StreamRequest {
     if (request.session) {
       run.ackedBelow = request.ackedBelow; // it only grows, and not beyond a command that waits
       const { seq, idempotencyKey = "" } = request;
-      run.proposals.push({ $typeName: "diarchy.v1.Proposal", id: BigInt(id), seq, data, idempotencyKey });
+      run.proposals.push({ $typeName: "diarchy.v1.Proposal", id: BigInt(id), seq, data, idempotencyKey, traceparent });
     } else {
       const after = request.after && ({ $typeName: "diarchy.v1.Token", ...request.after } as const);
-      run.reads.push({ $typeName: "diarchy.v1.Read", id: BigInt(id), consistency: request.consistency, data, after });
+      run.reads.push({
+        $typeName: "diarchy.v1.Read",
+        id: BigInt(id),
+        consistency: request.consistency,
+        data,
+        after,
+        traceparent,
+      });
     }
   }
   const timeoutMs = Math.max(Math.ceil(batch[0]!.deadline - performance.now()), 1);

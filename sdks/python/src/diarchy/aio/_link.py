@@ -12,12 +12,14 @@ from google.protobuf import any_pb2, empty_pb2, message, unknown_fields
 from .. import _forks
 from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
+from .._tracing import current_traceparent
 
 CLUSTER_HEADER = "diarchy-cluster"
 INCARNATION_HEADER = "diarchy-incarnation"
 
 _METHODS = pb.DESCRIPTOR.services_by_name["Diarchy"].methods_by_name
 _KINDS = {"Events": "unary_stream", "Stream": "stream_stream", "WatchKeys": "stream_stream"}
+_TRACED = {"OpenSession", "Propose", "Query"}  # other calls outlive the span in which they begin, or serve many
 _REQUESTS_MAX = 1000  # a node takes 1,024 on a connection, and a ping must never wait for a place
 _ADDRESSES_MAX = 8  # of one name, that a link tries in turn
 _PING = b"\x0a\x07clients"  # a HealthCheckRequest for the probe that asks no other node
@@ -147,7 +149,10 @@ class Link:
         kind = getattr(self._channel, _KINDS.get(method, "unary_unary"))
         answer = getattr(pb, _METHODS[method].output_type.name)
         start = kind(f"/diarchy.v1.Diarchy/{method}", lambda m: m.SerializeToString(), answer.FromString)
-        call = start(request, timeout=timeout, metadata=self._headers)
+        headers = self._headers
+        if method in _TRACED and (traceparent := current_traceparent()):
+            headers += (("traceparent", traceparent),)
+        call = start(request, timeout=timeout, metadata=headers)
         self._calls.add(call)
         self._full |= len(self._calls) >= _REQUESTS_MAX
         try:

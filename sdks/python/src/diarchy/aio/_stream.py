@@ -8,6 +8,7 @@ from typing import Any
 
 from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
+from .._tracing import current_traceparent
 from .._values import Token
 from ._cluster import Cluster
 from ._link import Link, NodeError
@@ -38,6 +39,7 @@ class _Call:
     size: int
     deadline: float  # by the loop's clock
     answer: asyncio.Future[Answer]
+    traceparent: str
 
 
 class Stream:
@@ -82,7 +84,7 @@ class Stream:
         deadline, answer = self._loop.time() + timeout, self._loop.create_future()
         if deadline < self._due:
             self._expire_at(deadline)
-        self._calls[self._last_id] = _Call(request, size, deadline, answer)
+        self._calls[self._last_id] = _Call(request, size, deadline, answer, current_traceparent())
         self._unsent.setdefault(int(deadline / _DEADLINE_STEP), []).append(self._last_id)
         self._wake.set()
         return answer
@@ -160,12 +162,7 @@ class Stream:
             key = (request.session if writes else b"", request.no_forward)
             if (run := runs.get(key)) is None:
                 run = runs[key] = message.runs.add(group=self._group, session=key[0], no_forward=key[1])
-            if writes:
-                run.acked_below = request.acked_below  # later calls never have a lower one
-                run.proposals.add(id=id, seq=request.seq, data=request.data, idempotency_key=request.idempotency_key or None)
-            else:
-                after = request.after if request.HasField("after") else None
-                run.reads.add(id=id, consistency=request.consistency, data=request.data, after=after)
+            add_call(run, id, request, call.traceparent)
         message.timeout_ms = max(1, int((deadline - now) * 1000))
         return message
 
@@ -237,6 +234,18 @@ class Stream:
         self._open = False
         if self._link.streams.get(self._group) is self:
             del self._link.streams[self._group]
+
+
+def add_call(run: Any, id: int, request: Any, traceparent: str) -> None:
+    """Adds a ProposeRequest or QueryRequest to the Run of its group and session."""
+    if type(request) is pb.ProposeRequest:
+        run.acked_below = request.acked_below  # later calls never have a lower one
+        call = run.proposals.add(id=id, seq=request.seq, data=request.data, idempotency_key=request.idempotency_key or None)
+    else:
+        after = request.after if request.HasField("after") else None
+        call = run.reads.add(id=id, consistency=request.consistency, data=request.data, after=after)
+    if traceparent:
+        call.traceparent = traceparent
 
 
 def offer_stream(cluster: Cluster, link: Link, group: str) -> None:

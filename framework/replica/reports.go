@@ -1,0 +1,31 @@
+package replica
+
+import (
+	"time"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// This file has what a node asks a replica for its traces and its log of slow commands.
+
+// PauseWithin returns what has held up the group's leader for most of the given time up to now. A follower knows only
+// the pauses that all replicas make.
+func (g *Group) PauseWithin(last time.Duration) service.Pause {
+	h := &g.a.state.pauses
+	if g.proposer.follows.Load() {
+		return h.Within(last, service.PauseDeploy, service.PauseRestore, service.PauseTimers)
+	}
+	return h.Within(last, service.PauseDeploy, service.PauseRestore, service.PauseRestart, service.PauseSnapshot, service.PauseTimers)
+}
+
+// HasTypedCalls reports whether the state machine has declared fsm.Capabilities.TypedCalls.
+func (g *Group) HasTypedCalls() bool {
+	opened, _ := g.a.state.openedAs()
+	return opened.Capabilities.TypedCalls
+}
+
+// pause notes that commands wait, until its result is called.
+func (s *shared) pause(cause service.PauseCause) (end func()) {
+	s.state.pauses.Begin(cause)
+	return func() { s.state.pauses.End(cause) }
+}
