@@ -52,14 +52,12 @@ func (g *Group) OpenSession(ctx context.Context, id service.SessionID, o service
 		body = binary.LittleEndian.AppendUint64(append(body, flags|openExtended), uint64(o.Owner))
 		body = codec.AppendBytes(binary.AppendUvarint(body, uint64(o.Timeout)), []byte(o.Name))
 	}
-	_, err := g.proposer.control(ctx, body)
-	return err
+	return g.proposer.changeSession(ctx, body)
 }
 
 // CloseSessionAs removes a session, unless it belongs to another owner. The owner 0 may remove any.
 func (g *Group) CloseSessionAs(ctx context.Context, id service.SessionID, owner service.Owner) error {
-	_, err := g.proposer.control(ctx, encodeClose(id, owner))
-	return err
+	return g.proposer.changeSession(ctx, encodeClose(id, owner))
 }
 
 func encodeClose(id service.SessionID, owner service.Owner) []byte {
@@ -70,40 +68,63 @@ func needsCallers(what string) error {
 	return engine.ErrUnsupported.Because("%s needs feature level %d, which the cluster has not reached: see 'diarchy upgrade status'", what, level.Callers)
 }
 
-// sessionControl executes a control entry that names a session. Its results are those of executeControl.
-func (a *applier) sessionControl(kind codec.Control, d *codec.Decoder, at engine.Position) (refusal, err error) {
-	var id service.SessionID
-	copy(id[:], d.Take(len(id)))
+// A sessionChange is a control entry that names a session.
+type sessionChange struct {
+	kind codec.Control
+	id   service.SessionID
+	call uint64
+	service.SessionOptions
+}
+
+func (a *applier) readSessionChange(kind codec.Control, d *codec.Decoder) sessionChange {
+	c := sessionChange{kind: kind}
+	copy(c.id[:], d.Take(len(c.id)))
 	var flags byte
-	var call uint64
 	switch kind {
 	case codec.ControlOpenSession:
 		flags = d.Byte()
 	case codec.ControlGiveUp:
-		call = d.Uvarint()
+		c.call = d.Uvarint()
 	}
-	o := service.SessionOptions{Ordered: flags&openOrdered != 0, Owner: a.controlOwner(d)}
+	c.Ordered, c.Owner = flags&openOrdered != 0, a.controlOwner(d)
 	if flags&openExtended != 0 && a.st.level >= level.Callers {
-		o.Timeout, o.Name = time.Duration(d.Uvarint()), string(d.Bytes())
+		c.Timeout, c.Name = time.Duration(d.Uvarint()), string(d.Bytes())
 	}
-	if d.Bad {
+	return c
+}
+
+// sessionControl executes a sessionChange. Its results are those of executeControl.
+func (a *applier) sessionControl(kind codec.Control, d *codec.Decoder, at engine.Position) (refusal, err error) {
+	c := a.readSessionChange(kind, d)
+	switch {
+	case d.Bad:
 		return nil, unknownEntry(at, errUnknownControl)
+	case kind == codec.ControlGiveUp:
+		return a.giveUp(c.id, c.Owner, c.call, at)
 	}
+	notices, refusal := a.openOrClose(nil, &c, at)
+	return refusal, a.tell(at, notices...)
+}
+
+// openOrClose appends a notice if a session leaves the table, and the machine has heard of it.
+func (a *applier) openOrClose(notices []fsm.Notice, c *sessionChange, at engine.Position) (_ []fsm.Notice, refusal error) {
 	var ended *sessions.Session
-	switch kind {
-	case codec.ControlOpenSession:
-		if ended, refusal = a.st.sessions.Open(id, o); refusal == nil && o.Timeout != 0 {
-			a.retainSession(a.st.sessions.Find(id), at)
+	if c.kind == codec.ControlCloseSession {
+		ended, refusal = a.st.sessions.Close(c.id, c.Owner)
+	} else {
+		ended, refusal = a.st.sessions.Open(c.id, c.SessionOptions)
+		if refusal == nil && c.Timeout != 0 {
+			a.retainSession(a.st.sessions.Find(c.id), at)
 		}
-	case codec.ControlCloseSession:
-		ended, refusal = a.st.sessions.Close(id, o.Owner)
-	default:
-		return a.giveUp(id, o.Owner, call, at)
 	}
-	if ended != nil {
-		err = a.endSession(ended, at)
+	if ended == nil {
+		return notices, refusal
 	}
-	return refusal, err
+	a.releaseSession(ended.ID, at)
+	if ended.Caller != 0 {
+		notices = append(notices, fsm.Notice{Kind: fsm.CallerEnded, Caller: ended.Caller})
+	}
+	return notices, refusal
 }
 
 func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64, at engine.Position) (refusal, err error) {
@@ -114,20 +135,11 @@ func (a *applier) giveUp(id service.SessionID, sender service.Owner, call uint64
 		return sessions.ErrNotYours, nil
 	default:
 		// The machine hears first, so that it can still answer.
-		if err = a.tell(fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.Caller, Call: call}, at); err == nil && a.lacksOutputs(at) {
+		if err = a.tell(at, fsm.Notice{Kind: fsm.CallGivenUp, Caller: s.Caller, Call: call}); err == nil && a.lacksOutputs(at) {
 			a.calls.GiveUp(id, call, a.endNow(service.GivenUp))
 		}
 		return nil, err
 	}
-}
-
-// endSession is called for a session that has left the table.
-func (a *applier) endSession(s *sessions.Session, at engine.Position) error {
-	a.releaseSession(s.ID, at)
-	if s.Caller == 0 {
-		return nil // the machine has never heard of it
-	}
-	return a.tell(fsm.Notice{Kind: fsm.CallerEnded, Caller: s.Caller}, at)
 }
 
 // endAllSessions is called when the table has been emptied.
@@ -136,17 +148,17 @@ func (a *applier) endAllSessions(at engine.Position) error {
 	if a.st.level < level.Callers {
 		return nil
 	}
-	return a.tell(fsm.Notice{Kind: fsm.AllCallersEnded}, at)
+	return a.tell(at, fsm.Notice{Kind: fsm.AllCallersEnded})
 }
 
-// tell gives the machine a notice, in a tick. That tick has no number, so its time must be new:
+// tell gives the machine notices, in one tick. That tick has no number, so its time must be new:
 // only then can a machine put its effects in order with those of other ticks.
-func (a *applier) tell(n fsm.Notice, at engine.Position) error {
-	if !a.opened.Capabilities.Callers {
+func (a *applier) tell(at engine.Position, notices ...fsm.Notice) error {
+	if len(notices) == 0 || !a.opened.Capabilities.Callers {
 		return nil
 	}
 	a.st.time++
-	return a.callTick(at, 0, n)
+	return a.callTick(at, 0, notices...)
 }
 
 // controlOwner reads the owner at the end of a control entry for a session. Earlier

@@ -68,6 +68,8 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	switch kind {
 	case codec.ControlOpenSession, codec.ControlCloseSession, codec.ControlGiveUp:
 		return a.sessionControl(kind, &d, at)
+	case codec.ControlSessions:
+		return a.changeSessions(&d, at)
 	case codec.ControlTick:
 		late := d.Tick()
 		if d.Bad {

@@ -87,7 +87,7 @@ func (l *leader) renumber(ctx context.Context) {
 
 // renumberFirst keeps a tick from getting ahead of the jump. Consumers would take its events for some that have survived.
 func (p *proposer) renumberFirst(ctx context.Context, kind codec.Control) error {
-	makesTick := kind == codec.ControlTick || kind == codec.ControlCloseSession || kind == codec.ControlGiveUp
+	makesTick := kind == codec.ControlTick || kind == codec.ControlCloseSession || kind == codec.ControlSessions || kind == codec.ControlGiveUp
 	if !makesTick || !p.renumbering.Load() || p.awaitsRestore() {
 		return nil
 	}

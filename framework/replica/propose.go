@@ -20,6 +20,7 @@ type proposer struct {
 	stopping  *atomic.Bool // Group.closing
 	follows   atomic.Bool  // the replica does not lead; it lags a little behind the engine
 	screening screening
+	sessions  sessionBatches
 }
 
 // ProposeAsync proposes many commands. It calls the given function once for each command,
@@ -217,9 +218,13 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 func (p *proposer) abandon(refs []uint64, why error) {
 	for _, ref := range refs {
 		if w, ok := p.pending.take(ref); ok {
-			w.caller.complete(w.index, service.Receipt{}, engine.ErrMaybe.Because("no answer in time (%v): the command may have happened, or may yet", why))
+			w.caller.complete(w.index, service.Receipt{}, errUnanswered(why))
 		}
 	}
+}
+
+func errUnanswered(why error) error {
+	return engine.ErrMaybe.Because("no answer in time (%v): the command may have happened, or may yet", why)
 }
 
 // entryRoom allocates memory for the entries of a batch, in pieces that several entries

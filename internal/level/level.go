@@ -136,6 +136,8 @@ const (
 	LimitChanges = 8
 	// Consumers: a group's log and snapshots have durable consumers, and groups have a limit for their backlog.
 	Consumers = 8
+	// SessionBatches: one entry can open and close several sessions.
+	SessionBatches = 8
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -72,7 +72,7 @@ func (s *side) apply(ctx context.Context, b fsm.Batch) (fsm.Result, error) {
 	}
 	if s.steps++; s.steps == s.saveBefore {
 		number, _ := s.Now()
-		state, err := s.player.Save(ctx, number-uint64(len(b.Entries)), min(s.before, b.Time-int64(len(b.Notices))))
+		state, err := s.player.Save(ctx, number-uint64(len(b.Entries)), min(s.before, b.Time-int64(min(len(b.Notices), 1))))
 		if err != nil {
 			return fsm.Result{}, fmt.Errorf("take a snapshot: %w", err)
 		}

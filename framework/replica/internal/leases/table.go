@@ -61,13 +61,24 @@ func (ls *Table) noteControl(e *engine.Entry) {
 		codec.ControlRaiseLevel, codec.ControlQuota, codec.ControlGiveUp, codec.ControlHandoverNote,
 		codec.ControlCheckStates, codec.ControlStateResults, codec.ControlLimits, codec.ControlConsumer:
 	case codec.ControlCloseSession:
-		var id service.SessionID
-		copy(id[:], d.Take(len(id)))
-		if ls.anyClosedAt = e.Position; ls.byID[id] != nil {
-			ls.byID[id].closedAt = e.Position
+		ls.noteClose(&d, e.Position)
+	case codec.ControlSessions:
+		for len(d.Rest) > 0 {
+			if part := (codec.Decoder{Rest: d.Bytes()}); codec.Control(part.Byte()) == codec.ControlCloseSession {
+				ls.noteClose(&part, e.Position)
+			}
 		}
 	default: // a restore, a recovery, or an entry that this release does not know
 		ls.allEndedAt = e.Position
+	}
+}
+
+func (ls *Table) noteClose(d *codec.Decoder, at engine.Position) {
+	var id service.SessionID
+	copy(id[:], d.Take(len(id)))
+	ls.anyClosedAt = at
+	if lease := ls.byID[id]; lease != nil {
+		lease.closedAt = at
 	}
 }
 

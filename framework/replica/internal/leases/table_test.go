@@ -84,7 +84,8 @@ func TestOnlyItsOwnerKeepsASessionAlive(t *testing.T) {
 }
 
 func TestWhichEntriesMayEndALease(t *testing.T) {
-	for body, want := range map[[17]byte]engine.Position{
+	for body, want := range map[[19]byte]engine.Position{
+		{byte(codec.ControlSessions), 17, byte(codec.ControlOpenSession), 1}: 0, {byte(codec.ControlSessions), 17, byte(codec.ControlCloseSession), 1}: 7,
 		{byte(codec.ControlTick)}: 0, {byte(codec.ControlCloseSession), 2}: 0, {byte(codec.ControlCloseSession), 1}: 7, {byte(codec.ControlRestore)}: 7, {200}: 7,
 	} {
 		withLease(t, func(t *testing.T, ls *Table) {

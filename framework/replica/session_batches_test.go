@@ -1,0 +1,46 @@
+package replica
+
+import (
+	"errors"
+	"slices"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+func TestSessionsShareEntriesAndTicks(t *testing.T) {
+	const sessions = 20
+	for _, at := range []int{level.SessionBatches - 1, level.SessionBatches} {
+		talking(t, func(r *rig, _ *talker) { r.cfg.CreatedLevel = at }, func(t *testing.T, r *talkRig) {
+			together := func(f func(id service.SessionID) error) (errs [sessions]error) {
+				r.g.a.ring.do(func(*applier) { time.Sleep(time.Millisecond) })
+				var all sync.WaitGroup
+				for i := range errs {
+					all.Go(func() { errs[i] = f(service.SessionID{byte(i + 1)}) })
+				}
+				all.Wait()
+				return errs
+			}
+			opened := together(func(id service.SessionID) error { // they do not fit into one entry
+				return r.g.OpenSession(t.Context(), id, service.SessionOptions{Owner: service.Owner(1 + id[0]%2), Name: strings.Repeat("x", callerNameBytesMax)})
+			})
+			r.must(errors.Join(opened[:]...))
+			for i := range byte(sessions) {
+				r.say(i+1, "who")
+			}
+			for i, err := range together(func(id service.SessionID) error { return r.g.CloseSessionAs(t.Context(), id, 1) }) {
+				if want := []error{engine.ErrDenied, nil}[i%2]; !errors.Is(err, want) {
+					t.Errorf("session %d: %v, want %v", i+1, err, want)
+				}
+			}
+			if ticks := len(slices.Compact(r.m.times)); len(r.m.notices) != sessions/2 || (ticks <= 2) != (at == level.SessionBatches) {
+				t.Errorf("level %d: %d notices in %d ticks", at, len(r.m.notices), ticks)
+			}
+		})
+	}
+}
