@@ -38,6 +38,9 @@ func (sv Survey) On(group engine.UUID) Reports {
 // report that says so.
 func (sv Survey) withStarting(s *catalogue.State, g *catalogue.Group) Reports {
 	out, isNew := sv.On(g.ID), false
+	for _, r := range out {
+		isNew = isNew || r.New
+	}
 	if g.Created == s.Number { // perhaps no node has heard of the group yet
 		for _, a := range sv {
 			isNew = isNew || a.CatalogueIsNew

@@ -27,18 +27,20 @@ type examination struct {
 	state *catalogue.State
 	group *catalogue.Group
 	*service.GroupStatus
-	away  []engine.NodeID
-	found []service.Problem
+	away    []engine.NodeID
+	found   []service.Problem
+	excused []engine.NodeID // see excuseStragglers
 }
 
 func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, reports Reports, leader *Report, away []engine.NodeID) []service.Problem {
-	e := &examination{s, g, gs, away, []service.Problem{}}
+	e := &examination{s, g, gs, away, []service.Problem{}, nil}
 	if e.isForming(reports) {
 		e.add(service.Note, Forming, "", "the group is new: its replicas are starting and electing a leader")
 		return e.found
 	}
+	e.excuseStragglers(reports, leader)
 	for i := range gs.Replicas {
-		if r := &gs.Replicas[i]; !e.isMoving(r) && e.checkMember(r) {
+		if r := &gs.Replicas[i]; !e.isMoving(r) && e.checkMember(r) && !slices.Contains(e.excused, r.Node) {
 			e.checkReplica(r)
 		}
 	}

@@ -67,7 +67,7 @@ func (e *examination) checkQuorum() {
 	case c.live < need:
 		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are gone for ever see 'diarchy group recover'",
 			c.live, h.Voters, need).Command = "diarchy group recover --help"
-	case slices.ContainsFunc(e.found, named("halted")):
+	case slices.ContainsFunc(e.found, named("halted")), e.lacksOnlyStragglers():
 	case !h.Serves && e.Leader != "":
 		e.addLeaderDown()
 	case h.Serves && h.Survives == 0 && h.Voters > 2:
@@ -192,7 +192,7 @@ func (e *examination) isForming(reports Reports) bool {
 		case service.Unreachable: // its node may not have heard of the group yet
 			return elected || slices.Contains(e.away, r.Node)
 		case service.MachineDown:
-			return r.Machine.State != "starting" || r.Machine.Err != ""
+			return !isFirstLoad(&r)
 		case service.Fit, service.Starting, service.Behind, service.CutOff:
 			return r.Number > 0
 		}

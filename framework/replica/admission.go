@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/admission"
+	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -27,8 +28,12 @@ func newValves(c *GroupConfig) valves {
 	return valves{admission.NewCommands(cfg), admission.NewQueries(cfg)}
 }
 
-func (v valves) overload() service.Overload {
-	return service.Overload{Commands: v.commands.Status().Overload, Queries: v.queries.Status().Overload}
+// overload ignores the requests that were rejected while the machine was starting or down, which is another problem.
+func (v valves) overload(l *life.State) service.Overload {
+	if l.Phase() != life.Running {
+		return service.Overload{}
+	}
+	return service.Overload{Commands: v.commands.Overload(l.Since()), Queries: v.queries.Overload(l.Since())}
 }
 
 // wake is called when waiting may have become futile.

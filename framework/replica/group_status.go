@@ -45,7 +45,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	if !g.a.renumbering.Load() { // until then, a jump is that of an earlier recovery
 		s.RecoveredAfter = g.a.tail.BeforeJump()
 	}
-	s.Overload, s.Consumers = g.a.valves.overload(), g.Consumers().status(l)
+	s.Overload, s.Consumers = g.a.valves.overload(g.a.life()), g.Consumers().status(l)
 	s.Machine.Timers = g.a.timekeeper.status()
 	s.Machine.Trial, s.Machine.Kept = g.trials.Status(), g.a.kept.Load().status(s.Machine.UpgradedAt)
 	if s.Machine.Err == "" && g.LacksState() {

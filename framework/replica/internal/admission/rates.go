@@ -34,6 +34,16 @@ func (r *rates) add(now instant, started, rejected int, wait time.Duration) {
 	t.wait = max(t.wait, wait)
 }
 
+// after returns the counts of the seconds that began after an instant.
+func (r *rates) after(from instant) (later rates) {
+	for i, t := range r {
+		if instant(t.second)*time.Second >= from {
+			later[i] = t
+		}
+	}
+	return later
+}
+
 // overload returns the rates in the overloaded seconds, or zero.
 func (r *rates) overload(now instant) service.Rates {
 	return cmp.Or(

@@ -209,13 +209,20 @@ func (v *Valve) unlockAndAnswer(now instant, f forecast, start, rejected []ticke
 // Status is a Valve's state at one moment.
 type Status struct {
 	Waiting  int
-	Rejected uint64        // since the valve was made
-	Overload service.Rates // zero unless it keeps rejecting or delaying requests
+	Rejected uint64 // since the valve was made
 }
 
 // Status returns the present state.
 func (v *Valve) Status() Status {
 	v.mu.Lock()
 	defer v.mu.Unlock()
-	return Status{v.queue.count, v.rejected, v.rates.overload(v.now())}
+	return Status{v.queue.count, v.rejected}
+}
+
+// Overload is zero unless the valve has kept rejecting or delaying requests since the machine began to run.
+func (v *Valve) Overload(runsSince time.Time) service.Rates {
+	v.mu.Lock()
+	defer v.mu.Unlock()
+	counted := v.rates.after(runsSince.Sub(v.since))
+	return counted.overload(v.now())
 }

@@ -220,7 +220,7 @@ func TestSpikeCostsOnlyTheExcess(t *testing.T) {
 				m.offer(load{cost: 50 * time.Microsecond, timeout: time.Second}, 20, time.Second) // the costs change
 				m.offer(c.load, c.times*capacity/2, length/2)
 				spike := m.offer(c.load, c.times*capacity, length)
-				if r := m.Status().Overload; r.Offered < 1.5*r.Served || r.Served == 0 {
+				if r := m.Overload(m.since); r.Offered < 1.5*r.Served || r.Served == 0 {
 					t.Errorf("the rates in the spike are %+v", r)
 				}
 				m.offer(c.load, int(c.timeout/c.cost/2), c.timeout)
@@ -230,7 +230,7 @@ func TestSpikeCostsOnlyTheExcess(t *testing.T) {
 				if o.ok < capacity*9/10 || o.unknown > c.times*capacity/100 || o.early < o.rejected/4 {
 					t.Errorf("in the spike: %+v", o)
 				}
-				if time.Sleep(6 * time.Second); after.ok != 100 || m.Status().Overload != (service.Rates{}) {
+				if time.Sleep(6 * time.Second); after.ok != 100 || m.Overload(m.since) != (service.Rates{}) {
 					t.Errorf("after the spike: %+v, %+v", after, m.Status())
 				}
 			})
@@ -286,8 +286,20 @@ func TestLastingQueueIsAnOverload(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		m := near(t)
 		defer m.offer(load{cost: 20 * ms, timeout: time.Minute}, 900, 6*time.Second)()
-		if s := m.Status(); s.Rejected != 0 || s.Overload.Wait < 3*time.Second {
+		if s := m.Status(); s.Rejected != 0 || m.Overload(m.since).Wait < 3*time.Second {
 			t.Errorf("%+v", s)
+		}
+	})
+}
+
+func TestStartOfTheMachineIsNoOverload(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		m := near(t)
+		const start = 3500 * ms
+		go m.occupy(start)
+		defer m.offer(load{cost: ms, timeout: 500 * ms}, 500, 5*time.Second)()
+		if all, since := m.Overload(m.since), m.Overload(m.since.Add(start)); all == (service.Rates{}) || since != (service.Rates{}) {
+			t.Errorf("%+v including the start, and %+v after it", all, since)
 		}
 	})
 }
