@@ -43,6 +43,19 @@ func thousand() *judged {
 	return j
 }
 
+func TestGroupPageShowsAnExpiredCertificate(t *testing.T) {
+	src := &judged{planted: cluster("orders", "raft")}
+	src.groups[0].Health = service.GroupHealth{Serves: true, Voters: 3, Working: 3, Survives: 1}
+	src.health.Groups = []service.GroupSummary{{Name: "orders", Health: service.GroupHealth{Serves: true, Voters: 3, Working: 3}}}
+	for _, node := range []string{"n-b", "elsewhere"} {
+		src.health.Problems = append(src.health.Problems, service.Problem{Name: "certificate-expired", Severity: service.Warning, Node: node, Text: node})
+	}
+	got := text(whole(t, Config{Source: src}, "/?group=orders"))
+	if want := "1 warning 3 of 3 voters working, can lose 0 [certificate-expired] n-b"; !strings.Contains(got, want) {
+		t.Errorf("%q is missing: %s", want, got)
+	}
+}
+
 func TestList(t *testing.T) {
 	for target, want := range map[string]struct {
 		first string

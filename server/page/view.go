@@ -97,8 +97,12 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 			problems = append(problems, service.Problem{Severity: service.Warning, Text: "this node is not ready: " + text})
 		}
 	case len(groups) > 0:
-		v.Facts, v.Members = groupFacts(&groups[0].status.Health), v.memberView(groups[0])
-		problems = append(problems, problemsOf(&groups[0].status)...)
+		h := groups[0].status.Health
+		if surveyed := &charted[0].Health; surveyed.Working == h.Working { // only the cluster's survey sees expired certificates
+			h.Survives = min(h.Survives, surveyed.Survives)
+		}
+		v.Facts, v.Members = groupFacts(&h), v.memberView(groups[0])
+		problems = slices.Concat(problems, problemsOf(&groups[0].status), problemsOfNodes(&groups[0].status, k.health.Problems))
 	default:
 		v.Absent = k.err == nil
 	}
