@@ -105,7 +105,7 @@ func refusedUpgrade(resp *http.Response, addr string) *Error {
 	case resp.StatusCode == http.StatusBadRequest && bytes.Contains(b, []byte("HTTPS")): // the wording of net/http and nginx
 		return misconfigured(addr, ErrSpeaksTLS, "speaks TLS, and this client is not set to")
 	case resp.StatusCode >= http.StatusInternalServerError: // a proxy that cannot reach its node
-		return unavailable(fmt.Errorf("%s answers %s, and is not a Diarchy node", addr, resp.Status))
+		return &Error{Code: pb.CodeUnavailable, Message: fmt.Sprintf("no connection to the node: the proxy at %s answers %s", addr, resp.Status), cause: ErrBadGateway}
 	}
 	return misconfigured(addr, ErrNotANode, "is not the client port of a node: it answers %s", resp.Status)
 }

@@ -16,7 +16,7 @@ import (
 
 // Reasons why a connection fails; compare with errors.Is. The call's request was not sent.
 // Retries would fail until a setting is changed. So a call returns such an error as soon as
-// every known node has failed this way. Only ErrNotANode can also be temporary.
+// every known node has failed this way. Only ErrNotANode and ErrBadGateway can also be temporary.
 var (
 	// ErrSpeaksTLS: the node speaks TLS, and Config.TLS is not set.
 	ErrSpeaksTLS = errors.New("the node speaks TLS")
@@ -33,6 +33,9 @@ var (
 	// node that is stopping can look the same, because it closes connections without an
 	// answer. So after such a close, the call is retried.
 	ErrNotANode = errors.New("not the client port of a node")
+	// ErrBadGateway: a proxy at the address answers with a status of 500 or more, usually
+	// because it reaches no node. The call is retried.
+	ErrBadGateway = errors.New("the proxy reaches no node")
 )
 
 // misconfigured returns an error that persists until a setting is changed.

@@ -2,6 +2,8 @@ package cli
 
 import (
 	"bytes"
+	"net/http"
+	"net/http/httptest"
 	"regexp"
 	"strings"
 	"testing"
@@ -39,5 +41,13 @@ func TestErrorNamesItsRunbook(t *testing.T) {
 		if out.String() != "Error: "+err.Error()+want+"\n" {
 			t.Errorf("%s: %s", code, &out)
 		}
+	}
+}
+
+func TestBadGatewayPointsToTheProxy(t *testing.T) {
+	proxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusBadGateway) }))
+	defer proxy.Close()
+	if out, _ := diarchy(t, "status", "--addr", proxy.URL); !strings.Contains(out, "502 Bad Gateway; check the proxy's log") {
+		t.Error(out)
 	}
 }

@@ -251,6 +251,9 @@ func nextStep(err error) string {
 	if r, ok := errors.AsType[*repeatable](err); ok {
 		return "; to finish, run " + r.again
 	}
+	if errors.Is(err, client.ErrBadGateway) {
+		return "; check the proxy's log and the nodes behind it, or set --addr to a node's own address"
+	}
 	if kv.NeedsSession(err.Error()) {
 		return "; locks and keys in a session need feature level 4: see 'diarchy upgrade status'"
 	}
