@@ -1,5 +1,5 @@
 # An idle pod on the volume of a stopped node, for offline commands such as 'diarchy group recover'.
-# docs/operating/kubernetes.md fills in the words in capitals.
+# docs/runbooks/kubernetes.md fills in the words in capitals.
 apiVersion: v1
 kind: Pod
 metadata:

@@ -29,9 +29,11 @@ type operator struct {
 
 func newOperator(t *testing.T) *operator {
 	o := &operator{T: t, home: t.TempDir()}
-	manual, err := os.ReadFile("docs/operating/kubernetes.md")
-	o.must(err)
-	o.manual = string(manual)
+	for _, page := range []string{"docs/operating/kubernetes.md", "docs/runbooks/kubernetes.md"} {
+		text, err := os.ReadFile(page)
+		o.must(err)
+		o.manual += string(text)
+	}
 	o.must(os.WriteFile(filepath.Join(o.home, "variables"), nil, 0o600))
 	o.run("tar -c --exclude secrets deploy | tar -xC ~; cp " + *plugin + " ~/orders; cd")
 	return o
