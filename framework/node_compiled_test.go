@@ -234,7 +234,7 @@ func TestANodeWithoutItsEngineKeepsItsData_extended(t *testing.T) {
 		m.stop("n3")
 		m.poor = append(m.poor, "n3")
 		m.registered(m.start("n3"))
-		m.awaitProblem(first, `its node's program has no engine "rare"; the replica's data is kept; start the node with a program that has`)
+		m.awaitProblem(first, `its node's program has no engine "rare"; the replica's data is kept; start the node with a binary that has`)
 		time.Sleep(longEnough)
 		m.stop("n1")
 		m.stop("n3")

@@ -20,7 +20,7 @@ func wantContradicted(t *testing.T, n *Node, e *failingEngine, starts int) {
 	t.Helper()
 	time.Sleep(2 * reopenMax)
 	all := strings.Join(statusNow(t, n, "notes").Problems, "\n")
-	if len(e.starts()) != starts || strings.Contains(all, "by itself") {
+	if len(e.starts()) != starts || strings.Contains(all, "automatically") {
 		t.Errorf("started %d times, want %d; problems:\n%s", len(e.starts()), starts, all)
 	}
 	for _, want := range []string{"another entry 7", "'diarchy group recover notes'", "'diarchy group replace notes n1 n1'"} {

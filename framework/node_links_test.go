@@ -112,7 +112,7 @@ func TestNodeWithNarrowLinksGivesUpAllLeaderships_extended(t *testing.T) {
 		r.within(time.Minute, "n1 leads nothing", func() bool { return !r.leads(0, "notes") && !r.leads(0, "idle") })
 		stop()
 		time.Sleep(time.Minute)
-		if text := r.problem("narrow-link", 0); !strings.Contains(text, "narrow link to n2 and n3") || r.problem("probation", 0) == "" {
+		if text := r.problem("narrow-link", 0); !strings.Contains(text, "slow link to n2 and n3") || r.problem("probation", 0) == "" {
 			r.t.Errorf("the problems: %+v", r.health(r.nodes[1]).Problems)
 		}
 		if r.leads(0, "notes") {

@@ -354,7 +354,7 @@ func TestRestoreThatCannotBeLoadedIsCalledOff(t *testing.T) {
 		at := g.awaitHaltAtRestore()
 		g.eventually("the status names the way out", func() bool {
 			s, _ := g.leader.GroupStatus(g.ctx(time.Second), "notes")
-			return strings.Contains(strings.Join(s.Problems, "\n"), "'diarchy group resolve notes --at 3 --skip' calls the restore off")
+			return strings.Contains(strings.Join(s.Problems, "\n"), "'diarchy group resolve notes --at 3 --skip' cancels the restore")
 		})
 		g.refusesSnapshots.Store(true) // so that a restart replays the restore
 		g.must(g.followers[0].Resolve(g.ctx(time.Minute), "notes", service.Resolution{At: at, Skip: true}))

@@ -286,7 +286,7 @@ func TestReplicaIsReopenedAfterStorageFailure(t *testing.T) {
 			t.Errorf("while the replica is down: %+v, retry %+v", r, r.Retry)
 		}
 		all := strings.Join(gs.Problems, "\n")
-		if !strings.Contains(all, "no space left") || !strings.Contains(all, "by itself") || strings.Contains(all, "group recover") || strings.Contains(all, "group replace") {
+		if !strings.Contains(all, "no space left") || !strings.Contains(all, "automatically") || strings.Contains(all, "group recover") || strings.Contains(all, "group replace") {
 			t.Errorf("problems while the replica is down:\n%s", all)
 		}
 		time.Sleep(n.cfg.Tick)
@@ -411,7 +411,7 @@ func TestReplicaThatForgotStaysClosed(t *testing.T) {
 		e.fail(errors.New("its disk was rolled back"))
 		time.Sleep(time.Hour)
 		all := strings.Join(statusNow(t, n, "notes").Problems, "\n")
-		if len(e.starts()) != 1 || !strings.Contains(all, "rolled back") || !strings.Contains(all, "'diarchy group replace notes n1 n1'") || strings.Contains(all, "by itself") {
+		if len(e.starts()) != 1 || !strings.Contains(all, "rolled back") || !strings.Contains(all, "'diarchy group replace notes n1 n1'") || strings.Contains(all, "automatically") {
 			t.Errorf("started %d times; problems:\n%s", len(e.starts()), all)
 		}
 	})

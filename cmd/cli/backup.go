@@ -28,7 +28,7 @@ rules. 'diarchy group snapshot' saves and restores a single group.
 FILE is a file, - for standard input or output, or s3://BUCKET/PREFIX/NAME. A directory or
 s3://BUCKET/PREFIX means the newest complete backup in it, and for 'save' a new file there.
 If it has backups of several clusters, name the file, or for 'restore' and 'verify' the --cluster.
-With --config-file, FILE may be left out: it is the place in the node's backup block.
+With --config-file, FILE may be left out: it is the destination in the node's backup block.
 
 S3 needs AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, and AWS_ENDPOINT_URL for servers other
 than Amazon's, unless --config-file has these settings. To use a cloud role instead of keys,
@@ -330,7 +330,7 @@ func backupVerifyCommand(stdio) *cobra.Command {
 		Long: "Read a whole backup, and restore each group in it into a temporary group of the running\n" +
 			"cluster, to compare its state with the backup. No other group changes. The temporary\n" +
 			"groups are named backup-verify-… and have one replica.\n\n" +
-			"If the place has a continuous backup, also read all its objects, and let a node play each\n" +
+			"If the destination has a continuous backup, also read all its objects, and let a node play each\n" +
 			"group to its end, and restore the result in the same way. With --until, only play the\n" +
 			"groups up to there, and restore those states.",
 		Example: "  diarchy backup verify cluster.backup\n  diarchy backup verify -c /etc/diarchy/node.hcl --identity key.txt", Args: between(nil, []string{"FILE"}),
@@ -379,11 +379,11 @@ func backupRestoreCommand(stdio) *cobra.Command {
 }
 
 func anyVersionFlag(cmd *cobra.Command, to *bool) {
-	cmd.Flags().BoolVar(to, "any-version", false, "load the data even if a newer version of the group's machine wrote it")
+	cmd.Flags().BoolVar(to, "any-version", false, "load the data even if a newer version of the group's state machine wrote it")
 }
 
 func signAgainFlag(cmd *cobra.Command) {
-	cmd.Flags().String("key", "", "sign the backup's deployed programs again with this SSH key, if the nodes no longer allow theirs")
+	cmd.Flags().String("key", "", "sign the backup's deployed builds again with this SSH key, if the nodes no longer allow theirs")
 	oldSignersFlag(cmd)
 }
 

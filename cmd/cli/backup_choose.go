@@ -18,14 +18,14 @@ import (
 func backupChooseCommand() *cobra.Command {
 	var acceptLoss bool
 	cmd := &cobra.Command{
-		Use: "choose [PLACE]", Short: "Say that this cluster is the real one, after its continuous backup has forked",
-		Long: "A continuous backup forks when its cluster is put back to an image, or a copy of the cluster\n" +
-			"writes to the same place. It then has two lines for a group, and no backup is deleted.\n\n" +
-			"This command keeps the lines that the cluster at --addr writes. Restores then take those, and\n" +
-			"old backups are deleted again. The other lines can be restored with --line, until they are\n" +
-			"older than what is kept. Give a copy another place first. To undo the choice, choose the\n" +
-			"other cluster. The command needs keys that may write to the place.\n\n" +
-			"If the backup shows a take-over by a standby that does not answer, it needs --i-accept-loss.",
+		Use: "choose [PLACE]", Short: "Select this cluster's timeline, after the continuous backup has forked",
+		Long: "A continuous backup forks when its cluster is reverted to an image, or a clone of the cluster\n" +
+			"writes to the same destination. It then has two timelines for a group, and no backup is deleted.\n\n" +
+			"This command keeps the timelines that the cluster at --addr writes. Restores then take those, and\n" +
+			"old backups are deleted again. The other timelines can be restored with --line, until they are\n" +
+			"past the retention period. Give a clone another destination first. To undo the choice, choose the\n" +
+			"other cluster. The command needs write access to the destination.\n\n" +
+			"If the backup shows a failover to an unreachable standby, it needs --i-accept-loss.",
 		Example: "  diarchy backup choose -c /etc/diarchy/node.hcl", Args: between(nil, []string{"PLACE"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			p, err := placeOf(cmd, args)
@@ -59,7 +59,7 @@ func backupChooseCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&acceptLoss, "i-accept-loss", false, "choose this site although its standby has taken over")
+	cmd.Flags().BoolVar(&acceptLoss, "i-accept-loss", false, "choose this site despite a failover to its standby")
 	return cmd
 }
 

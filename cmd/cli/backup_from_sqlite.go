@@ -13,14 +13,14 @@ import (
 )
 
 const backupFromSQLiteLong = `Turn a plain SQLite file into a backup, which 'diarchy group snapshot restore' loads into a group.
-It needs no cluster, and room for the database twice beside OUT. FILE is not changed.
+It needs no cluster, but free space of twice the database's size beside OUT. FILE is not changed.
 
-PROGRAM is the plugin of a machine on SQLite, or the directory of its project. Its migrations make
+PROGRAM is the plugin of a state machine on SQLite, or the directory of its project. Its migrations make
 the schema, and FILE gives the rows, with their rowids, the counters of AUTOINCREMENT, and timers.
 Tables and columns are matched by name. No trigger fires. OUT is written only if the constraints,
-the foreign keys and the machine's invariant hold.
+the foreign keys and the state machine's invariant hold.
 
-With deployed:GROUP and --signers, the program is fetched from the cluster.`
+With deployed:GROUP and --signers, the build is fetched from the cluster.`
 
 func backupFromSQLiteCommand() *cobra.Command {
 	var o sqlimport.Options

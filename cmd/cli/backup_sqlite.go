@@ -19,15 +19,15 @@ import (
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 )
 
-const backupSQLiteLong = `Turn the backup of a machine on SQLite into a plain database file, for the tools that you know.
-It needs no cluster, and room for the database three times beside OUT.
+const backupSQLiteLong = `Turn the backup of a state machine on SQLite into a plain database file, for the tools that you know.
+It needs no cluster, but free space of three times the database's size beside OUT.
 
 FILE is a backup of one group, or with --group of a cluster. PROGRAM is the group's plugin or
 the directory of its project, which loads the state. A newer version runs its migrations on it.
-With deployed:GROUP and --signers, the program is fetched from the cluster.
+With deployed:GROUP and --signers, the build is fetched from the cluster.
 
-With --until, FILE is the place of a continuous backup, and PROGRAM executes the log of --group
-on this computer. deployed:GROUP then means the programs in that place, each for its own commands.`
+With --until, FILE is the destination of a continuous backup, and PROGRAM executes the log of --group
+on this computer. deployed:GROUP then means the builds in that destination, each for its own commands.`
 
 func backupSQLiteCommand() *cobra.Command {
 	var x sqliteExport

@@ -26,8 +26,8 @@ func untilFlags(cmd *cobra.Command) {
 
 // placeFlags adds those that choose among the pasts in a place.
 func placeFlags(cmd *cobra.Command) {
-	cmd.Flags().StringArray("line", nil, "take this line of a continuous backup that has forked; may be repeated for other groups")
-	cmd.Flags().String("cluster", "", "the id of the cluster, if the place has backups of several")
+	cmd.Flags().StringArray("line", nil, "use this timeline of a continuous backup that has forked; may be repeated for other groups")
+	cmd.Flags().String("cluster", "", "the id of the cluster, if the destination has backups of several")
 }
 
 // untilOf reads the flag --until, which may be absent.

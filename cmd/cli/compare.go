@@ -13,13 +13,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const compareLong = `Run the same workload on several consensus engines on this machine and compare them:
-throughput, latency, cost, the time without answers after a fault, and lost writes. The
+const compareLong = `Run the same workload on several consensus engines on this computer and compare them:
+throughput, latency, cost, the downtime after a fault, and lost writes. The
 engines take turns in alternating order (A B B A), so that noise affects all of them.
 
 Each engine runs as in production: three node processes, real sockets, and every write
 synced to disk by a majority. After every round the clients' history is checked for
-lost or wrong answers.
+lost or wrong results.
 
 --rtt, --loss, --sync, --iops and --tls put the nodes on a model of your network and disks,
 without root. The report then shows latency against the least that is possible there.

@@ -23,9 +23,9 @@ func proposeCommand(io stdio) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "propose GROUP COMMAND", Short: "Send a command to a group",
 		Long: "Send a command to a group and print its result. The state machine gets COMMAND as it\n" +
-			"is; \"-\" reads it from standard input. If the machine answers later, this waits for up\n" +
+			"is; \"-\" reads it from standard input. If the result is deferred, this waits for up\n" +
 			"to --timeout; then, or at Ctrl-C, it gives the call up. For a group of the bundled\n" +
-			"key-value machine, COMMAND is one of these, unless --raw is given:\n\n" + indent(kv.CommandUsage),
+			"key-value state machine, COMMAND is one of these, unless --raw is given:\n\n" + indent(kv.CommandUsage),
 		Example: "  diarchy propose orders '{\"buy\": 3}'\n  diarchy propose kv 'txn if exists a; then put b 1'", Args: exactly("GROUP", "COMMAND"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			data, err := argument(io, args[1])
@@ -47,7 +47,7 @@ func proposeCommand(io stdio) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&raw, "raw", false, "send and print raw bytes, also for the key-value machine")
+	cmd.Flags().BoolVar(&raw, "raw", false, "send and print raw bytes, also for the key-value state machine")
 	return targetFlags(idempotencyFlag(cmd))
 }
 
@@ -56,9 +56,9 @@ func queryCommand(io stdio) *cobra.Command {
 	var level string
 	cmd := &cobra.Command{
 		Use: "query GROUP QUERY", Short: "Send a read-only query to a group",
-		Long: "Send a read-only query to a group and print the answer. The state machine gets QUERY\n" +
+		Long: "Send a read-only query to a group and print the result. The state machine gets QUERY\n" +
 			"as it is; \"-\" reads it from standard input. For a group of the bundled key-value\n" +
-			"machine, QUERY is one of these, unless --raw is given:\n\n" + indent(kv.QueryUsage),
+			"state machine, QUERY is one of these, unless --raw is given:\n\n" + indent(kv.QueryUsage),
 		Example: "  diarchy query orders total\n  diarchy query kv 'list prefix limit=10' --consistency stale", Args: exactly("GROUP", "QUERY"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			data, err := argument(io, args[1])
@@ -84,7 +84,7 @@ func queryCommand(io stdio) *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&raw, "raw", false, "send and print raw bytes, also for the key-value machine")
+	cmd.Flags().BoolVar(&raw, "raw", false, "send and print raw bytes, also for the key-value state machine")
 	readFlags(cmd, &level)
 	return targetFlags(cmd)
 }

@@ -23,7 +23,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const devLong = `Run a small cluster on this machine, with one group on each consensus engine, such as kv-raft
+const devLong = `Run a small cluster on this computer, with one group on each consensus engine, such as kv-raft
 and kv-vsr. Each node is a process of its own; the nodes find each other by gossip on
 loopback. All groups run the same state machine, as a plugin process beside each node:
 the bundled key-value store or, with --plugin, your own. With --engine there is only the
@@ -32,7 +32,7 @@ group on that engine.
 With --plugin, each save builds the project and upgrades the groups, which keep their state.
 If a command has halted a group, the saved version executes it. If a version is refused, the
 groups go on with theirs. The key r replaces them by empty ones. The terminal shows what one
-replica of each group prints, and the page shows the machine.
+replica of each group prints, and the web UI shows the state machine.
 
 All data is in a temporary directory, which Ctrl-C removes. With --data-dir the data
 stays, and the next 'diarchy dev' continues from it. A second Ctrl-C stops at once.
@@ -55,7 +55,7 @@ func devCommand(io stdio) *cobra.Command {
 	var check bool
 	var debug debugFlags
 	cmd := &cobra.Command{
-		Use: "dev", Short: "Run a cluster on this machine, to try things out", Long: devLong,
+		Use: "dev", Short: "Run a local cluster, to try things out", Long: devLong,
 		Example: "  diarchy dev\n  diarchy dev --check\n  diarchy dev --check --engine raft\n  diarchy dev --plugin ./orders --data-dir /tmp/orders\n  diarchy dev --plugin . --debug",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -94,7 +94,7 @@ func devCommand(io stdio) *cobra.Command {
 	}
 	cmd.Flags().IntVar(&r.Nodes, "nodes", 3, "number of nodes")
 	cmd.Flags().StringVar(&dir, "data-dir", "", "keep the data in this directory and continue from it")
-	cmd.Flags().StringVar(&plugin, "plugin", "", "run this state machine instead of the bundled one: a program, or the directory of a project in Go, Python or TypeScript")
+	cmd.Flags().StringVar(&plugin, "plugin", "", "run this state machine instead of the bundled one: an executable, or the directory of a project in Go, Python or TypeScript")
 	cmd.Flags().StringSliceVar(&files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
 	cmd.Flags().StringVar(&engine, "engine", "", "create a group on this engine only: "+strings.Join(engineNames(), ", "))
 	debug.addTo(cmd)

@@ -37,8 +37,8 @@ func groupCommand(io stdio) *cobra.Command {
 		changeCommand("demote", pb.ChangeOp_CHANGE_OP_DEMOTE, "Make a voter a learner"),
 		changeCommand("remove", pb.ChangeOp_CHANGE_OP_REMOVE, "Remove a node's replica from the group"),
 		groupReplaceCommand(), groupTransferCommand(), groupPlaceLeaderCommand(),
-		groupTieCommand("tie", "Keep the cluster from moving a group's replicas by its own choice", "is tied to its nodes"),
-		groupTieCommand("untie", "Let the cluster choose the nodes of a group again", "is not tied to its nodes"))
+		groupTieCommand("tie", "Pin a group to its nodes, which excludes it from automatic moves", "is tied to its nodes"),
+		groupTieCommand("untie", "Unpin a group, so that the cluster may move its replicas", "is not tied to its nodes"))
 	section(cmd, "Repair a group, when 'diarchy status' says so",
 		groupRebuildCommand(), groupAcceptCommand(), groupResolveCommand(), groupRecoverCommand())
 	return targetFlags(cmd)
@@ -248,7 +248,7 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 		fmt.Fprintf(w, "voters that work: %s; the group takes no commands\n", votersText(*h))
 	}
 	if s.Health != nil && s.Health.Tied {
-		fmt.Fprintln(w, "the group is tied to its nodes")
+		fmt.Fprintln(w, "the group is pinned (tied) to its nodes")
 	}
 	if s.Group.OnCrash != "" {
 		fmt.Fprintf(w, "the group %s\n", onCrashText(s.Group.OnCrash))

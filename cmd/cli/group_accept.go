@@ -6,7 +6,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const groupAcceptLong = `Accept the state that a group has after another build of its machine has executed its log again.
+const groupAcceptLong = `Accept the state that a group has after another build of its state machine has executed its log again.
 This ends the problems past-rewritten and replay-differs, and the note build-changed.
 
 If the results have differed, those that clients got earlier no longer hold, and the former build
@@ -16,7 +16,7 @@ back, or give the changed replicas that state with 'diarchy group rebuild'.`
 
 func groupAcceptCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "accept GROUP", Short: "Accept the state that another build of the machine has computed", Long: groupAcceptLong,
+		Use: "accept GROUP", Short: "Accept the state that another build of the state machine has computed", Long: groupAcceptLong,
 		Example: "  diarchy group accept orders", Args: exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {

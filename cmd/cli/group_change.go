@@ -16,7 +16,7 @@ func groupCreateCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "create GROUP", Short: "Create a group",
 		Long: "Create a group. Every node that gets a replica must have the state machine. The cluster\n" +
-			"chooses nodes whose program has the engine, and the machine if it is built in.\n" +
+			"chooses nodes whose binary has the engine, and the state machine if it is built in.\n" +
 			"plugin:NAME needs a plugin block of that name in the node's configuration.\n\n" +
 			"With --from, the new group is empty and runs the build that another group runs. That needs\n" +
 			"the right to administer both, and no signing key. It also has that group's settings, except\n" +
@@ -158,7 +158,7 @@ func groupReplaceCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "replace GROUP OLD NEW", Short: "Move a replica from node OLD to node NEW",
 		Long: "Add a learner on NEW, promote it when it has caught up, then remove OLD. Use it for a\n" +
-			"node that is gone for good, or one whose disk was wiped and which has rejoined as a\n" +
+			"node that is permanently gone, or one whose disk was wiped and which has rejoined as a\n" +
 			"new node. If OLD and NEW are the same node, its stopped replica is removed, the\n" +
 			"replica's data is set aside, and an empty replica is added in its place.\n" +
 			"A voter that runs keeps its data, and the command fails.",
@@ -248,8 +248,8 @@ func groupRebuildCommand() *cobra.Command {
 		Long: "Replace the state of NODE's replica by the leader's state, then continue from there.\n" +
 			"Use it for a replica that was quarantined, or whose state differs from the others'.\n" +
 			"The group keeps serving. If the command is interrupted, run it again.\n\n" +
-			"A group's only replica, or a leader whose file is damaged, builds its machine's file\n" +
-			"anew from its own snapshot and log. It keeps the old file, and does not serve meanwhile.",
+			"A group's only replica, or a leader whose file is corrupt, builds its state machine's file\n" +
+			"again from its own snapshot and log. It keeps the old file, and does not serve meanwhile.",
 		Example: "  diarchy group rebuild orders n3", Args: exactly("GROUP", "NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {

@@ -14,11 +14,11 @@ import (
 )
 
 const groupCheckLong = `Have the replicas compare their whole states and check their files now, and wait for the verdict.
-A group does this by itself, as often as the size of its state allows. Commands go on meanwhile.
+A group does this automatically, as often as the size of its state allows. Commands go on meanwhile.
 
 The verdict has its usual effects: a replica that the majority outvotes is quarantined and rebuilt.
 The exit code is 1 unless every replica was checked and has passed. Without --timeout, the command
-waits as long as the check takes, while the group has a leader whose machine runs.`
+waits as long as the check takes, while the group has a leader whose state machine runs.`
 
 func groupCheckCommand() *cobra.Command {
 	return &cobra.Command{

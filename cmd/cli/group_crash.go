@@ -14,7 +14,7 @@ import (
 
 func groupOnCrashCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "on-crash GROUP [halt|skip]", Short: "Show or set what a group does when a command crashes its machine",
+		Use: "on-crash GROUP [halt|skip]", Short: "Show or set what a group does when a command crashes its state machine",
 		Long: "With halt, the group stops before such a command until 'diarchy group resolve' decides.\n" +
 			"With skip, it goes on without a command that throws an ordinary exception, and tells the\n" +
 			"sender. Other commands wait while the state machine starts again. Any other crash still\n" +

@@ -29,7 +29,7 @@ func groupEngineCommand() *cobra.Command {
 	var o client.SwitchOptions
 	cmd := &cobra.Command{
 		Use: "engine GROUP [ENGINE]", Short: "Switch a running group to another engine, durability or options",
-		Long: groupEngineLong + "\n\nThis program has the engines " + strings.Join(engineNames(), ", ") + ".",
+		Long: groupEngineLong + "\n\nThis binary has the engines " + strings.Join(engineNames(), ", ") + ".",
 		Example: "  diarchy group engine orders vsr --dry-run\n  diarchy group engine orders vsr\n  diarchy group engine orders --durability memory --option pipeline=4\n" +
 			"  diarchy group engine orders raft --wait=false\n  diarchy group engine orders --cancel",
 		Args: between([]string{"GROUP"}, []string{"ENGINE"}),
@@ -54,7 +54,7 @@ func groupEngineCommand() *cobra.Command {
 	f.StringToStringVar(&o.Options, "option", nil, "change a setting of the engine, KEY=VALUE, or remove it with KEY=; may be repeated")
 	f.BoolVar(&o.Wait, "wait", true, "wait until the switch is finished; with --wait=false, only begin it")
 	f.BoolVar(&o.DryRun, "dry-run", false, "change nothing, and list what stands in the way")
-	f.BoolVar(&o.Cancel, "cancel", false, "call off a switch that is not decided yet")
+	f.BoolVar(&o.Cancel, "cancel", false, "cancel a switch that is not decided yet")
 	complete(cmd, "durability", "disk", "memory")
 	return cmd
 }

@@ -16,7 +16,7 @@ import (
 func groupEventsCommand() *cobra.Command {
 	var o client.EventOptions
 	cmd := &cobra.Command{
-		Use: "events GROUP TOPIC", Short: "Print a machine's events as they happen",
+		Use: "events GROUP TOPIC", Short: "Print a state machine's events as they happen",
 		Long: "Print the events of a topic in order: position, time, topic and data. Without --after it starts\n" +
 			"with the next event. If a node fails, it continues on another one, and neither misses nor repeats\n" +
 			"an event. To continue later, give the last position as --after.",

@@ -23,13 +23,13 @@ when it is complete. With - as FILE, the export goes to standard output. It need
 right as a backup. Keep it as secret as one: it also has data that was deleted since.
 
 With --data-dir it needs no cluster, and reads a replica that does not run: any of a stopped
-node, or one that a node has kept, as after a take-over. If several have the name, give one of
+node, or one that a node has kept, as after a failover. If several have the name, give one of
 their directories as GROUP. The replica is not changed: a copy is made in TMPDIR.`
 
 func groupExportCommand() *cobra.Command {
 	var dataDir string
 	cmd := &cobra.Command{
-		Use: "export GROUP FILE", Short: "Save a group's recent history, to replay it at home", Long: groupExportLong,
+		Use: "export GROUP FILE", Short: "Save a group's recent history, to replay it locally", Long: groupExportLong,
 		Example: "  diarchy group export orders orders.export\n  diarchy group export orders lost.export --data-dir /var/lib/diarchy",
 		Args:    exactly("GROUP", "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {

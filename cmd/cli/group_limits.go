@@ -48,7 +48,7 @@ func groupLimitsCommand() *cobra.Command {
 		},
 	}
 	f := cmd.Flags()
-	f.Var(bytesize.Flag[int]{To: &change.ResultBytes}, "result-bytes", "maximum size of a result, an event or the answer to a query")
+	f.Var(bytesize.Flag[int]{To: &change.ResultBytes}, "result-bytes", "maximum size of a result, an event or a query's result")
 	f.IntVar(&change.Sessions, "sessions", 0, "maximum number of sessions")
 	f.Var(bytesize.Flag[int]{To: &change.SessionResultBytes}, "session-result-bytes", "size of the results that each session keeps for retries")
 	f.IntVar(&change.Keys, "keys", 0, "maximum number of idempotency keys")

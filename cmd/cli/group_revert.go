@@ -32,7 +32,7 @@ To return only to the build, and keep the state, use 'diarchy deploy --back'.`
 func groupRevertCommand() *cobra.Command {
 	var confirm, from string
 	cmd := &cobra.Command{
-		Use: "revert GROUP [--from BUILD] --confirm GROUP", Short: "Return to the build and the state from before the last deploy",
+		Use: "revert GROUP [--from BUILD] --confirm GROUP", Short: "Roll back to the build and the state from before the last deploy",
 		Long:    groupRevertLong,
 		Example: "  diarchy group revert orders\n  diarchy group revert orders --from plugin:orders@2 --confirm orders",
 		Args:    exactly("GROUP"),

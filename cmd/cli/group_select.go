@@ -16,7 +16,7 @@ import (
 	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
-const groupSelectLong = `Run one statement that only reads on the leader of a group whose machine keeps its state in
+const groupSelectLong = `Run one statement that only reads on the leader of a group whose state machine keeps its state in
 SQLite. It holds up no command, and ends with Ctrl-C, at --timeout, or after a minute. This needs
 the same right as a backup. For longer work, 'diarchy backup sqlite' makes a file.
 
@@ -28,7 +28,7 @@ func groupSelectCommand() *cobra.Command {
 	var limit int32
 	var tsv bool
 	cmd := &cobra.Command{
-		Use: "select GROUP STATEMENT", Short: "Run a SELECT on a machine that keeps its state in SQLite", Long: groupSelectLong,
+		Use: "select GROUP STATEMENT", Short: "Run a SELECT on a state machine that keeps its state in SQLite", Long: groupSelectLong,
 		Example: "  diarchy group select orders 'select item, count from items order by count desc'\n  diarchy group select orders 'select * from items' --tsv --limit 100000",
 		Args:    exactly("GROUP", "STATEMENT"),
 		RunE: func(cmd *cobra.Command, args []string) error {

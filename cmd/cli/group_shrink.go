@@ -9,10 +9,10 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 )
 
-const groupShrinkLong = `Give the disk the room back that a machine's file has kept after many deletes.
+const groupShrinkLong = `Reclaim the disk space that a state machine's file has kept after many deletes.
 
-One replica at a time takes a snapshot, and loads it into a new file while its machine runs on.
-Then the machine restarts on the new file, and the old one is deleted. So a node needs room for both.
+One replica at a time takes a snapshot, and loads it into a new file while its state machine runs on.
+Then the state machine restarts on the new file, and the old one is deleted. So a node needs space for both.
 The leader comes last, and hands over before its restart. With NODE, only that replica shrinks.
 
 The command stops at the first replica that fails. It is safe to interrupt it, and to run it again.
@@ -20,7 +20,7 @@ Without --timeout, it waits for each replica as long as that answers.`
 
 func groupShrinkCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "shrink GROUP [NODE]", Short: "Make the file of a machine on SQLite smaller, after many deletes", Long: groupShrinkLong,
+		Use: "shrink GROUP [NODE]", Short: "Make the file of a state machine on SQLite smaller, after many deletes", Long: groupShrinkLong,
 		Example: "  diarchy group shrink orders\n  diarchy group shrink orders n2", Args: between([]string{"GROUP"}, []string{"NODE"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {

@@ -16,9 +16,9 @@ import (
 	"github.com/diarchy/diarchy/internal/base/text/display"
 )
 
-const groupStateLong = `Print the state of a group's machine as JSON, or the part at PATH, such as items/apples. In a
-key, write ~1 for a slash and ~0 for a tilde. The machine's snapshots must be JSON.
-A machine on SQLite shows its tables, as arrays of rows; see also 'diarchy group select'.
+const groupStateLong = `Print a group's state as JSON, or the part at PATH, such as items/apples. In a
+key, write ~1 for a slash and ~0 for a tilde. The state machine's snapshots must be JSON.
+A state machine on SQLite shows its tables, as arrays of rows; see also 'diarchy group select'.
 
 Long collections and texts are cut. Standard error says where, how old the state is, and which
 calls wait. Timers have dates in place of nanoseconds.
@@ -30,7 +30,7 @@ func groupStateCommand() *cobra.Command {
 	var from int64
 	var limit int32
 	cmd := &cobra.Command{
-		Use: "state GROUP [PATH]", Short: "Print a part of the state of a group's machine", Long: groupStateLong,
+		Use: "state GROUP [PATH]", Short: "Print a part of a group's state", Long: groupStateLong,
 		Example: "  diarchy group state orders\n  diarchy group state orders items --from 100", Args: between([]string{"GROUP"}, []string{"PATH"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if from < 0 || limit < 1 || limit > service.StateLimitMax {

@@ -22,12 +22,12 @@ before the switch. The nodes need a plugin block for the new version; send SIGHU
 agent to load added blocks. Without --timeout, it waits as long as there is progress.
 
 With --dry-run nothing changes. It says how long commands would wait. Copies of both
-versions also execute the recent commands again, and their answers are compared. The exit
+versions also execute the recent commands again, and their results are compared. The exit
 code is 1 if the new version has a fault. Answers that differ are shown, but are no fault.
 
---replay is the last resort for a machine that cannot write its state at all. The new
+--replay is the last resort for a state machine that cannot write its state at all. The new
 version starts from the last snapshot, and executes the log since, while commands wait. If
-it answers a command differently than the clients were told, nothing changes, and the
+a command's result differs from what its client received, nothing changes, and the
 earliest such command is shown. To go on all the same, give its number to --accept-from.`
 
 func groupUpgradeCommand() *cobra.Command {
@@ -56,7 +56,7 @@ func groupUpgradeCommand() *cobra.Command {
 func upgradeFlags(cmd *cobra.Command, o *client.UpgradeOptions) {
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only try the new version on a copy of the state and the recent commands")
 	cmd.Flags().BoolVar(&o.Replay, "replay", false, "last resort: let the new version execute the log since the last snapshot, in place of getting the state")
-	cmd.Flags().Uint64Var(&o.AcceptFrom, "accept-from", 0, "with --replay: the number of the first command whose answer may differ")
+	cmd.Flags().Uint64Var(&o.AcceptFrom, "accept-from", 0, "with --replay: the number of the first command whose result may differ")
 	dropFieldFlag(cmd, &o.DropFields)
 }
 

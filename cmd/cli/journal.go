@@ -25,7 +25,7 @@ func journalCommand(stdio) *cobra.Command {
 
 const journalInspectLong = `Print the contents of a replica's journal: the replica's identity, its votes and terms,
 each log entry with its checksum's result, and its snapshots. It only reads, and needs no
-running node. The journal may be damaged. It may also belong to a running node; entries
+running node. The journal may be corrupt. It may also belong to a running node; entries
 that the node is writing at that moment then look torn.
 
 PATH is a node's data_dir, a replica's directory, or a file in one. If a data_dir has

@@ -27,10 +27,10 @@ func keyringCommand(stdio) *cobra.Command {
 
 func tlsStatusCommand() *cobra.Command {
 	return targetFlags(&cobra.Command{
-		Use: "status", Short: "Show each node's certificate, and the authorities that it trusts",
-		Long: "Show when each node's certificate expires, which authority signed it, and which\n" +
-			"authorities the node trusts. To replace the authority, add the new one to every\n" +
-			"node's ca_file, then replace the certificates, then remove the old authority.\n" +
+		Use: "status", Short: "Show each node's certificate, and the CAs that it trusts",
+		Long: "Show when each node's certificate expires, which CA signed it, and which\n" +
+			"CAs the node trusts. To replace the CA, add the new one to every\n" +
+			"node's ca_file, then replace the certificates, then remove the old CA.\n" +
 			"Authorities are shown by the beginning of their SHA-256 fingerprints.",
 		Example: "  diarchy tls status --addr https://n1.internal:7960 --ca-file ca.pem",
 		Args:    exactly(),

@@ -16,7 +16,7 @@ func kvDeleteCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete KEY", Short: "Remove a key, or all keys with a prefix",
 		Long: "Remove a key. With --prefix, remove all keys that begin with KEY, in steps of up to 1,000\n" +
-			"keys. That is not atomic, and --timeout is for each step. Deleting also works while the\ngroup has no room for other commands.",
+			"keys. That is not atomic, and --timeout is for each step. Deleting also works while the\ngroup rejects other commands for lack of memory or disk.",
 		Example: "  diarchy kv delete greeting\n  diarchy kv delete greeting --revision 7\n  diarchy kv delete --prefix logs/",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if all && len(args) == 0 {

@@ -27,7 +27,7 @@ its holder, and 'diarchy kv delete NAME' takes it away.
 
 COMMAND gets the fencing token in DIARCHY_LOCK_TOKEN. It rises with every grant of this lock.
 Signals are passed on to COMMAND and its children. They are ended if the lock may be lost, or
-if one of this program's two processes is killed. If both are killed together, as by
+if one of this command's two processes is killed. If both are killed together, as by
 a kill by name, the children run on beside the next holder.
 
 Children that outlive COMMAND, except daemons, are killed before the lock is released. On

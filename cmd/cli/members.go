@@ -112,7 +112,7 @@ func leaveCommand(stdio) *cobra.Command {
 		Use: "leave", Short: "Make the node leave the gossip pool and stop",
 		Long: "Make the node transfer its leaderships, leave the gossip pool and stop. Its replicas\n" +
 			"stay members of their groups, and it resumes when it is started again. To take it\n" +
-			"out of the cluster for good, use 'diarchy node drain'.",
+			"out of the cluster permanently, use 'diarchy node drain'.",
 		Example: "  diarchy leave --addr n3.internal:7960",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -154,7 +154,7 @@ func warnOfLeaving(ctx context.Context, cmd *cobra.Command, t *target) {
 func forceLeaveCommand(stdio) *cobra.Command {
 	return targetFlags(&cobra.Command{
 		Use: "force-leave NODE", Short: "Remove a failed node from the gossip pool",
-		Long:    "If a node has failed for good, remove it from the gossip pool. Its replicas stay\nmembers of their groups: 'diarchy group replace GROUP OLD NEW' moves them.",
+		Long:    "If a node has failed permanently, remove it from the gossip pool. Its replicas stay\nmembers of their groups: 'diarchy group replace GROUP OLD NEW' moves them.",
 		Example: "  diarchy force-leave n3",
 		Args:    exactly("NODE"),
 		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {

@@ -12,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/internal/release"
 )
 
-const pluginRenewLong = `Replace a project's copy of Diarchy's library, DIR/diarchy, with the one in this binary.
+const pluginRenewLong = `Replace a project's copy of the SDK, DIR/diarchy, with the one in this binary.
 Builds use that copy, so run this after an upgrade of Diarchy, then test and deploy.
 
 The former copy moves to DIR/.diarchy-old-*. In Go, go.mod and go.sum get the library's
@@ -20,7 +20,7 @@ dependencies.`
 
 func pluginRenewCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "renew DIR", Short: "Update a project's copy of Diarchy's library", Long: pluginRenewLong,
+		Use: "renew DIR", Short: "Update a project's copy of the SDK", Long: pluginRenewLong,
 		Example: "  diarchy plugin renew .", Args: exactly("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c := libraryIn(args[0])

@@ -25,14 +25,14 @@ import (
 const pluginReplayLong = `Run the file of 'diarchy group export' on this computer. It needs no cluster.
 
 PROGRAM is a plugin, the directory of its project, or builtin:NAME. It gets the commands, ticks
-and notices that the group's machines got, with the same numbers, times and callers. With
-deployed:GROUP and --signers, it is each program that the group ran, fetched from its cluster.
+and notices that the group's state machines got, with the same numbers, times and callers. With
+deployed:GROUP and --signers, it is each build that the group ran, fetched from its cluster.
 
-FILE may also be the place of a continuous backup, a directory or s3://BUCKET/PREFIX, with
---group. The replay then begins at the last state before --until, and deployed programs come
+FILE may also be the destination of a continuous backup, a directory or s3://BUCKET/PREFIX, with
+--group. The replay then begins at the last base snapshot before --until, and deployed builds come
 from there.
 
-The replay stops at the first step that breaks the machine's invariant, crashes the machine,
+The replay stops at the first step that breaks the state machine's invariant, crashes the state machine,
 or has another result with --against. The exit code is then 1. Otherwise it runs to the end
 of the file, or to --until. It prints the last steps, and answers each --query there.`
 
@@ -76,7 +76,7 @@ func pluginReplayCommand() *cobra.Command {
 	fs.BoolVar(&f.trace, "trace", false, "print every step, not only the last ones")
 	fs.BoolVar(&f.skipInvariant, "skip-invariant", false, "do not check the invariant: that is faster, and goes past a step that breaks it")
 	fs.StringVar(&f.against, "against", "", "run this other version beside PROGRAM, and stop at the first result that differs")
-	fs.StringArrayVar(&f.machines, "machine", nil, "NAME=PROGRAM: run another program while the group ran the machine NAME, as before an upgrade; may be repeated")
+	fs.StringArrayVar(&f.machines, "machine", nil, "NAME=PROGRAM: run another program while the group ran the state machine NAME, as before an upgrade; may be repeated")
 	fs.StringVar(&f.backup, "save-backup", "", "write the state where the replay ends to this file, for 'diarchy group snapshot restore'")
 	fs.StringVar(&f.script, "save-script", "", "write the last step and the state before it to this file, as a test for fsmtest and 'plugin verify --script'")
 	fs.StringVar(&f.group, "group", "", "the group to replay from a continuous backup")

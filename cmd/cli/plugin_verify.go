@@ -26,13 +26,13 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const pluginVerifyLong = `Check whether a plugin's state machine is fit to be replicated, before a cluster depends on it.
+const pluginVerifyLong = `Check whether a plugin's state machine is safe to replicate, before a cluster depends on it.
 
-Several processes of the plugin get the same commands. They must give the same answers and
+Several processes of the plugin get the same commands. They must give the same results and
 reach the same state: with commands in batches or one by one, after a restore from a
 snapshot, after a restore over another state, and after being killed midway. The processes
 run with different clocks, time zones, locales, host names, directories, files and
-networks, as far as this system allows. Invalid commands must not crash the machine, and
+networks, as far as this system allows. Invalid commands must not crash the state machine, and
 its memory must not keep growing. If PATH is the directory of a Go program, a failure is
 reported with the likely cause and the source lines.
 
@@ -41,12 +41,12 @@ random bytes, which prove little. Commands that were never sent are named. Those
 failure are reduced to as few as possible and written to a file for --corpus. Such a file
 has one command a line, as plain text or, if it has unprintable bytes, as a Go string in "".
 
-The machine's invariant is checked after every step of random scripts, with retries,
+The state machine's invariant is checked after every step of random scripts, with retries,
 time, ending callers and restores. With --from, scripts begin on an older version and are
 upgraded midway. A script that fails is shortened, and written to a file for --script.
 
-The exit code is 0 if the machine is fit to be replicated. It is 1 if a check failed, or if the
-machine refused nearly all commands, which proves nothing. Warnings name source lines that
+The exit code is 0 if the state machine is safe to replicate. It is 1 if a check failed, or if the
+state machine refused nearly all commands, which proves nothing. Warnings name source lines that
 could make replicas on different computers differ, although no check failed on this one,
 and rejected commands that have changed the state.
 They change the exit code only with --fail-on-warnings.`
@@ -72,7 +72,7 @@ type verifyFlags struct {
 func pluginVerifyCommand() *cobra.Command {
 	f := &verifyFlags{}
 	cmd := &cobra.Command{
-		Use: "verify PATH [-- ARG…]", Short: "Check whether a plugin's state machine is fit to be replicated", Long: pluginVerifyLong, Example: pluginVerifyExamples,
+		Use: "verify PATH [-- ARG…]", Short: "Check whether a plugin's state machine is safe to replicate", Long: pluginVerifyLong, Example: pluginVerifyExamples,
 		Args: beforeDash("PATH"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			ctx, stop := signal.NotifyContext(cmd.Context(), os.Interrupt, syscall.SIGTERM)
@@ -82,7 +82,7 @@ func pluginVerifyCommand() *cobra.Command {
 	}
 	fs := cmd.Flags()
 	fs.StringVar(&f.corpus, "corpus", "", "file of commands, one a line; each is used once, then random ones again until there are --n")
-	fs.StringVar(&f.from, "from", "", "also check upgrades from this older version: a program, the directory of a project in Go, Python or TypeScript, or deployed:GROUP")
+	fs.StringVar(&f.from, "from", "", "also check upgrades from this older version: an executable, the directory of a project in Go, Python or TypeScript, or deployed:GROUP")
 	fs.StringVar(&f.script, "script", "", "only replay this script, which an earlier run has saved")
 	dropFieldFlag(cmd, &f.drop)
 	fs.IntVar(&f.n, "n", 100_000, "number of commands")
@@ -167,7 +167,7 @@ func (f *pluginFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
 	fs.StringArrayVar(&f.env, "env", nil, "set KEY=VALUE in the plugin's otherwise empty environment; may be repeated")
 	fs.StringSliceVar(&f.files, "plugin-files", nil, "other files that an interpreted plugin reads, relative to its directory")
-	fs.StringVar(&f.signers, "signers", "", "file with the SSH keys that you trust, for a program deployed:GROUP or deployed:GROUP/BUILD from the cluster")
+	fs.StringVar(&f.signers, "signers", "", "file with the SSH keys that you trust, for deployed:GROUP or deployed:GROUP/BUILD from the cluster")
 	f.cmd = targetFlags(cmd)
 }
 

@@ -25,7 +25,7 @@ func readyCommand(stdio) *cobra.Command {
 			"  --for clients   may clients be sent to it? A group that has stopped does not count against it\n" +
 			"  --for restart   is it back, so that a rolling restart may go on with the next node?\n" +
 			"  without --for   has it been back once, and does each of its replicas know a leader and have a\n" +
-			"                  running machine?\n\n" +
+			"                  running state machine?\n\n" +
 			"With several addresses, all of these nodes must be ready.",
 		Example: "  diarchy ready\n  diarchy ready --for restart --wait --timeout 10m",
 		Args:    exactly(),

@@ -34,9 +34,9 @@ func TestZonesFromTheCommandLine_extended(t *testing.T) {
 	}
 	shows("rebalance --auto off", "automatic moves are off")
 	shows("group create orders --node n1 --node n2 --node n3", "orders")
-	shows("status", "All is well", "the group is tied",
+	shows("status", "All is well", "the group is pinned",
 		`(?m)^a +2 of 2 +no: needed by orders`, `(?m)^b +1 of 1 +yes`, "1 loss, but not zone a")
-	shows("group status orders", "the group is tied to its nodes\n")
+	shows("group status orders", `the group is pinned \(tied\) to its nodes\n`)
 	shows("rebalance --dry-run", `left out: orders \(it is tied`)
 	shows("group untie orders", "is not tied")
 	shows("status", `warning +\[needs-zone\] orders: the loss of zone a stops`, `\$ diarchy rebalance`)

@@ -11,7 +11,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const recoverLong = `Restore a group that has lost its quorum for good, with the surviving nodes as its members.
+const recoverLong = `Force the recovery of a group that has permanently lost its quorum, with the surviving nodes as its members.
 
 Stop the node first. Run this command on each surviving node, with the same --peers. It
 prints what this node's replica can contribute and what may be lost. With --i-accept-loss
@@ -30,7 +30,7 @@ func groupRecoverCommand() *cobra.Command {
 	var peers []string
 	var accept, dryRun bool
 	cmd := &cobra.Command{
-		Use: "recover GROUP", Short: "Restore a group that has lost its quorum for good", Long: recoverLong,
+		Use: "recover GROUP", Short: "Force the recovery of a group that has permanently lost its quorum", Long: recoverLong,
 		Example: "  diarchy group recover orders --data-dir data/n1 --peers n1 --dry-run\n  diarchy group recover orders --data-dir data/n1 --peers n1 --i-accept-loss",
 		Args:    exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {

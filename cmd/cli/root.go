@@ -108,7 +108,7 @@ func report(w io.Writer, cmd *cobra.Command, err error) {
 
 const rootLong = `Diarchy runs groups of replicated state machines on consensus engines.
 
-  diarchy dev       start three nodes on this machine, to try things out
+  diarchy dev       start three nodes on this computer, to try things out
   diarchy agent     run one node of a real cluster
   diarchy status    show whether all is well, and what to do if not
   diarchy explain   show the runbook for a problem, an alert or an error code

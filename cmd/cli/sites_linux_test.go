@@ -106,7 +106,7 @@ func TestSitesPage_long(t *testing.T) {
 	east.start(r)
 	r.await("diarchy kv put greeting lost --group orders --addr " + east.addresses()[0])
 	west.start(r)
-	r.await("diarchy status | grep 'are out since a take-over'")
+	r.await("diarchy status | grep 'are out since a failover'")
 	r.follow(rest)
 	for line := range strings.Lines(manualPage(t, "operating/disaster-recovery")) {
 		if command, ok := strings.CutPrefix(line, "    diarchy "); ok {

@@ -24,7 +24,7 @@ func statusCommand(stdio) *cobra.Command {
 			"its nodes, zones and groups. Long lists are cut short; -o json has everything. It needs no quorum.\n" +
 			"Each problem has its name in brackets, and 'diarchy explain NAME' shows its runbook.\n\n" +
 			"The exit code is 0 only if all is well. A note is about something that you may have chosen\n" +
-			"or that passes by itself, and does not count.",
+			"or that is temporary, and does not count.",
 		Example: "  diarchy status\n  diarchy status --addr n1.internal:7960,n2.internal:7960 -o json",
 		Args:    exactly(),
 		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {

@@ -18,7 +18,7 @@ const (
 	limitsStart      = "time limit for each transfer to begin"
 	limitsStall      = "time limit for each short request and, if given, for a time without progress; never ends a transfer that advances"
 	limitsConnecting = "time limit for connecting; it does not end the stream"
-	limitsFetch      = "only for fetching a deployed program: time limit for the cluster to answer"
+	limitsFetch      = "only for fetching a deployed build: time limit for the cluster to answer"
 	limitsNothing    = "not used: the command asks no node"
 )
 

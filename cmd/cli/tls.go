@@ -13,7 +13,7 @@ import (
 )
 
 func tlsCommand(stdio) *cobra.Command {
-	ca := parent(&cobra.Command{Use: "ca", Short: "The cluster's certificate authority", Example: "  diarchy tls ca create"}, caCreateCommand())
+	ca := parent(&cobra.Command{Use: "ca", Short: "Manage the cluster's certificate authority (CA)", Example: "  diarchy tls ca create"}, caCreateCommand())
 	cert := parent(&cobra.Command{Use: "cert", Short: "Certificates of nodes and clients", Example: "  diarchy tls cert create n1"}, certCreateCommand())
 	return parent(&cobra.Command{
 		Use: "tls", Short: "Make certificates, and show those of the nodes",
@@ -25,7 +25,7 @@ func caCreateCommand() *cobra.Command {
 	var dir, name string
 	var days int
 	cmd := &cobra.Command{
-		Use: "create", Short: "Make a certificate authority: ca.pem and ca-key.pem",
+		Use: "create", Short: "Make a certificate authority (CA): ca.pem and ca-key.pem",
 		Long:    "Make the certificate authority that signs every certificate of a cluster. Keep\nca-key.pem away from the nodes, unless they issue their own certificates (tls.ca_key_file).",
 		Example: "  diarchy tls ca create\n  diarchy tls ca create --dir secrets --days 3650",
 		Args:    exactly(),
@@ -41,7 +41,7 @@ func caCreateCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&dir, "dir", ".", "where to write the files")
-	cmd.Flags().StringVar(&name, "name", "", "the authority's name in its certificate")
+	cmd.Flags().StringVar(&name, "name", "", "the CA's name in its certificate")
 	cmd.Flags().IntVar(&days, "days", int(certs.CAValidity/dayCount(1)), "days until it expires")
 	return cmd
 }

@@ -53,7 +53,7 @@ func (f *Flags) Add(fs *pflag.FlagSet, engines []string) {
 	f.set = fs
 	fs.StringSliceVar(&f.Engines, "engines", engines, "engines to compare, with options: NAME:KEY=VALUE+KEY=VALUE")
 	fs.IntVar(&w.Nodes, "nodes", 3, "number of nodes of each engine")
-	fs.IntSliceVar(&f.clients, "clients", nil, "closed loop: number of clients that each wait for their answers (default 1,64 without --rate)")
+	fs.IntSliceVar(&f.clients, "clients", nil, "closed loop: number of clients that each wait for their results (default 1,64 without --rate)")
 	fs.StringSliceVar(&f.rates, "rate", nil, "open loop: operations a second, or auto to double the rate until an engine cannot keep up")
 	w.SizeBytes = 256
 	fs.Var(bytesize.Flag[int]{To: &w.SizeBytes}, "size", "size of a value, in bytes or such as 4KiB")

@@ -64,7 +64,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The standby of group {{ $labels.group }} is behind'
-          description: 'It lags, or lacks learners, so a take-over would lose more than it should. ''diarchy status'' says which.'
+          description: 'It lags, or lacks learners, so a failover would lose more than it should. ''diarchy status'' says which.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/standby-behind.md
       - alert: DiarchyReplicaDown
         expr: 'min by (job, group, member) (diarchy_member_up) == 0 or min by (job, group, instance) (diarchy_replica_running) == 0'
@@ -112,7 +112,7 @@ groups:
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'The machine of group {{ $labels.group }} is halted'
+          summary: 'The state machine of group {{ $labels.group }} is halted'
           description: 'A command crashes the state machine on {{ $labels.instance }}. diarchy status says whether the node is to blame, or an operator has to decide.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/group-halted.md
       - alert: DiarchyCommandsSkipped
@@ -120,15 +120,15 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: 'Group {{ $labels.group }} skips commands that crash its machine'
-          description: 'Their senders get an error, and all others wait for a restart of the machine. Its author has a fault to mend.'
+          summary: 'Group {{ $labels.group }} skips commands that crash its state machine'
+          description: 'Their senders get an error, and all others wait for a restart of the state machine. Fix the bug and deploy.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/group-halted.md
       - alert: DiarchyMachineDown
         expr: 'diarchy_machine_running == 0 unless on (instance, group) (diarchy_machine_halted == 1 or diarchy_quarantined == 1)'
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: 'The machine of group {{ $labels.group }} does not run'
+          summary: 'The state machine of group {{ $labels.group }} does not run'
           description: 'The state machine on {{ $labels.instance }} is down, slow or still replaying.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/state-machine-down.md
       - alert: DiarchyLogGrows
@@ -176,7 +176,7 @@ groups:
         for: 5m
         annotations:
           summary: 'The checks of the states of group {{ $labels.group }} report {{ $labels.problem }}'
-          description: 'The group does not mend this by itself. ''diarchy group status {{ $labels.group }}'' names the replica and the next step.'
+          description: 'The group does not repair this automatically. ''diarchy group status {{ $labels.group }}'' names the replica and the next step.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/state-check-failed.md
       - alert: DiarchyReplicaMended
         expr: 'time() - (diarchy_state_mended_timestamp_seconds > 0) < 3600'
@@ -184,7 +184,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The replica of group {{ $labels.group }} on {{ $labels.instance }} had a faulty state, and was rebuilt'
-          description: 'It may have given wrong answers before. Test the disk and the memory of its node.'
+          description: 'It may have given wrong results before. Test the disk and the memory of its node.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/state-check-failed.md
       - alert: DiarchyPastRewritten
         expr: 'max by (job, group, severity) (diarchy_group_problem{problem=~"past-rewritten|replay-differs"}) == 1'
@@ -231,15 +231,15 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: '{{ $labels.instance }} has little {{ $labels.resource }} left'
-          description: 'Its groups may use {{ $value | humanize1024 }}B more. Below 0, they take writes only while other nodes with room are a majority.'
+          description: 'Its groups may use {{ $value | humanize1024 }}B more. Below 0, they take writes only while other nodes with enough are a majority.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/low-memory-or-disk.md
       - alert: DiarchyNoRoom
         expr: 'max by (job, group) (diarchy_group_no_room) == 1 or max by (job, group) (diarchy_group_has_leader) == 0 and on (job, group) (diarchy_group_has_leader and on (job, instance) diarchy_room_bytes < 0)'
         for: 1m
         labels: {severity: critical}
         annotations:
-          summary: 'Group {{ $labels.group }} has no room'
-          description: 'It takes only commands that free room, or has no leader while one of its nodes is short. ''diarchy status'' names the nodes that are short of memory or disk.'
+          summary: 'Group {{ $labels.group }} rejects writes for lack of memory or disk'
+          description: 'It takes only commands that free space, or has no leader while one of its nodes is low on it. ''diarchy status'' names the nodes that are low on memory or disk.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/low-memory-or-disk.md
       - alert: DiarchyDiskHangs
         expr: 'diarchy_disk_hangs > 0'
@@ -263,7 +263,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'A certificate of {{ $labels.instance }} expires soon'
-          description: 'The node''s certificate or its authority is valid for another {{ $value | humanizeDuration }}.'
+          description: 'The node''s certificate or its CA is valid for another {{ $value | humanizeDuration }}.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/certificate-expiry.md
       - alert: DiarchyCertificateNotLoaded
         expr: 'diarchy_certificate_reload_failing > 0'
@@ -278,8 +278,8 @@ groups:
         for: 1m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.instance }} is a copy of a node, has met one, or cannot guard against one'
-          description: 'Usually a virtual machine was cloned, or put back to an image. ''diarchy status'' says which.'
+          summary: '{{ $labels.instance }} is a clone of a node, has met one, or cannot guard against one'
+          description: 'Usually a virtual machine was cloned, or reverted to an image. ''diarchy status'' says which.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/cloned-node.md
       - alert: DiarchyClusterSplit
         expr: 'max by (job) (diarchy_cluster_split) > 0'
@@ -294,7 +294,7 @@ groups:
         for: 2m
         labels: {severity: warning}
         annotations:
-          summary: 'The link from {{ $labels.instance }} to {{ $labels.node }} is narrow'
+          summary: 'The link from {{ $labels.instance }} to {{ $labels.node }} is slow'
           description: 'Another link carries ten times as much. ''diarchy status'' has the rates.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/network.md
       - alert: DiarchyNodeOnProbation
@@ -302,7 +302,7 @@ groups:
         for: 5m
         labels: {severity: warning}
         annotations:
-          summary: '{{ $labels.node }} keeps failing, or has a narrow link'
+          summary: '{{ $labels.node }} keeps failing, or has a slow link'
           description: 'It is offered no leadership meanwhile.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/network.md
       - alert: DiarchyGossipBlocked
@@ -375,7 +375,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: 'The continuous backup of {{ $labels.group }} has forked'
-          description: 'The store has two pasts of the group. No backup is deleted until one is chosen.'
+          description: 'The backup destination has two timelines of the group. No backup is deleted until one is chosen.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/continuous-backup-forked.md
       - alert: DiarchyQueueFull
         expr: 'rate(diarchy_proposals_refused_total[5m]) > 0'

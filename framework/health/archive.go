@@ -21,8 +21,8 @@ func (e *examination) checkArchive(leader *Report) {
 		e.add(service.Warning, "archive-faulty", "", "the continuous backup is faulty: %s", c.Fault)
 	}
 	if c.Forked {
-		p := e.add(service.Warning, "archive-forked", "", "the continuous backup has forked, as after a cluster was put back to an image, "+
-			"or a copy of it has written to the same place; no backup is deleted until a line is chosen")
+		p := e.add(service.Warning, "archive-forked", "", "the continuous backup has forked, because the cluster was reverted to an image "+
+			"or a clone has written to the same destination; no backup is deleted until you select a timeline")
 		p.Command = "diarchy backup list -c node.hcl"
 	}
 }
@@ -34,7 +34,7 @@ func (e *examination) checkArchiveLag(leader *Report) {
 	var why string
 	switch {
 	case lags(leader.Status):
-		why = cmp.Or(leader.Status.ArchiveLag.Cause, "the store is slow, or a large state is on its way")
+		why = cmp.Or(leader.Status.ArchiveLag.Cause, "the backup destination is slow, or a large snapshot is being uploaded")
 	case leader.Leads() && leader.Status.ArchiveLag == nil && slices.ContainsFunc(e.Replicas, lags):
 		why = "the leader's node keeps none; give all nodes the same backup block"
 	default:
@@ -47,6 +47,6 @@ func (e *examination) checkArchiveLag(leader *Report) {
 func (e *examination) checkLoaded(leader *Report) {
 	if s := &leader.Status; e.group.RestoreFirst && leader.Leads() && s.Number == 0 && s.Applied >= s.Last {
 		p := e.add(service.Warning, "awaits-restore", "", "a restore has created the group, which refuses commands until its data is loaded")
-		mention(p, "; if that restore has failed, run it again, or give the group up with '%s'", e.command("destroy"))
+		mention(p, "; if that restore has failed, run it again, or delete the group with '%s'", e.command("destroy"))
 	}
 }

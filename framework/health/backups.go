@@ -32,7 +32,7 @@ func backupProblems(s *catalogue.State, a *Answer) (found []service.Problem) {
 	if a.Info.TakenOver && a.Reached {
 		found = append(found, service.Problem{
 			Name: "taken-over", Severity: service.Critical, Command: "diarchy backup list -c node.hcl",
-			Text: "the continuous backup shows that the standby has taken over, and the standby does not answer: unless that was a " +
+			Text: "the continuous backup shows a failover to the standby, which is unreachable: unless that was a " +
 				"drill on clones, all writes that these nodes acknowledge will be lost. Keep clients away from them, and repair the link",
 		})
 	}
@@ -42,7 +42,7 @@ func backupProblems(s *catalogue.State, a *Answer) (found []service.Problem) {
 		}
 		found = append(found, service.Problem{
 			Name: backupUnloadable, Severity: service.Warning, Groups: []string{u.Group}, Command: "diarchy backup list -c node.hcl",
-			Text: fmt.Sprintf("the scheduled backup has failed its trial, and no backup is deleted until a new one passes: %s",
+			Text: fmt.Sprintf("the scheduled backup has failed its test load, and no backup is deleted until a new one passes: %s",
 				cmp.Or(u.Why, "'diarchy backup inspect' says why")),
 		})
 	}

@@ -28,7 +28,7 @@ func (e *examination) checkReplays() {
 			continue
 		case found.Differs == 0:
 			p = e.add(service.Note, "build-changed", r.Name, "replica %s: %s", r.Name, found)
-			mention(p, "; if that is intended, '%s' ends this note", e.command("accept"))
+			mention(p, "; if that is intended, '%s' clears this note", e.command("accept"))
 			continue
 		case found.Rewrites():
 			p = e.add(service.Critical, pastRewritten, r.Name, "replica %s does not serve: %s. "+
@@ -38,9 +38,9 @@ func (e *examination) checkReplays() {
 			continue // it has diverged, which is a problem already
 		case found.Now.IsPlugin():
 			p = e.add(service.Critical, "replay-differs", r.Name, "replica %s: %s. Put back the former interpreter and libraries, and restart the node", r.Name, found)
-			mention(p, "; '%s' finds out what else the machine depends on", "diarchy plugin verify")
+			mention(p, "; '%s' finds out what else the state machine depends on", "diarchy plugin verify")
 		default:
-			p = e.add(service.Warning, "replay-differs", r.Name, "replica %s: %s. Unless that is intended, start the node's former program again", r.Name, found)
+			p = e.add(service.Warning, "replay-differs", r.Name, "replica %s: %s. Unless that is intended, start the node's previous binary again", r.Name, found)
 		}
 		if slices.ContainsFunc(e.Replicas, keepsThePast) {
 			mention(p, ". Or '%s' gives it the state of the replicas that still serve", e.command("rebuild", r.Name))
@@ -55,7 +55,7 @@ const libraryUnsafe = "library-unsafe"
 func (e *examination) checkLibrary() {
 	for i := range e.Replicas {
 		if m := &e.Replicas[i].Machine; m.LibraryBug != "" {
-			p := e.add(service.Warning, libraryUnsafe, "", "the build %s has an outdated copy of Diarchy's library: %s",
+			p := e.add(service.Warning, libraryUnsafe, "", "the build %s has an outdated copy of the SDK: %s",
 				strings.TrimPrefix(m.Machine, service.DeployedPrefix), m.LibraryBug)
 			mention(p, ". Renew the project's copy and deploy it again: see '%s'", "diarchy plugin renew --help")
 			return
@@ -78,7 +78,7 @@ func (e *examination) checkInterpreters() {
 	for _, interpreter := range slices.Sorted(maps.Keys(nodes)) {
 		parts = append(parts, interpreter+" on "+series(nodes[interpreter], "and"))
 	}
-	e.add(service.Note, "interpreters-differ", "", "the machines run on different interpreters, which may compute differently: %s", strings.Join(parts, "; "))
+	e.add(service.Note, "interpreters-differ", "", "the state machines run on different interpreters, which may compute differently: %s", strings.Join(parts, "; "))
 }
 
 // An Acceptance is what a leader must do to accept its group's present state.
@@ -102,7 +102,7 @@ func Accept(group string, leader engine.NodeID, members []service.ReplicaStatus)
 			return Acceptance{}, engine.ErrConflict.Because("only some replicas have changed, and the others still serve the state that was acknowledged: "+
 				"put the former build back, or give the changed ones that state with '%s'; see '%s'; nothing was changed", groupCommand("rebuild", group, "NODE"), status)
 		case a.Imposes && r.Node == leader && (m.State == "down" || m.State == "halted"):
-			return Acceptance{}, engine.ErrConflict.Because("the leader's machine is %s, so it has no state to accept: see '%s'; nothing was changed", m.State, status)
+			return Acceptance{}, engine.ErrConflict.Because("the leader's state machine is %s, so it has no state to accept: see '%s'; nothing was changed", m.State, status)
 		case m.Replay != nil && (a.Imposes || !hasDiverged(&r)):
 			a.Reporting = append(a.Reporting, r.Node)
 		}

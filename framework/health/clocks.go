@@ -85,5 +85,5 @@ func describeClock(ahead time.Duration) string {
 		side = " behind"
 	}
 	return "has a clock that is " + ahead.Abs().Round(time.Second).String() + side +
-		" the cluster's time, so it takes the time from other nodes: check the nodes' time services"
+		" the cluster's time, so it takes the time from other nodes: check the nodes' time synchronization"
 }

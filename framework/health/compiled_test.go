@@ -42,14 +42,14 @@ func TestNoRebalancingIsAdvisedToNodesThatCannotRunTheGroup(t *testing.T) {
 func TestAMachineThatItsNodeLacksHasAdvice(t *testing.T) {
 	for poor, want := range map[string]string{"": "status g", "cd": "replace g n3 n5", "cde": "status g"} {
 		p := problemNamed(t, withoutMachine(3, ".....", poor), "Lfm", nameOf(service.MachineDown))
-		if p.Command != "diarchy group "+want || strings.Contains(p.Text, "a program that has the machine") != (poor != "") {
+		if p.Command != "diarchy group "+want || strings.Contains(p.Text, "a binary that has the state machine") != (poor != "") {
 			t.Errorf("without the machine on %q: %+v", poor, p)
 		}
 	}
 }
 
 func TestAStandbyThatCannotRunAGroupSaysSo(t *testing.T) {
-	for poor, want := range map[string]string{"": "by itself", "d": "by itself", "de": `node n4 has no machine "builtin:notes"`} {
+	for poor, want := range map[string]string{"": "automatically", "d": "automatically", "de": `node n4 has no machine "builtin:notes"`} {
 		s := withoutMachine(1, "xxxyy", poor)
 		s.Standby, s.Nodes[3].Site, s.Nodes[4].Site = []string{"y"}, catalogue.Standby, catalogue.Standby
 		if p := problemNamed(t, s, "L", standbyIncomplete); !strings.Contains(p.Text, want) {

@@ -2,7 +2,7 @@ package health
 
 import "github.com/diarchy/diarchy/framework/service"
 
-const seeCopies = ` (see docs/runbooks/cloned-node.md)`
+const seeCopies = ` (see 'diarchy explain cloned-node')`
 
 // copyProblems advises no command: each way out gives up the other directory with this node's id, or commands.
 func copyProblems(node string, info *service.NodeInfo) (found []service.Problem) {
@@ -18,7 +18,7 @@ func copyProblems(node string, info *service.NodeInfo) (found []service.Problem)
 	replace := groupCommand("replace", "GROUP", node, node)
 	switch {
 	case c.Refused:
-		add("old-copy", "runs on "+service.OldCopy+", such as an image that was put back: "+c.Proof+". Its replicas stay closed. "+
+		add("old-copy", "runs on "+service.OldCopy+", such as a clone or a restored image: "+c.Proof+". Its replicas stay closed. "+
 			"If another directory has that state, start the node on that one. Otherwise '"+replace+"' gives each replica the others' data; "+
 			"a group that has lost its quorum needs 'diarchy group recover' or 'diarchy node accept'")
 	case c.Proof != "":
@@ -28,7 +28,7 @@ func copyProblems(node string, info *service.NodeInfo) (found []service.Problem)
 		add("copy-met", text)
 	}
 	if c.Unsaved != "" && len(info.Short) == 0 { // a full disk has its own problem
-		add("copy-unguarded", "cannot store the marks by which a copy of it is noticed: "+c.Unsaved)
+		add("copy-unguarded", "cannot write its clone detection file: "+c.Unsaved)
 	}
 	return found
 }

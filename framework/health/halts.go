@@ -29,7 +29,7 @@ func SkipRisk(at *service.HaltedCommand, members []service.ReplicaStatus) (why s
 		case !m.Reachable:
 			return fmt.Sprintf("node %s does not answer, and may have executed it", m.Name), false
 		case at.PassedBy(m):
-			return fmt.Sprintf("an earlier machine of node %s has executed it", m.Name), false
+			return fmt.Sprintf("an earlier state machine of node %s has executed it", m.Name), false
 		case h == nil || h.Position != at.Position:
 			elsewhere = &members[i]
 		case h.ByNewBuild:
@@ -46,9 +46,9 @@ func SkipRisk(at *service.HaltedCommand, members []service.ReplicaStatus) (why s
 	case !blamesNode && (unanswered || elsewhere == nil && !unexplained):
 		return "", false
 	case elsewhere != nil:
-		return fmt.Sprintf("the machine of node %s has not come to it, and may have executed it before a restart", elsewhere.Name), true
+		return fmt.Sprintf("the state machine of node %s has not come to it, and may have executed it before a restart", elsewhere.Name), true
 	case restarted != nil:
-		return fmt.Sprintf("node %s may have executed it before a restart, while that node was sound", restarted.Name), false
+		return fmt.Sprintf("node %s may have executed it before a restart, while that node was healthy", restarted.Name), false
 	case !unanswered:
 		return "the leader that took it is no longer a member, or does not say whether it has answered it", false
 	}
@@ -87,49 +87,49 @@ func (e *examination) checkHalted() {
 		mend = deploy
 	}
 	risk, mayPass := SkipRisk(at, e.Replicas)
-	blame := "the crash blames " + strings.Join(faults, " and ") + ". Put that right, and the machine goes on by itself"
+	blame := "the crash blames " + strings.Join(faults, " and ") + ". Fix that, and the state machine resumes automatically"
 	switch passed := slices.ContainsFunc(e.Replicas, at.PassedBy); {
 	case passed && len(faults) > 0:
 		e.add(service.Warning, "halted-on-some", "", "some replicas are halted at %s: %s", at.What(), blame)
 	case passed:
-		e.add(service.Warning, "halted-on-some", "", "%s kills the machine on some replicas but not on others: "+
+		e.add(service.Warning, "halted-on-some", "", "%s crashes the state machine on some replicas but not on others: "+
 			"look for a difference between their nodes (memory, versions), not at the command", at.What())
 	case at.Restore && risk != "" && !mayPass:
-		e.addInstead(isSymptom, "halted", "the group executes nothing: its machine cannot load the backup of %s. The replicas try again "+
-			"by themselves. The restore may have been acknowledged, because %s: bring every member back, and look at the machine's error. "+
-			"If no member has the backup, as after a take-over, a restore of the same file supplies it", at.What(), risk)
+		e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine cannot load the backup of %s. The replicas try again "+
+			"automatically. The restore may have been acknowledged, because %s: bring every member back, and look at the state machine's error. "+
+			"If no member has the backup, as after a failover, a restore of the same file supplies it", at.What(), risk)
 	case at.Restore:
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine cannot load the backup of %s. "+
-			"The replicas try again by themselves", at.What()),
-			"; '%s' calls the restore off, and the group keeps the state that it had", resolve+" --skip")
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine cannot load the backup of %s. "+
+			"The replicas try again automatically", at.What()),
+			"; '%s' cancels the restore, and the group keeps the state that it had", resolve+" --skip")
 	case len(faults) > 0:
-		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, and %s", at.What(), blame)
-		mention(p, ". If the machine's own code causes the error, '%s' goes on with a mended version", mend)
+		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine crashes on %s, and %s", at.What(), blame)
+		mention(p, ". If the state machine's own code causes the error, '%s' continues with a fixed version", mend)
 		if at.NodeFault == "memory" && !at.Tick && risk == "" {
 			mention(p, ". If the command asks for too much memory, '%s' continues without it", resolve+" --skip")
 		}
 	case at.ByNewBuild:
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: a new build of its machine dies on %s, "+
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: a new build of its state machine crashes on %s, "+
 			"which was in the log before it. Put the former build back and restart the node, which loses nothing. "+
 			"A skip may undo what clients were told", at.What()),
-			". If the former build is gone, '%s' goes on with a mended one", upgrade)
+			". If the former build is gone, '%s' continues with a fixed one", upgrade)
 	case at.Tick:
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s, a time update", at.What()),
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine crashes on %s, a time update", at.What()),
 			"; '%s' switches to another version", mend)
 	case risk != "" && !mayPass:
-		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s. "+
+		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine crashes on %s. "+
 			"A skip could lose an acknowledged write, because %s", at.What(), risk),
-			"; bring every member back, or let '%s' execute it with a mended version", mend)
+			"; bring every member back, or let '%s' execute it with a fixed version", mend)
 	default:
-		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its machine dies on %s", at.What())
+		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine crashes on %s", at.What())
 		mention(p, "; check the command, then run '%s' to continue without it", resolve+" --skip")
 		if deployed {
-			mention(p, ", or '%s' to execute it with a mended build", deploy)
+			mention(p, ", or '%s' to execute it with a fixed build", deploy)
 		} else {
-			p.Text += ", or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the machine"
+			p.Text += ", or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the state machine"
 		}
 		if e.OnCrash != service.Skip {
-			p.Text += fmt.Sprintf("; after '%s' the group skips later commands that throw by itself", e.command("on-crash", "skip"))
+			p.Text += fmt.Sprintf("; after '%s' the group automatically skips later commands that throw", e.command("on-crash", "skip"))
 		}
 	}
 }

@@ -45,7 +45,7 @@ func TestSkipRisk(t *testing.T) {
 		"hkr hkr hkr": "before a restart",
 		"hbp hb hb":   "",
 		"hbr hbr hbr": "before a restart",
-		"hx h h":      "an earlier machine",
+		"hx h h":      "an earlier state machine",
 		"hp hn h":     "the former build",
 	} {
 		var members []service.ReplicaStatus

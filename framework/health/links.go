@@ -121,10 +121,10 @@ func DescribeNarrow(s *catalogue.State, n *service.NarrowLinks) string {
 		names, best = append(names, s.NameOf(id)), max(best, rate)
 	}
 	slices.Sort(names)
-	text := fmt.Sprintf("has a narrow link to %s: a probe got at most %s, and %s on another link",
+	text := fmt.Sprintf("has a slow link to %s: a probe got at most %s, and %s on another link",
 		strings.Join(names, " and "), describeRate(best), describeRate(n.Widest))
 	if n.Stays {
-		return text + ". It keeps its leaderships, because another node has given way lately and that has not helped: " +
+		return text + ". It keeps its leaderships, because another node has recently given up its own and that has not helped: " +
 			"the load may be more than the network carries"
 	}
 	return text + "; check its network port, and what else uses it"

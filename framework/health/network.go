@@ -53,7 +53,7 @@ func secondClusterProblems(sv Survey) []service.Problem {
 	return []service.Problem{{
 		Name: "second-cluster", Severity: service.Warning, Command: "diarchy members",
 		Text: "a second cluster with this one's gossip key or join addresses runs at " + series(addrs[:min(len(addrs), shownMax)], "and") +
-			": clients may write to either, so stop one, or separate them (see docs/runbooks/split-brain.md)",
+			": clients may write to either, so stop one, or separate them (see 'diarchy explain split-brain')",
 	}}
 }
 

@@ -111,7 +111,7 @@ func (sv Survey) describeProbation(node engine.NodeID) string {
 		return ""
 	}
 	if longest.Narrow {
-		why = "it has given way for a narrow link"
+		why = "it has given up leadership because of a slow link"
 	}
 	return fmt.Sprintf("is on probation for another %s, because %s: place-leader and balance_leaders offer it no leadership",
 		max(time.Second, left.Round(time.Second)), why)

@@ -108,7 +108,7 @@ func (e *examination) checkMember(r *service.ReplicaStatus) bool {
 		advise(warn("not-placed", "replica %s cannot be reached, and the catalogue gives that node no replica"), ": if that lasts, run '%s'", remove)
 	case e.System && e.state.Node(r.Node) == nil:
 		mention(warn(unreachable, "replica %s cannot be reached, and its node has not been seen since the cluster formed"),
-			": start it, or if it is gone for good, run '%s'", remove)
+			": start it, or if it is permanently gone, run '%s'", remove)
 	case successor == "":
 		warn(unreachable, "replica %s cannot be reached")
 	case e.state.NodeNamed(successor) == nil:
@@ -169,14 +169,14 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 	}
 	switch m := &r.Machine; {
 	case m.Aside:
-		e.add(service.Warning, "stands-aside", r.Name, "replica %s stands aside: it stores and votes, and executes commands again when its node has the memory for the group's state", r.Name)
+		e.add(service.Warning, "stands-aside", r.Name, "replica %s stands aside (is suspended): it stores and votes, and resumes when its node has the memory for the group's state", r.Name)
 	case m.State == "slow" && !m.Capturing:
-		e.add(service.Warning, nameOf(service.MachineSlow), r.Name, "the machine of replica %s is slow: %s", r.Name, m.Err)
+		e.add(service.Warning, nameOf(service.MachineSlow), r.Name, "the state machine of replica %s is slow: %s", r.Name, m.Err)
 	case m.State == "down", m.State == "halted", r.Condition == service.MachineDown && m.State != "quarantined" && m.State != service.MachineRewritten:
-		p := e.add(service.Warning, nameOf(service.MachineDown), r.Name, "the machine of replica %s is %s", r.Name, strings.TrimSuffix(m.State+": "+m.Err, ": "))
+		p := e.add(service.Warning, nameOf(service.MachineDown), r.Name, "the state machine of replica %s is %s", r.Name, strings.TrimSuffix(m.State+": "+m.Err, ": "))
 		switch {
 		case e.lacks(r.Node) != "":
-			e.adviseProgram(p, r, "machine")
+			e.adviseProgram(p, r, "state machine")
 		case len(e.Placed) > 1 && (strings.Contains(m.Err, NotCovered) || donor.DiesOfDamage(m)):
 			advise(p, "; '%s' gives it the leader's state", e.command("rebuild", r.Name))
 		case donor.DiesOfDamage(m):
@@ -205,7 +205,7 @@ func describe(r *service.ReplicaStatus) string {
 		if r.Machine.Skipping {
 			return "is skipping a command that has thrown"
 		}
-		return strings.TrimSuffix("has a machine that is "+r.Machine.State+": "+r.Machine.Err, ": ")
+		return strings.TrimSuffix("has a state machine that is "+r.Machine.State+": "+r.Machine.Err, ": ")
 	case service.DiskSlow:
 		return "has a slow disk: a small write takes " + r.Disk.Sync.Round(time.Millisecond).String()
 	}
@@ -223,9 +223,9 @@ func (e *examination) lacks(id engine.NodeID) string {
 	return e.state.KnownToLack(id, e.group.GroupSpec)
 }
 
-// adviseProgram is for a replica whose node's program lacks a part of the group: its "engine" or its "machine".
+// adviseProgram is for a replica whose node's program lacks a part of the group: its "engine" or its "state machine".
 func (e *examination) adviseProgram(p *service.Problem, r *service.ReplicaStatus, part string) {
-	p.Text += "; start the node with a program that has the " + part
+	p.Text += "; start the node with a binary that has the " + part
 	if spare := e.spare(r.Node); spare != "" && len(e.Placed) > 1 {
 		advise(p, ", or run '%s'", e.command("replace", r.Name, e.state.NameOf(spare)))
 	}
@@ -242,7 +242,7 @@ func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 		return
 	}
 	if r.Retry != nil {
-		p.Text += "; its node opens it again by itself"
+		p.Text += "; its node reopens it automatically"
 		if r.Retry.In > 0 {
 			p.Text += " in " + r.Retry.In.Round(100*time.Millisecond).String()
 		}
@@ -312,7 +312,7 @@ func (e *examination) checkVoters() {
 		if spare := e.spare(""); spare != "" {
 			advise(p, "; run '%s', and then promote the learner", e.command("add-learner", name(spare)))
 		} else if spare := e.state.Spare(e.group, "", e.away); spare != "" {
-			mention(p, "; a node that could take a replica cannot be reached: start it, or run '%s' if it is gone for good", "diarchy node drain "+name(spare))
+			mention(p, "; a node that could take a replica cannot be reached: start it, or run '%s' if it is permanently gone", "diarchy node drain "+name(spare))
 		}
 	}
 }
@@ -336,11 +336,11 @@ func DescribeMove(s *catalogue.State, m *catalogue.Move, gs *service.GroupStatus
 		text = "a replica is moving from " + from + " to " + to
 	}
 	if m.Auto {
-		text += ", by the cluster's own choice"
+		text += " (an automatic move)"
 	}
 	switch fresh := Of(gs, m.To); {
 	case m.Back:
-		text += "; that was given up, and is being undone"
+		text += "; that was cancelled, and is being undone"
 	case m.To != "" && !fresh.Condition.Works():
 		text += "; the new one " + describe(fresh)
 	case m.Planned && fresh.Suffrage == engine.Learner.String() && donor.AwaitsComparison(fresh, Of(gs, gs.Leader)):
@@ -372,7 +372,7 @@ func (e *examination) checkDigests(leader *Report) {
 		}
 	}
 	if len(disputed) > 0 {
-		e.add(service.Critical, "disputed", "", "the machines of %s compute different results, and no majority agrees on one: none is quarantined; see 'diarchy group rebuild'%s",
+		e.add(service.Critical, "disputed", "", "the state machines of %s compute different results, and no majority agrees on one: none is quarantined; see 'diarchy group rebuild'%s",
 			strings.Join(disputed, ", "), service.DriftHint).Command = "diarchy group rebuild --help"
 	}
 }

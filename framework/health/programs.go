@@ -31,7 +31,7 @@ func deployProblems(node string, d *service.DeployStatus) (found []service.Probl
 	if d.SignersErr != "" {
 		found = append(found, service.Problem{
 			Name: "signers-unreadable", Severity: service.Warning, Node: node, Command: "diarchy validate --help",
-			Text: fmt.Sprintf("node %s takes no new programs, because its file of signers cannot be used: %s", node, d.SignersErr),
+			Text: fmt.Sprintf("node %s accepts no new builds, because its signers file cannot be used: %s", node, d.SignersErr),
 		})
 	}
 	if d.SignersIgnored != "" {

@@ -65,7 +65,7 @@ func (e *examination) checkQuorum() {
 			mention(p, ". If that can never be done, see '%s'", "diarchy group recover --help")
 		}
 	case c.live < need:
-		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are gone for ever see 'diarchy group recover'",
+		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are permanently gone, see 'diarchy group recover'",
 			c.live, h.Voters, need).Command = "diarchy group recover --help"
 	case slices.ContainsFunc(e.found, named("halted")), e.lacksOnlyStragglers():
 	case !h.Serves && e.Leader != "":

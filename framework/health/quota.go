@@ -58,12 +58,12 @@ func (e *examination) checkQuota() {
 	switch r := Uncounted(e.GroupStatus); {
 	case u.Quota == 0:
 	case r != nil:
-		advise(e.add(service.Warning, "quota-ignored", "", "the group has a quota of %s, but the machine of replica %s does not count its size and ignores it", sizeText(u.Quota), r.Name),
-			"; upgrade to a version of the machine that does, or run '%s'", e.command("quota", "none"))
+		advise(e.add(service.Warning, "quota-ignored", "", "the group has a quota of %s, but the state machine of replica %s does not count its size and ignores it", sizeText(u.Quota), r.Name),
+			"; upgrade to a version of the state machine that does, or run '%s'", e.command("quota", "none"))
 	case u.Counted && percentUsed(u) >= QuotaWarnPercent:
 		const mib = 1 << 20
 		twice := fmt.Sprintf("%dMiB", (2*max(u.Size, u.Quota)+mib-1)/mib)
 		advise(e.add(service.Warning, "near-quota", "", "the group's state has %s, and commands that would grow it beyond this quota are refused", DescribeUsage(u)),
-			"; delete data, or if its nodes have the room, run '%s'", e.command("quota", twice))
+			"; delete data, or if its nodes have enough memory and disk, run '%s'", e.command("quota", twice))
 	}
 }

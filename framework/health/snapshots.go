@@ -25,7 +25,7 @@ func (e *examination) checkSnapshots() {
 	p := e.add(service.Warning, "snapshots-fail", "", "snapshots and backups fail on %s, and the log has grown by %d entries: %s",
 		strings.Join(nodes, ", "), entries, failure.Cause)
 	if failure.Fatal {
-		p.Text += "; each try costs a restart of the machine"
+		p.Text += "; each try costs a restart of the state machine"
 	}
-	mention(p, "; mend the machine, and run '%s', as a last resort with --replay", e.command("upgrade", "--plugin NAME@VERSION"))
+	mention(p, "; fix the state machine, and run '%s', as a last resort with --replay", e.command("upgrade", "--plugin NAME@VERSION"))
 }

@@ -50,8 +50,8 @@ func (e *examination) checkSites() {
 			names = append(names, e.state.NameOf(id))
 		}
 		slices.Sort(names)
-		p := e.add(service.Warning, takingOver, "", "a take-over is recovering the group on %s, which must all run", series(names, "and"))
-		mention(p, "; if one is gone for good, see '%s'", "diarchy group recover --help")
+		p := e.add(service.Warning, takingOver, "", "a failover is recovering the group on %s, which must all run", series(names, "and"))
+		mention(p, "; if one is permanently gone, see '%s'", "diarchy group recover --help")
 	}
 	h := e.Health.Standby
 	if h == nil || !HasLeader(e.GroupStatus) {
@@ -61,10 +61,10 @@ func (e *examination) checkSites() {
 	switch {
 	case len(e.state.On(catalogue.Standby, e.group.Voters())) == 0:
 	case e.group.IsTied():
-		p := e.add(service.Note, votesOnStandby, "", "the group has votes on the standby, because it is tied to its nodes")
+		p := e.add(service.Note, votesOnStandby, "", "the group has votes on the standby, because it is pinned to its nodes")
 		mention(p, "; see '%s'", "diarchy group untie --help")
 	default:
-		p := e.add(service.Warning, votesOnStandby, "", "the group still has votes on the standby, which the cluster moves by itself")
+		p := e.add(service.Warning, votesOnStandby, "", "the group still has votes on the standby, which the cluster moves automatically")
 		mention(p, "; if that lasts, '%s' says why", rebalance)
 	}
 	if h.Wanted == 0 {
@@ -73,13 +73,13 @@ func (e *examination) checkSites() {
 		mention(p, ", or see '%s'", "diarchy standby --help")
 	} else if lacks := e.standbyLacks(); lacks != "" {
 		e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, because %s: "+
-			"start the standby's nodes with a program that has it", lacks)
+			"start the standby's nodes with a binary that has it", lacks)
 	} else if h.Replicas < h.Wanted {
-		p := e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, which the cluster adds by itself")
+		p := e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby, which the cluster adds automatically")
 		mention(p, "; if that lasts, '%s' says why", rebalance)
 	}
 	if h.Lag > StandbyLagMax {
-		e.add(service.Warning, standbyBehind, "", "the standby is behind: a take-over would lose the commands of the last %s or more",
+		e.add(service.Warning, standbyBehind, "", "the standby is behind: a failover would lose the commands of the last %s or more",
 			h.Lag.Round(time.Second))
 	}
 }
@@ -146,7 +146,7 @@ func lostProblems(s *catalogue.State, sv Survey, groups []service.GroupSummary) 
 				return []service.Problem{{
 					Name: siteLost, Severity: service.Critical, Command: "diarchy standby take-over --help",
 					Text: "no node in " + zonesText(s.ZonesOf(site)) + " answers: start them, or repair the link. " +
-						"If that site is lost, let this one take over all groups, and recover none by hand",
+						"If that site is lost, fail over to this one, and do not recover groups individually",
 				}}
 			}
 		}
@@ -173,8 +173,8 @@ func outProblems(s *catalogue.State) []service.Problem {
 	}
 	return []service.Problem{{
 		Name: siteOut, Severity: service.Warning, Command: "diarchy standby set --help",
-		Text: "the nodes in " + zonesText(zones) + " are out since a take-over: keep clients away from them until they are reachable, " +
-			"then make them the standby; or drain them if they are gone for good",
+		Text: "the nodes in " + zonesText(zones) + " are out since a failover: keep clients away from them until they are reachable, " +
+			"then make them the standby; or drain them if they are permanently gone",
 	}}
 }
 
@@ -183,8 +183,8 @@ func WithRivals(h service.ClusterHealth, names []string) service.ClusterHealth {
 	if len(names) > 0 {
 		h.Well, h.Problems = false, slices.Insert(h.Problems, 0, service.Problem{
 			Name: clusterSplit, Severity: service.Critical, Command: "diarchy members",
-			Text: "a take-over or a recovery has made a second cluster on " + series(names, "and") + ", which this one has drained or " +
-				`replaced: both may acknowledge writes, so stop the nodes of one (see docs/runbooks/split-brain.md)`,
+			Text: "a failover or a recovery has made a second cluster on " + series(names, "and") + ", which this one has drained or " +
+				`replaced: both may acknowledge writes, so stop the nodes of one (see 'diarchy explain split-brain')`,
 		})
 	}
 	return h

@@ -19,7 +19,7 @@ const (
 // missesWarnMin is how many checks of the states in a row must have failed. Their pauses add up to about four minutes.
 const missesWarnMin = 7
 
-const renewAdvice = "; '%s' builds the file anew from the replica's snapshot and log"
+const renewAdvice = "; '%s' recreates the file from the replica's snapshot and log"
 
 // staleIndex matches SQLite's findings for an index that does not fit its table.
 var staleIndex = regexp.MustCompile(`missing from index|wrong # of entries in index|stores an imprecise floating-point value`)
@@ -50,7 +50,7 @@ func (e *examination) checkStates(leader *Report) {
 		case found.Differs:
 			differing = append(differing, r)
 		case found.IsNewlyMended(leader.Status.Clock):
-			e.add(service.Note, "mended", r.Name, "replica %s was rebuilt at %s, because its state differed or its file was damaged: "+
+			e.add(service.Note, "mended", r.Name, "replica %s was rebuilt at %s, because its state differed or its file was corrupt: "+
 				"test its disk and memory. Its former files, if it had any, are in its directory as replaced-*",
 				r.Name, found.MendedAt.UTC().Format(time.RFC3339))
 		}
@@ -89,20 +89,20 @@ func (e *examination) addQuarantine(r *service.ReplicaStatus, s *service.Standin
 	p := e.add(service.Critical, "quarantined", r.Name, "replica %s is quarantined: %s", r.Name, s)
 	p.Command = e.command("rebuild", r.Name)
 	if found := damageOf(r); found != "" {
-		p.Text += ". The machine says: " + found
+		p.Text += ". The state machine says: " + found
 	}
 	verdict := &leader.Digests.States
 	switch sound, voters := e.soundVoters(leader.Digests); {
 	case verdict.Standing(r.Node).IsNewlyMended(leader.Clock):
-		p.Text += ". It was rebuilt less than a day ago, so that is not repeated by itself yet: test its disk and memory"
+		p.Text += ". It was rebuilt less than a day ago, so that is not repeated automatically yet: test its disk and memory"
 	case 2*sound <= voters:
-		p.Text += ". It is not rebuilt by itself, because too few voters are left to agree on a state"
+		p.Text += ". It is not rebuilt automatically, because too few voters are left to agree on a state"
 	case !donor.VouchesFor(&leader.Machine, &r.Machine) || r.Machine.Replay != nil:
-		p.Text += ". It is not rebuilt by itself, because of another build of the machine"
+		p.Text += ". It is not rebuilt automatically, because of another build of the state machine"
 	case verdict.Standing(leader.Node).Vouched:
-		p.Text += ". The leader rebuilds it by itself"
+		p.Text += ". The leader rebuilds it automatically"
 	default:
-		p.Text += ". It is rebuilt by itself once a majority of the voters has agreed on a state"
+		p.Text += ". It is rebuilt automatically once a majority of the voters has agreed on a state"
 	}
 }
 
@@ -110,18 +110,18 @@ func (e *examination) addQuarantine(r *service.ReplicaStatus, s *service.Standin
 func (e *examination) addDamage(damaged []*service.ReplicaStatus, leader *service.ReplicaStatus) {
 	const unknown = "its last check has failed"
 	if len(damaged) > 1 && len(damaged) == len(e.Membership.Members) && failAlike(damaged) {
-		found, remedy := cmp.Or(damageOf(damaged[0]), unknown), "mend the rows with a command or a migration"
+		found, remedy := cmp.Or(damageOf(damaged[0]), unknown), "fix the rows with a command or a migration"
 		if staleIndex.MatchString(found) {
 			remedy = "a newer SQLite may compute the index in another way: deploy a migration with REINDEX and the index's name"
 		}
-		e.add(service.Warning, "data-inconsistent", "", "the machine's file fails its check on every replica, so the data is at fault, "+
-			"and no disk: %s; %s, and run '%s'", found, remedy, e.command("check"))
+		e.add(service.Warning, "data-inconsistent", "", "the state machine's file fails its check on every replica, so the cause is the data, "+
+			"not a disk: %s; %s, and run '%s'", found, remedy, e.command("check"))
 		return
 	}
 	sound, _ := e.soundVoters(leader.Digests)
 	for _, r := range damaged {
 		p := e.add(service.Warning, fileDamaged, r.Name,
-			"the machine's file on replica %s is damaged: %s", r.Name, cmp.Or(damageOf(r), unknown))
+			"the state machine's file on replica %s is corrupt: %s", r.Name, cmp.Or(damageOf(r), unknown))
 		if len(e.Membership.Members) == 1 || sound == 0 && r.Node == leader.Node { // no other can pass
 			advise(p, renewAdvice, e.command("rebuild", r.Name))
 		} else {

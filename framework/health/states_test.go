@@ -12,15 +12,15 @@ import (
 // and I with a stale index.
 func TestAdviceOnFaultyStatesCanComeTrue(t *testing.T) {
 	for _, c := range []struct{ replicas, want, not string }{
-		{"VVF", "The leader rebuilds it by itself", "not rebuilt"},
+		{"VVF", "The leader rebuilds it automatically", "not rebuilt"},
 		{"-FF", "too few voters are left", "once a majority"},
 		{"VVB", "because of another build", "The leader rebuilds"},
-		{"111", "the data is at fault", "group rebuild"},
-		{"111", "mend the rows", "REINDEX"},
-		{"III", "a migration with REINDEX", "mend the rows"},
-		{"121", "'diarchy group rebuild g n1' builds the file anew", "no disk"},
-		{"1F2", "'diarchy group rebuild g n1' builds the file anew", "once a majority"},
-		{"1--", "until another replica has passed", "builds the file anew"},
+		{"111", "the cause is the data", "group rebuild"},
+		{"111", "fix the rows", "REINDEX"},
+		{"III", "a migration with REINDEX", "fix the rows"},
+		{"121", "'diarchy group rebuild g n1' recreates the file", "not a disk"},
+		{"1F2", "'diarchy group rebuild g n1' recreates the file", "once a majority"},
+		{"1--", "until another replica has passed", "recreates the file"},
 	} {
 		s, rs, d := state(3), reports("Lff"), new(service.DigestReport)
 		for i, letter := range c.replicas {

@@ -35,7 +35,7 @@ func (e *examination) checkSwitch(took time.Duration) {
 	p := e.add(severity, "switch-slow", "", "the switch to %s has taken %s, and the group's members cannot change meanwhile: %s",
 		e.Switch.Settings, took.Round(time.Second), strings.Join(causes, "; "))
 	if !e.Switch.Decided {
-		advise(p, "; '%s' calls it off", e.command("engine", "--cancel"))
+		advise(p, "; '%s' cancels it", e.command("engine", "--cancel"))
 	}
 }
 

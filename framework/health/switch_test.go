@@ -24,7 +24,7 @@ func TestSwitchThatTakesLong(t *testing.T) {
 		{"Lff", time.Second, anchored, started, -1, "", "", service.Behind},
 		{"Lff", time.Hour, anchored, entered, 5e6, service.Note, "n3 is writing its first snapshot on the new engine (5.0 MB so far)", service.Fit},
 		{"Lff", time.Hour, anchored, entered, -1, service.Warning, "n3 has no snapshot", service.Fit},
-		{"Lfm", time.Hour, anchored, entered, -1, service.Warning, "n3 has a machine that is down", service.MachineDown},
+		{"Lfm", time.Hour, anchored, entered, -1, service.Warning, "n3 has a state machine that is down", service.MachineDown},
 		{"Lf-", time.Hour, anchored, entered, -1, service.Warning, "n3 cannot be reached", service.Unreachable},
 		{"Lff", time.Hour, anchored, started, -1, service.Warning, "n3 is still on the old engine", service.Behind},
 		{"Lff", time.Hour, started, service.EraStatus{NextErr: "no"}, -1, service.Warning, "n3 cannot start the new engine: no; 'diarchy group engine g --cancel'", service.Fit},

@@ -95,19 +95,19 @@ func (e *examination) addMovable(name, format string, args ...any) {
 	switch busy := operation.Blocker(operation.Improvement, e.group, e.GroupStatus); {
 	case e.state.FeatureLevel() < level.Rebalancing:
 		p.Severity = service.Note // a warning would hold up the upgrade that brings the remedy
-		mention(p, "; '%s' mends that once the cluster's upgrade is finished", rebalanceCommand)
+		mention(p, "; '%s' fixes that once the cluster's upgrade is finished", rebalanceCommand)
 	case e.group.IsTied():
 		p.Severity = service.Note
-		mention(p, "; the group is tied to its nodes, see '%s'", "diarchy group untie --help")
+		mention(p, "; the group is pinned to its nodes, see '%s'", "diarchy group untie --help")
 	case e.Health.Working < e.Health.Voters:
-		mention(p, "; '%s' mends that once all voters work", rebalanceCommand)
+		mention(p, "; '%s' fixes that once all voters work", rebalanceCommand)
 	case busy != operation.None:
-		mention(p, "; '%s' mends that once the "+string(busy)+" has ended", rebalanceCommand)
+		mention(p, "; '%s' fixes that once the "+string(busy)+" has ended", rebalanceCommand)
 	case e.state.AutoMoves:
-		advise(p, "; the cluster mends that by itself when the nodes have been up for long enough, and '%s' does it now", rebalanceCommand)
+		advise(p, "; the cluster fixes that automatically when the nodes have been up for long enough, and '%s' does it now", rebalanceCommand)
 	default:
-		advise(p, "; '%s' mends that", rebalanceCommand)
-		mention(p, ", and '%s' lets the cluster do so by itself", rebalanceCommand+" --auto on")
+		advise(p, "; '%s' fixes that", rebalanceCommand)
+		mention(p, ", and '%s' lets the cluster do so automatically", rebalanceCommand+" --auto on")
 	}
 }
 

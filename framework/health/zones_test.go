@@ -52,7 +52,7 @@ func TestAPlacementIsAWarningOnlyIfMovesHelp(t *testing.T) {
 		want, says     string
 	}{
 		{zones: "xyzxy", picture: "Lff"},
-		{zones: "xxyzz", picture: "Lff", want: "warning needs-zone: diarchy rebalance", says: "by itself when"},
+		{zones: "xxyzz", picture: "Lff", want: "warning needs-zone: diarchy rebalance", says: "automatically when"},
 		{zones: "xxxyz", picture: "Lff", want: "warning needs-zone: diarchy rebalance", says: "zone x stops"},
 		{"xxyzz", "Lff", func(s *catalogue.State) { s.AutoMoves = false }, nil, "warning needs-zone: diarchy rebalance", "--auto on"},
 		{"xxyzz", "Lff", func(s *catalogue.State) { s.Level-- }, nil, "note needs-zone: diarchy group status g", "upgrade"},

@@ -263,7 +263,7 @@ func TestSkipOfWhatTheLeaderHasAcknowledgedIsRefused(t *testing.T) {
 			}
 			time.Sleep(time.Minute)
 			err := r.g.Resolve(t.Context(), service.Resolution{At: 3, Skip: true})
-			says := map[bool]string{false: "an earlier machine", true: "node self may have executed it before a restart"}[restart]
+			says := map[bool]string{false: "an earlier state machine", true: "node self may have executed it before a restart"}[restart]
 			if !strings.Contains(fmt.Sprint(err), "command 3 may have been acknowledged: "+says) {
 				t.Errorf("restart=%v: %v", restart, err)
 			}

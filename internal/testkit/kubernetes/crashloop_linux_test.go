@@ -67,7 +67,7 @@ func skipGreedyCommand(o *operator) {
 	var number []string
 	o.retry(func() error {
 		out, _ := o.try(blocks[1])
-		if number = regexp.MustCompile(`its machine dies on command (\d+)`).FindStringSubmatch(out); number == nil {
+		if number = regexp.MustCompile(`its state machine crashes on command (\d+)`).FindStringSubmatch(out); number == nil {
 			return fmt.Errorf("the group has not halted:\n%s", out)
 		}
 		return nil
