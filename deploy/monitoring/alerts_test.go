@@ -128,6 +128,28 @@ func TestTimerAlerts_monitoring(t *testing.T) {
 	s.awaitAlert("TimersLag", `group="overdue"`)
 }
 
+func TestConsumerAlerts_monitoring(t *testing.T) {
+	if !*long {
+		t.Skip("runs only with -long: make monitoring")
+	}
+	t.Parallel()
+	cl := start(t, func(int) string { return groups }, "on-vsr")
+	f := &faults{server: prometheus(t, configFor(cl), strings.Replace(soon(t), "backlog_age_seconds) > 120", "backlog_age_seconds) > 2", 1)), cl: cl}
+	g := f.connect().Group("on-vsr")
+	f.do(g.CreateConsumer(t.Context(), client.ConsumerSpec{Name: "mail"}))
+	f.do(g.SetLimits(t.Context(), &pb.Limits{BacklogBytes: 10}))
+	_, err := g.KV().Put(t.Context(), "key", []byte("value"), 0)
+	f.do(err)
+	f.awaitAlert("BacklogNearlyFull", `group="on-vsr"`)
+	f.awaitAlert("ConsumerLags", `consumer="mail"`)
+	var backup strings.Builder
+	_, err = g.SaveSnapshot(t.Context(), &backup)
+	f.do(err)
+	_, err = g.RestoreSnapshot(t.Context(), strings.NewReader(backup.String()))
+	f.do(err)
+	f.awaitAlert("ConsumerRewound", `consumer="mail"`)
+}
+
 func TestOverloadAlert_monitoring(t *testing.T) {
 	if !*long {
 		t.Skip("runs only with -long: make monitoring")

@@ -541,3 +541,33 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 40m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyLeaderChangesOften", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'diarchy_backlog_used_ratio{job="diarchy",group="orders",instance="n1"}', values: '0.8+0x20'}
+      - {series: 'diarchy_backlog_used_ratio{job="diarchy",group="healthy",instance="n1"}', values: '0.79+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyBacklogNearlyFull", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'diarchy_consumer_backlog_age_seconds{job="diarchy",group="orders",consumer="mail",instance="n1"}', values: '121+0x20'}
+      - {series: 'diarchy_consumer_backlog_age_seconds{job="diarchy",group="healthy",consumer="mail",instance="n1"}', values: '120+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyConsumerLags", alertstate="firing", consumer="mail", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'diarchy_consumer_rewound{job="diarchy",group="orders",consumer="mail",instance="n1"}', values: '1+0x20'}
+      - {series: 'diarchy_consumer_rewound{job="diarchy",group="healthy",consumer="mail",instance="n1"}', values: '0+0x20'}
+    promql_expr_test:
+      - {expr: 'ALERTS{alertstate="firing"}', eval_time: 30s} # not at once
+      - expr: ALERTS{alertstate="firing"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyConsumerRewound", alertstate="firing", consumer="mail", group="orders", job="diarchy", severity="warning"}', value: 1}]

@@ -193,6 +193,30 @@ groups:
           summary: 'A replay of group {{ $labels.group }} has other results than its commands first had'
           description: 'Another build or library has executed the log again. ''diarchy group status {{ $labels.group }}'' says what has changed, and the ways out.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/build-changed.md
+      - alert: DiarchyBacklogNearlyFull
+        expr: 'max by (job, group) (diarchy_backlog_used_ratio) >= 0.8'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'The backlog of events of group {{ $labels.group }} is near its limit'
+          description: 'Its consumers use {{ $value | humanizePercentage }} of the limit, at which commands are rejected.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/consumers.md
+      - alert: DiarchyConsumerLags
+        expr: 'max by (job, group, consumer) (diarchy_consumer_backlog_age_seconds) > 120'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'Consumer {{ $labels.consumer }} of group {{ $labels.group }} is behind'
+          description: 'Its oldest event has waited for {{ $value | humanizeDuration }}. Its process is down, fails, or is too slow.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/consumers.md
+      - alert: DiarchyConsumerRewound
+        expr: 'max by (job, group, consumer) (diarchy_consumer_rewound) == 1'
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: 'A restore, revert or recovery has stopped consumer {{ $labels.consumer }} of group {{ $labels.group }}'
+          description: 'It may have got events that the group has lost, and gets no more until it is resumed.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/consumer-rewound.md
       - alert: DiarchyKeysNearlyUsed
         expr: 'max by (job, group) (diarchy_idempotency_keys_used_ratio) >= 0.8'
         for: 1m

@@ -64,6 +64,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkSwitch(leader.SwitchFor)
 	e.checkQuota()
 	e.checkKeys()
+	e.checkConsumers()
 	e.postponeRefused()
 	return e.found
 }

@@ -1,0 +1,60 @@
+package health
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+const (
+	// consumerLagMax is how long an event may wait for its acknowledgement. It outlasts the restart of a consumer's process.
+	consumerLagMax     = 2 * time.Minute
+	backlogWarnPercent = 80
+)
+
+// checkConsumers goes by the leader, since no consumer can work without one.
+func (e *examination) checkConsumers() {
+	var leader service.ReplicaStatus
+	for i := range e.Replicas {
+		if r := &e.Replicas[i]; r.Role == engine.RoleLeader.String() && r.Term >= leader.Term {
+			leader = *r
+		}
+	}
+	list, bytes := "diarchy consumer list "+e.Name, int64(0)
+	for _, c := range leader.Consumers {
+		bytes += int64(c.Bytes)
+		switch {
+		case c.Rewound:
+			p := e.add(service.Warning, "consumer-rewound", "", "a restore, revert or recovery has stopped consumer %s. Its last event that has survived is %s", c.Name, c.Survived)
+			mention(p, "; undo the effects of later ones, then run '%s'", "diarchy consumer resume "+e.Name+" "+c.Name)
+			p.Command = list
+		case c.Age > consumerLagMax:
+			e.add(service.Warning, "consumer-lags", "", "consumer %s has a backlog of %s, whose oldest event has waited for %s; %s",
+				c.Name, sizeText(int64(c.Bytes)), c.Age.Round(time.Second), describeProcess(&c)).Command = list
+		}
+	}
+	limit := int64(e.Limits.BacklogMax())
+	if 100*bytes < backlogWarnPercent*limit {
+		return
+	}
+	largest := slices.MaxFunc(leader.Consumers, func(a, b service.ConsumerStatus) int { return cmp.Compare(a.Bytes, b.Bytes) })
+	const text = "the backlog of events has %s of %s, %s. Consumer %s has the most; %s"
+	if bytes < limit {
+		e.add(service.Warning, "backlog-nearly-full", "", text, sizeText(bytes), sizeText(limit),
+			"and commands will be rejected at that limit", largest.Name, describeProcess(&largest)).Command = list
+	} else {
+		e.add(service.Warning, "backlog-full", "", text, sizeText(bytes), sizeText(limit),
+			"so commands are rejected", largest.Name, describeProcess(&largest)).Command = list
+	}
+}
+
+func describeProcess(c *service.ConsumerStatus) string {
+	if c.Process == "" {
+		return "no process runs it"
+	}
+	return "its process is " + strconv.Quote(c.Process)
+}

@@ -1,0 +1,37 @@
+package health
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+func TestProblemsOfConsumers(t *testing.T) {
+	for want, c := range map[string]service.ConsumerStatus{
+		"":                    {Bytes: 69, Age: time.Minute},
+		"consumer-lags":       {Bytes: 1, Age: time.Hour},
+		"consumer-rewound":    {Bytes: 1, Age: time.Hour, Rewound: true},
+		"backlog-nearly-full": {Bytes: 70},
+		"backlog-full":        {Bytes: 90},
+	} {
+		c.Name = "reporting"
+		e := examination{GroupStatus: &service.GroupStatus{Replicas: []service.ReplicaStatus{
+			{Role: "leader", Consumers: []service.ConsumerStatus{{Name: "mail", Bytes: 10}, c}},
+			{Role: "follower", Consumers: []service.ConsumerStatus{{Name: "mail", Bytes: 1000, Age: time.Hour}}},
+		}}}
+		e.Limits.BacklogBytes = 100
+		e.checkConsumers()
+		got := ""
+		for _, p := range e.found {
+			got += p.Name
+			if !strings.Contains(p.Text, c.Name) {
+				t.Errorf("%q does not name the consumer", p.Text)
+			}
+		}
+		if got != want {
+			t.Errorf("%q, want %q", got, want)
+		}
+	}
+}
