@@ -35,6 +35,7 @@ var lanes = [][]struct {
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}},
 	{{"cloned process", clonedProcess}, {"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"deferred by key", deferredByKey}, {"evicted with key", evictedWithKey}, {"repeat by key", repeatByKey}},
+	{{"consumer", consumer}, {"consumer takeover", consumerTakeover}, {"consumer after a restore", consumerAfterRestore}},
 	{{"old site", oldSite}, {"replaced server", replacedServer}, {"watch without nodes", watchWithoutNodes}, {"failover elsewhere", failoverElsewhere}},
 	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},
 	{
@@ -188,6 +189,12 @@ func security(t *testing.T, c *cluster) {
 	d := with(settings{CA: ca.Cert, Cert: own.Cert, Key: own.Key})
 	equal(t, "the caller", d.do(toDesk("who")).Value, `"shop"`)
 	d.fails(put, "denied", "no")
+
+	grant = exec.Command(c.binary, "access", "add", "mail", "--consume", "desk:mail", "--addr", n.ClientAddr(), "--ca-file", ca.Cert, "--token-file", tokens)
+	granted, err := grant.Output()
+	check(t, err)
+	onlyConsumes(with(settings{CA: ca.Cert, Token: token}), with(settings{CA: ca.Cert, Token: strings.TrimSpace(string(granted))}))
+
 	put.Timeout = 0.5
 	with(settings{CA: stranger.Cert, Token: token}).fails(put, "", "no")
 }

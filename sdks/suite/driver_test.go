@@ -51,6 +51,19 @@ type settings struct {
 //	events    name key (a topic) after at once. The stream includes marks of progress
 //	watch     name key (a prefix) after the same
 //	next      name                     kind ("event", "progress", or that of a change), key, value, position
+//
+// These are for the consumer in "key":
+//
+//	create-consumer value (a prefix)
+//	consumers                          value: "NAME:EVENTS" of each, joined by spaces
+//	skip, resume    after (an event's id)
+//	delete-consumer
+//	consume   name number ttl          at once. "number" limits the events of a batch, and "ttl" is the lease
+//	batch     name after               value: the events' data, joined; key: previous; position: last. The sink's store is at "after"
+//	ack       name after               ok: the process is still active. It acknowledges through "after", or else all
+//	leave     name
+//
+// An error has its last event in "position".
 type request struct {
 	ID      int     `json:"id"`
 	Op      string  `json:"op"`

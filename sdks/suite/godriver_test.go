@@ -7,6 +7,7 @@ import (
 	"context"
 	"encoding/json"
 	"errors"
+	"fmt"
 	"iter"
 	"log/slog"
 	"os"
@@ -53,7 +54,7 @@ func driveGo() error {
 		go func() {
 			a, err := d.serve(r)
 			if e, ok := errors.AsType[*client.Error](err); ok {
-				a = reply{Code: e.Code, Happened: e.Happened.String(), Message: e.Message, Index: int64(e.Index), Duplicate: e.Duplicate}
+				a = reply{Code: e.Code, Happened: e.Happened.String(), Message: e.Message, Index: int64(e.Index), Duplicate: e.Duplicate, Position: e.LastEvent}
 			} else if err != nil {
 				panic(err)
 			}
@@ -151,8 +152,57 @@ func (d *goDriver) serve(r request) (reply, error) {
 		}))
 	case "next":
 		return named.(func() (reply, error))()
+	default:
+		return d.serveConsumer(ctx, g, r)
 	}
 	return reply{}, nil
+}
+
+type goSink struct {
+	stored string
+	batch  *client.Batch
+	next   func() (*client.Batch, error, bool)
+	leave  func()
+}
+
+func (d *goDriver) serveConsumer(ctx context.Context, g *client.Group, r request) (a reply, err error) {
+	named, _ := d.named.LoadOrStore(r.Name, new(goSink))
+	switch s, _ := named.(*goSink); r.Op {
+	case "create-consumer":
+		err = g.CreateConsumer(ctx, client.ConsumerSpec{Name: r.Key, Topic: r.Value, Prefix: true})
+	case "consumers":
+		var list []*pb.Consumer
+		list, err = g.Consumers(ctx)
+		for _, c := range list {
+			a.Value = strings.TrimSpace(fmt.Sprintf("%s %s:%d", a.Value, c.Name, c.Events))
+		}
+	case "skip":
+		err = g.SkipEvents(ctx, r.Key, r.After)
+	case "resume":
+		err = g.ResumeConsumer(ctx, r.Key, r.After)
+	case "delete-consumer":
+		err = g.DeleteConsumer(ctx, r.Key)
+	case "consume":
+		s.next, s.leave = iter.Pull2(g.Consume(context.Background(), r.Key, client.ConsumeOptions{
+			MaxEvents: int(r.Number), Lease: seconds(r.TTL), Position: func(context.Context) (string, error) { return s.stored, nil },
+		}))
+	case "batch":
+		s.stored = r.After
+		s.batch, err, _ = s.next()
+		if err != nil {
+			break
+		}
+		a.Key, a.Position = s.batch.Previous, s.batch.Last
+		for _, e := range s.batch.Events {
+			a.Value += string(e.Data)
+		}
+	case "ack":
+		err = s.batch.AckThrough(ctx, cmp.Or(r.After, s.batch.Last))
+		a.OK = s.batch.Context().Err() == nil
+	case "leave":
+		s.leave()
+	}
+	return a, err
 }
 
 func pull[T any](stream iter.Seq2[T, error], convert func(T) reply) func() (reply, error) {

@@ -79,6 +79,33 @@ def serve(client, r):
             )
         case "next":
             return next(named[r.name])
+        case _:
+            return serve_consumer(group, named.setdefault(r.name, SimpleNamespace()), r)
+
+
+def serve_consumer(group, sink, r):
+    match r.op:
+        case "create-consumer":
+            group.create_consumer(r.key, topic=r.value, prefix=True)
+        case "consumers":
+            return {"value": " ".join(f"{c.name}:{c.events}" for c in group.consumers())}
+        case "skip":
+            group.skip_events(r.key, r.after)
+        case "resume":
+            group.resume_consumer(r.key, r.after)
+        case "delete-consumer":
+            group.delete_consumer(r.key)
+        case "consume":
+            sink.loop = group.consume(r.key, position=lambda: sink.stored, max_events=r.number, lease=r.ttl)
+        case "batch":
+            sink.stored = r.after
+            sink.batch = next(sink.loop)
+            return {"value": b"".join(e.data for e in sink.batch), "key": sink.batch.previous, "position": sink.batch.last}
+        case "ack":
+            sink.batch.ack(r.after or None)
+            return {"ok": sink.batch.active}
+        case "leave":
+            sink.loop.close()
 
 
 def answer(client, request):
@@ -86,6 +113,8 @@ def answer(client, request):
         reply = serve(client, request) or {}
     except diarchy.Error as e:
         reply = {"code": e.code, "happened": e.happened, "message": e.message, "index": e.index, "duplicate": e.duplicate}
+        reply["position"] = e.last_event
+        assert isinstance(e, diarchy.ConsumerRewound) == (e.code == "consumer_rewound")
     except BaseException:
         reply = {"code": "exception", "message": traceback.format_exc()}
     with printing:

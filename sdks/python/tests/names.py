@@ -12,7 +12,7 @@ MODULES = ["diarchy", "diarchy.aio", "diarchy.plugin", "diarchy.plugin.testing"]
 # Other special methods come and go with the version of Python.
 PROTOCOLS = re.compile(r"__(a?enter|a?exit|a?iter|len|bool|contains|getitem|call)__")
 # Programs do not call the constructors of these.
-MADE_BY_THE_CLIENT = {"Group", "KV", "Lock", "Session"}
+MADE_BY_THE_CLIENT = {"Batch", "Group", "KV", "Lock", "Session"}
 
 
 def of_function(name: str, function: Callable[..., Any], *, bound: bool) -> Iterator[str]:

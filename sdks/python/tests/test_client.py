@@ -103,6 +103,23 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
         outcomes = await asyncio.gather(*(self.kv.add("many") for _ in range(700)))
         self.assertEqual(sorted(outcome.number for outcome in outcomes), list(range(1, 701)))
 
+    async def test_consumer_continues_after_its_stored_position(self):
+        group, stored = self.client.group("kv"), []
+
+        async def position():
+            return stored[-1].id if stored else None
+
+        await group.create_consumer("mail", topic="mail/", prefix=True)
+        self.addAsyncCleanup(group.delete_consumer, "mail")
+        for key in ("mail/1", "mail/2"):
+            await self.kv.put(key, "")
+            async with contextlib.aclosing(group.consume("mail", position=position, lease=3600)) as batches:
+                stored += (batch := await anext(batches))
+            with self.assertRaisesRegex(diarchy.Error, "before the loop"):
+                await batch.ack()
+            self.assertEqual([(c.events, c.process) for c in await group.consumers()], [(1, "")])
+        self.assertEqual([event.topic for event in stored], ["mail/1", "mail/2"])
+
     async def test_keys(self):
         key = "odd/\udcff"
         await self.kv.put(key, b"a", ttl=3600)

@@ -18,6 +18,7 @@ interface Details {
   happened?: Happened;
   index?: bigint;
   duplicate?: boolean;
+  lastEvent?: string;
   cause?: unknown;
 }
 
@@ -32,13 +33,20 @@ export class DiarchyError extends Error {
   readonly index: bigint;
   /** This is the outcome of an earlier attempt, or of an earlier call with the same idempotency key. */
   readonly duplicate: boolean;
+  /** The id of a consumer's last event that has survived (consumer_rewound), or that is gone (compacted). */
+  readonly lastEvent: string;
 
-  constructor(message: string, code: string, { happened = "no", index = 0n, duplicate = false, cause }: Details = {}) {
+  constructor(
+    message: string,
+    code: string,
+    { happened = "no", index = 0n, duplicate = false, lastEvent = "", cause }: Details = {},
+  ) {
     super(message, cause === undefined ? undefined : { cause });
     this.code = code;
     this.happened = happened;
     this.index = index;
     this.duplicate = duplicate;
+    this.lastEvent = lastEvent;
   }
 
   /** For loggers: JSON.stringify would leave the message out, and throw at a bigint. */
@@ -84,9 +92,20 @@ export class Conflict extends DiarchyError {
   }
 }
 
+/** A restore, revert or recovery has stopped a consumer. Undo the effects of the events after `lastEvent`, then resume it. */
+export class ConsumerRewound extends DiarchyError {
+  override name = "ConsumerRewound";
+
+  constructor(message: string, lastEvent = "") {
+    super(message, "consumer_rewound", { lastEvent });
+  }
+}
+
 /** The caller's signal has ended a request. `cause` is the signal's reason, and `happened` says how far the request had come. */
 export class AbortError extends DiarchyError {
   override name = "AbortError";
 }
 
-for (const [name, kind] of Object.entries({ DiarchyError, Refused, Conflict, AbortError })) shareAcrossCopies(kind, name);
+for (const [name, kind] of Object.entries({ DiarchyError, Refused, Conflict, ConsumerRewound, AbortError })) {
+  shareAcrossCopies(kind, name);
+}

@@ -7,6 +7,8 @@
 /// <reference lib="esnext.disposable" preserve="true" />
 
 export { Client } from "./client/client.js";
+export type { Consumer, ConsumerOptions } from "./client/consumers.js";
+export type { Batch, ConsumedEvent, ConsumeOptions } from "./client/consuming.js";
 export { type Bytes, If, type Item, Op, type Outcome } from "./client/encoding.js";
 export type { EventOptions, Group, Progress, SessionOptions, TopicEvent } from "./client/group.js";
 export type { DeleteOptions, KV, ListOptions, PutOptions, WatchOptions } from "./client/kv.js";
@@ -26,4 +28,4 @@ export type {
   WriteOptions,
 } from "./client/values.js";
 export type { Change } from "./client/watch.js";
-export { AbortError, Conflict, DiarchyError, type Happened, Refused } from "./errors.js";
+export { AbortError, Conflict, ConsumerRewound, DiarchyError, type Happened, Refused } from "./errors.js";

@@ -6,6 +6,7 @@ import { createInterface } from "node:readline";
 import { inspect } from "node:util";
 
 import { type Change, Client, DiarchyError, If, type Lock, Op, type Progress, type TopicEvent } from "diarchy";
+import { type Batch, ConsumerRewound, type Group } from "diarchy";
 
 type Settings = { addresses: string[] } & Record<"token" | "ca" | "cert" | "key", string>;
 type Request = Record<"op" | "group" | "name" | "key" | "value" | "expect" | "after", string> &
@@ -13,6 +14,7 @@ type Request = Record<"op" | "group" | "name" | "key" | "value" | "expect" | "af
 
 const locks = new Map<string, Lock>();
 const streams = new Map<string, AsyncIterator<TopicEvent | Change | Progress, void>>();
+const sinks = new Map<string, { loop: AsyncGenerator<Batch, void>; batch?: Batch; stored?: string }>();
 
 async function serve(client: Client, r: Request): Promise<object | void> {
   const [group, kv] = [client.group(r.group), client.kv(r.group)];
@@ -78,13 +80,51 @@ async function serve(client: Client, r: Request): Promise<object | void> {
       const [key, value] = next.kind === "event" ? [next.topic, next.text()] : [next.item.key, next.item.text()];
       return { kind: next.kind, key, value, position: next.position };
     }
+    default:
+      return serveConsumer(group, r).catch((error: DiarchyError) => {
+        assert.equal(error instanceof ConsumerRewound, error.code === "consumer_rewound");
+        throw error;
+      });
+  }
+}
+
+async function serveConsumer(group: Group, r: Request): Promise<object | void> {
+  const sink = sinks.get(r.name)!;
+  switch (r.op) {
+    case "create-consumer":
+      return group.createConsumer(r.key, { topic: r.value, prefix: true });
+    case "consumers":
+      return { value: (await group.consumers()).map((c) => `${c.name}:${c.events}`).join(" ") };
+    case "skip":
+      return group.skipEvents(r.key, r.after);
+    case "resume":
+      return group.resumeConsumer(r.key, r.after);
+    case "delete-consumer":
+      return group.deleteConsumer(r.key);
+    case "consume": {
+      const loop = group.consume(r.key, {
+        position: () => sinks.get(r.name)!.stored,
+        maxEvents: r.number,
+        leaseMs: r.ttl * 1000,
+      });
+      return void sinks.set(r.name, { loop });
+    }
+    case "batch":
+      sink.stored = r.after;
+      sink.batch = (await sink.loop.next()).value!;
+      return { value: [...sink.batch].map((e) => e.text()).join(""), key: sink.batch.previous, position: sink.batch.last };
+    case "ack":
+      await sink.batch!.ack(r.after || undefined);
+      return { ok: !sink.batch!.signal.aborted };
+    case "leave":
+      return void (await sink.loop.return());
   }
 }
 
 async function answer(client: Client, request: Request): Promise<void> {
   const reply = await serve(client, request).catch((error: unknown) =>
     error instanceof DiarchyError
-      ? { ...error.toJSON(), index: error.index, duplicate: error.duplicate }
+      ? { ...error.toJSON(), index: error.index, duplicate: error.duplicate, position: error.lastEvent }
       : { code: "exception", message: inspect(error) },
   );
   console.log(JSON.stringify({ id: request.id, ...reply }, (_, v: unknown) => (typeof v === "bigint" ? Number(v) : v)));

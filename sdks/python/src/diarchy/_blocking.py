@@ -8,10 +8,12 @@ from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iter
 from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
 
 from . import _background, _forks, aio
+from ._consumed import Events
 from ._environment import read_environment
 from ._errors import Error
 from ._kv import If, Outcome
 from ._values import TLS, Consistency, Token
+from .aio._consuming import Run
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -142,6 +144,21 @@ class Session(_Context):
     close = _closing(aio.Session.close)
 
 
+class Batch(Events):
+    __doc__ = Events.__doc__
+
+    def __init__(self, batch: aio.Batch) -> None:
+        super().__init__(batch.events, batch.previous)
+        self._aio = batch
+
+    @property
+    def active(self) -> bool:
+        """False after the loop, and once this process has learned that it is no longer the active one."""
+        return self._aio.active
+
+    ack = _blocking(aio.Batch.ack)
+
+
 class Group:
     __doc__ = aio.Group.__doc__
 
@@ -152,6 +169,32 @@ class Group:
     query = _blocking(aio.Group.query)
     events = _iterating(aio.Group.events)
     session = _wrapping(aio.Group.session, Session)
+    create_consumer = _blocking(aio.Group.create_consumer)
+    consumers = _blocking(aio.Group.consumers)
+    delete_consumer = _blocking(aio.Group.delete_consumer)
+    skip_events = _blocking(aio.Group.skip_events)
+    resume_consumer = _blocking(aio.Group.resume_consumer)
+
+    def consume(
+        self,
+        consumer: str,
+        *,
+        position: Callable[[], str | None] | None = None,
+        max_events: int = 0,
+        max_bytes: int = 0,
+        lease: float = 10,
+    ) -> Generator[Batch, None, None]:
+        """Yields a consumer's events, like `diarchy.aio.Group.consume`. `position` is called in the caller's thread."""
+        run = Run(self._aio._scopes, self._aio._name, consumer, max_events, max_bytes, lease)
+        try:
+            while True:
+                if batch := _Job(run.next).result():
+                    yield Batch(batch)
+                else:
+                    _Job(functools.partial(run.start_after, position() if position else None)).result()
+        finally:
+            if not run.is_inherited:
+                _Job(run.close, run.abandon).clean_up()
 
     def typed(
         self,

@@ -23,6 +23,7 @@ class Error(Exception):
     """A request has failed. `happened` covers all attempts; the meaning of `index` depends on `code`."""
 
     duplicate = False  # this is the outcome of an earlier attempt, or of an earlier call with the same idempotency key
+    last_event = ""  # the id of a consumer's last event that has survived (consumer_rewound), or that is gone (compacted)
 
     def __init__(self, message: str, code: str = "internal", happened: Happened = Happened.NO, index: int = 0) -> None:
         super().__init__(message)
@@ -37,9 +38,9 @@ class Error(Exception):
         if type(self).__init__ is kind.__init__:
             self.args = args
 
-    def _marked(self, duplicate: bool) -> Self:
+    def _marked(self, duplicate: bool, last_event: str = "") -> Self:
         """For a `raise` statement. An error in a local variable would form a cycle with its traceback."""
-        self.duplicate = duplicate
+        self.duplicate, self.last_event = duplicate, last_event
         return self
 
     def __str__(self) -> str:
@@ -86,3 +87,12 @@ class Conflict(Error):
     def __init__(self, message: str, index: int = 0) -> None:
         super().__init__(message, "conflict", Happened.NO, index)
         self._set_args(Conflict, message, index)
+
+
+class ConsumerRewound(Error):
+    """A restore, revert or recovery has stopped a consumer. Undo the effects of the events after `last_event`, then resume it."""
+
+    def __init__(self, message: str, last_event: str = "") -> None:
+        super().__init__(message, "consumer_rewound")
+        self.last_event = last_event
+        self._set_args(ConsumerRewound, message, last_event)

@@ -4,6 +4,7 @@ import { inspect } from "node:util";
 
 import { AbortError, DiarchyError, queryRefusal, Refused } from "../errors.js";
 import * as pb from "../gen/diarchy_pb.js";
+import { Consumers } from "./consumers.js";
 import { checkKey } from "./idempotency.js";
 import { Attempts, type Route } from "./retry.js";
 import { Session } from "./session.js";
@@ -57,7 +58,7 @@ export interface Progress {
 }
 
 /** One replicated machine. A command or query is bytes, text, or anything else as JSON. */
-export class Group {
+export class Group extends Consumers {
   /** @internal */
   readonly route: Route;
   /** @internal It keeps the client from counting as dropped. */
@@ -68,6 +69,7 @@ export class Group {
 
   /** @internal */
   constructor(route: Route, unclosed: Set<Session>, client: object) {
+    super();
     this.client = client;
     this.route = route;
     this.#unclosed = unclosed;

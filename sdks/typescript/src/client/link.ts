@@ -45,10 +45,11 @@ export class NodeError extends DiarchyError {
   /** 0 unless an overloaded group has rejected the request. */
   readonly retryAfterMs: number;
 
-  constructor({ message, code, happened, index, leader, leaderAddr, retryAfterMs, duplicate }: pb.Error) {
+  constructor({ message, code, happened, index, leader, leaderAddr, retryAfterMs, duplicate, lastEvent }: pb.Error) {
     super(message, code, {
       happened: happened === pb.Happened.NO ? "no" : happened === pb.Happened.YES ? "yes" : "maybe",
       index,
+      lastEvent,
       // Earlier releases lack the field. Only the session table reports result_gone without a number.
       duplicate: duplicate || (code === "result_gone" && index === 0n),
     });

@@ -210,11 +210,12 @@ export class Attempts {
     if (this.#limit.leftMs <= 0) throw this.#final(this.#cause, "the time ran out: ");
   }
 
-  #final({ message, code, happened, index, duplicate }: DiarchyError, prefix = ""): DiarchyError {
+  #final({ message, code, happened, index, duplicate, lastEvent }: DiarchyError, prefix = ""): DiarchyError {
     return new DiarchyError(prefix + message, code, {
       happened: happened === "yes" ? "yes" : this.maybe ? "maybe" : "no",
       index,
       duplicate,
+      lastEvent,
     });
   }
 }

@@ -5,8 +5,9 @@ executes commands once, _scope keeps these within one process and event loop, an
 """
 
 from ._client import Client
+from ._consuming import Batch
 from ._group import Group
 from ._session import Session
 from ._store import KV, Lock
 
-__all__ = ["KV", "Client", "Group", "Lock", "Session"]
+__all__ = ["KV", "Batch", "Client", "Group", "Lock", "Session"]

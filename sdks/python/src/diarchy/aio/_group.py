@@ -6,6 +6,7 @@ from typing import Any, Concatenate, ParamSpec, TypeVar
 from .._errors import Error, Happened, Refused, query_refusal
 from .._pb import diarchy_pb2 as pb
 from .._values import Consistency, Event, Result, Token, to_bytes, to_datetime, to_text
+from ._consumers import Consumers
 from ._idempotency import check_key
 from ._link import Link
 from ._retry import Attempts
@@ -16,7 +17,7 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class Group:
+class Group(Consumers):
     """One replicated machine. Commands and queries are bytes, text, or anything else as JSON. Times are in seconds."""
 
     def __init__(self, name: str, scopes: Scopes) -> None:

@@ -48,6 +48,7 @@ class NodeError(Error):
         super().__init__(detail.message, detail.code, happened, detail.index)
         self.has_leader = bool(detail.leader)
         self.leader: str = detail.leader_addr
+        self.last_event = detail.last_event
         self.retry_after: float = detail.retry_after_ms / 1000  # 0 unless an overloaded group has rejected the request
         # Earlier releases lack the field. Only the session table reports result_gone without a number.
         self.duplicate: bool = detail.duplicate or (detail.code == "result_gone" and not detail.index)

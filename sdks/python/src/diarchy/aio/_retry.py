@@ -212,4 +212,4 @@ class Attempts:
 
     def _final(self, error: Error, prefix: str = "") -> Error:
         happened = Happened.YES if error.happened is Happened.YES else Happened.MAYBE if self.maybe else Happened.NO
-        return Error(prefix + error.message, error.code, happened, error.index)._marked(error.duplicate)
+        return Error(prefix + error.message, error.code, happened, error.index)._marked(error.duplicate, error.last_event)

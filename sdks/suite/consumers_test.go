@@ -1,0 +1,134 @@
+//go:build unix
+
+package suite
+
+import (
+	"bytes"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/diarchy/diarchy/internal/base/text/mark"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+)
+
+// longLease outlasts a test, so only a release ends the turn.
+const longLease = 3600
+
+// mail is a request about the consumer of that name.
+func mail(op, after string) request {
+	return request{Op: op, Group: "desk", Name: "loop", Key: "mail", Value: "paid/", After: after}
+}
+
+func (d *driver) createMail() {
+	d.t.Helper()
+	d.do(mail("create-consumer", ""))
+	d.t.Cleanup(func() { d.do(mail("delete-consumer", "")) })
+}
+
+// emit emits an event for each letter.
+func (d *driver) emit(letters string) {
+	d.t.Helper()
+	for _, letter := range letters {
+		d.do(toDesk("emit paid/x " + string(letter)))
+	}
+}
+
+func (d *driver) consume(maxEvents int64, lease float64) {
+	r := mail("consume", "")
+	r.Number, r.TTL = maxEvents, lease
+	d.do(r)
+}
+
+func (d *driver) batch(stored, want string) reply {
+	d.t.Helper()
+	a := d.do(mail("batch", stored))
+	equal(d.t, mark.Unsafe+"the batch", strings.ReplaceAll(a.Value, `"`, ""), want)
+	return a
+}
+
+func consumer(t *testing.T, c *cluster) {
+	d := c.connect(t)
+	d.consume(2, longLease)
+	d.fails(mail("batch", ""), "no_such_consumer", "no")
+	d.createMail()
+	d.do(toDesk("emit sent x"))
+	d.emit("a")
+	d.consume(2, longLease)
+	a := d.batch("", "a").Position
+	d.emit("bcdef")
+	d.batch("", "ab")
+	d.do(mail("ack", a))
+	stored := d.batch("", "bc").Position
+	next := d.batch(stored, "de")
+	equal(t, "the previous position", next.Key, stored)
+	equal(t, "the backlog", d.do(mail("consumers", "")).Value, "mail:3")
+
+	c.killLeader(t, "desk")
+	equal(t, "the turn has outlasted the leader", d.do(mail("ack", "")).OK, true)
+	last := d.batch(next.Position, "f").Position
+	d.do(mail("skip", last))
+	waiting := d.begin(mail("batch", next.Position))
+	d.emit("g")
+	equal(t, mark.Unsafe+"the batch after a skip", succeeded(t, waiting()).Value, `"g"`)
+	d.do(mail("leave", ""))
+	d.fails(mail("ack", ""), "invalid", "no")
+
+	d.consume(2, longLease)
+	equal(t, "the last event that is gone", d.fails(mail("batch", a), "compacted", "no").Position, last)
+}
+
+func consumerTakeover(t *testing.T, c *cluster) {
+	first, second := c.connect(t), c.connect(t)
+	second.createMail()
+	second.emit("ab")
+	first.consume(1, 1)
+	first.batch("", "a")
+	check(t, first.cmd.Process.Signal(syscall.SIGSTOP))
+	second.consume(1, longLease)
+	stored := second.batch("", "a").Position
+	check(t, first.cmd.Process.Signal(syscall.SIGCONT))
+	equal(t, "the replaced process is active", first.do(mail("ack", "")).OK, false)
+	equal(t, mark.Unsafe+"the backlog after its acknowledgement", second.do(mail("consumers", "")).Value, "mail:2")
+	second.do(mail("leave", ""))
+	first.batch(stored, "b")
+	check(t, first.close()) // its renewals must not keep it running
+}
+
+func consumerAfterRestore(t *testing.T, c *cluster) {
+	d, desk := c.connect(t), c.witness.Group("desk")
+	d.createMail()
+	d.emit("a")
+	var backup bytes.Buffer
+	_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
+	check(t, err)
+	d.emit("b")
+	d.consume(1, longLease)
+	survived := d.batch("", "a").Position
+	lost := d.batch(survived, "b").Position
+	_, err = desk.RestoreSnapshot(eventually.Context(t), &backup)
+	check(t, err)
+	equal(t, mark.Unsafe+"the last event", d.fails(mail("batch", lost), "consumer_rewound", "no").Position, survived)
+	d.fails(mail("resume", lost), "consumer_rewound", "no")
+	d.do(mail("resume", survived))
+	d.emit("c")
+	d.consume(1, longLease)
+	d.fails(mail("batch", lost), "consumer_rewound", "no")
+	d.consume(1, longLease)
+	d.batch(survived, "c")
+}
+
+// onlyConsumes takes a client whose token has only the right to consume.
+func onlyConsumes(admin, d *driver) {
+	admin.createMail()
+	admin.emit("a")
+	d.consume(1, longLease)
+	last := d.batch("", "a").Position
+	for _, op := range []string{"propose", "query", "consumers", "create-consumer", "skip", "delete-consumer"} {
+		d.fails(mail(op, last), "denied", "no")
+	}
+	for _, op := range []string{"ack", "leave", "resume"} {
+		d.do(mail(op, ""))
+	}
+	equal(d.t, "the backlog", admin.do(mail("consumers", "")).Value, "mail:0")
+}
