@@ -50,12 +50,16 @@ func TestAudit(t *testing.T) {
 	send("POST", call+"DestroyGroup", "reader", `{"group":"orders","confirm":"orders"}`)
 	send("POST", call+"GroupStatus", "admin", `{"group":"orders"}`)
 	send("PUT", "/v1/groups/orders/kv/a", "admin", "value")
+	send("POST", call+"AckEvents", "admin", `{"group":"orders"}`)
+	send("POST", call+"ResumeConsumer", "admin", `{"group":"orders"}`)
+	send("POST", "/v1/groups/orders/consumers/c/resume?last_event=7", "admin", "")
+	send("POST", "/v1/groups/orders/consumers/c/skip?through=7", "admin", "")
 	web.Close()
 	if err := s.Close(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	lines := recordsIn(t, file)
-	if len(lines) != 4 {
+	if len(lines) != 7 {
 		t.Fatalf("%d records: %+v", len(lines), lines)
 	}
 	for i, want := range []struct{ who, what, request, result string }{
@@ -63,6 +67,9 @@ func TestAudit(t *testing.T) {
 		{"client.token_file", "DestroyGroup", `{"group":"orders","confirm":"order"}`, "orders"},
 		{"client.token_file", "PUT /v1/groups/orders/snapshot", "", "backup"},
 		{"client.readonly_token_file", "DestroyGroup", "", "read-only"},
+		{"client.token_file", "ResumeConsumer", `{"group":"orders"}`, "consumers"},
+		{"client.token_file", "POST /v1/groups/orders/consumers/c/resume", `{"lastEvent":"7"}`, "consumers"},
+		{"client.token_file", "POST /v1/groups/orders/consumers/c/skip", `{"through":"7"}`, "consumers"},
 	} {
 		r := lines[i]
 		if r.What != want.what || r.Refused != (i == 3) || string(r.Request) != want.request || !strings.Contains(r.Result, want.result) ||

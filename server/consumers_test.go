@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
+	"github.com/diarchy/diarchy/server"
 )
 
 // withConsumer has the consumer "mail" of all events, and a token of that name that may only run it.
@@ -158,5 +159,24 @@ func TestConsumerTokenMayDoNothingElse(t *testing.T) {
 		expect, _ := c.consume(mail, client.ConsumeOptions{})
 		expect(pb.CodeUnauthenticated)
 		time.Sleep(time.Second) // until the removal has returned
+	})
+}
+
+func TestWaitingFetchIsSentElsewhereByAStoppingNode(t *testing.T) {
+	withConsumer(t, func(t *testing.T, c *tenants, _ *client.Group) {
+		l, err := c.Listen("n2")
+		c.must(err)
+		s, err := server.New(server.Config{Service: c.Running()[1].Node, AdminToken: "admin"})
+		c.must(err)
+		go func() { _ = s.Serve(l) }()
+		d, code := door{tenants: c, addr: l.Addr().String(), token: "admin"}, make(chan string, 1)
+		go func() {
+			code <- d.plain("POST", "consumers/mail/fetch?wait=30s&lease=1h", "", http.Header{"Content-Type": {"application/json"}})
+		}()
+		time.Sleep(time.Second)
+		c.must(s.Close(c.ctx))
+		if got := <-code; got != pb.CodeStopped {
+			t.Errorf("the fetch has ended with %q", got)
+		}
 	})
 }

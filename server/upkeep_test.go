@@ -95,6 +95,8 @@ func TestUpkeepPassesAFullBudget(t *testing.T) {
 		rpc, sameConnection := n.rpc()
 		n.web = sameConnection
 		n.do("")
+		noError(t, n.node.ChangeConsumer(t.Context(), "desk", service.ConsumerChange{Op: service.ConsumerCreate, Consumer: "mail", Prefix: true}))
+		n.do("emit paid 1")
 		// Commands whose bodies do not come take all open requests, and all bytes, that the connection may have.
 		for i := range 700 {
 			body, sender := io.Pipe()
@@ -113,6 +115,11 @@ func TestUpkeepPassesAFullBudget(t *testing.T) {
 			time.Sleep(3 * time.Millisecond)
 		}
 		n.want(n.begin("ann", "POST", deskPath+"/propose", desk.Command("")), 429, "too many open requests")
+		ctx, call := connect.NewClientContext(t.Context())
+		call.RequestHeader().Set("Authorization", "Bearer ann")
+		batch, err := rpc.FetchEvents(ctx, &pb.FetchEventsRequest{Group: "desk", Consumer: "mail", WaitMs: 1000})
+		noError(t, err)
+		n.want(n.begin("ann", "POST", deskPath+"/consumers/mail/ack?through="+batch.Events[0].Id, nil), 204)
 		keepAlive, giveUp, closeSession := upkeepOver(t, rpc)
 		for i, request := range []func() error{keepAlive, giveUp, closeSession} {
 			if err := request(); err != nil {

@@ -479,6 +479,7 @@ func restoreWith(cmd *cobra.Command, args []string, keysOf func() ([]backup.Iden
 		if jsonOutput(cmd) {
 			printJSON(cmd.OutOrStdout(), out)
 		}
+		t.reportRewound(ctx, cmd, restoredGroups(out)...)
 		if err != nil {
 			return err
 		}

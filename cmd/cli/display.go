@@ -37,6 +37,9 @@ func isTerminal(w io.Writer) bool {
 func secretsGiven(cmd *cobra.Command, args []string) *display.Secrets {
 	s := new(display.Secrets)
 	files, _ := cmd.Flags().GetStringArray("identity")
+	if file, err := cmd.Flags().GetString("secret-file"); err == nil {
+		files = append(files, file)
+	}
 	for _, file := range append(files, setting(cmd, "token-file", "DIARCHY_TOKEN_FILE"), setting(cmd, "key-file", "DIARCHY_KEY_FILE")) {
 		s.AddFileName(file)
 	}

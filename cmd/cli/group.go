@@ -149,6 +149,8 @@ type statusRow struct {
 	Health *service.GroupHealth `json:"health,omitempty"`
 	Usage  service.Usage        `json:"usage,omitzero"`
 	States statesRow            `json:"states,omitzero"`
+
+	Consumers []consumerRow `json:"consumers,omitempty"`
 }
 
 type replicaRow struct {
@@ -186,6 +188,7 @@ func statusRowOf(a *pb.GroupStatusResponse, names func(string) string) statusRow
 	}
 	s.Problems = append(s.Problems, a.GetProblems()...)
 	s.Health, s.Usage, s.States = groupHealthOf(a.GetHealth()), groupUsage(a), statesRowOf(a)
+	s.Consumers = consumerRows(a.GetConsumers())
 	for _, r := range a.GetReplicas() {
 		problems := slices.DeleteFunc([]string{r.GetError(), r.GetWarning(), r.GetMachine().GetError()}, func(p string) bool { return p == "" })
 		s.Replicas = append(s.Replicas, replicaRow{
@@ -277,6 +280,12 @@ func printStatus(cmd *cobra.Command, a *pb.GroupStatusResponse, names func(strin
 	}
 	if err := printMachines(w, s.Replicas); err != nil {
 		return err
+	}
+	if len(s.Consumers) > 0 {
+		fmt.Fprintln(w)
+		if err := writeConsumers(w, s.Consumers); err != nil {
+			return err
+		}
 	}
 	var skipped []uint64
 	for _, r := range s.Replicas {

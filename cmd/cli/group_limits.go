@@ -18,7 +18,7 @@ func groupLimitsCommand() *cobra.Command {
 	var change service.Limits
 	var retention time.Duration
 	cmd := &cobra.Command{
-		Use: "limits GROUP", Short: "Show or change the limits of a group's results, sessions and idempotency keys",
+		Use: "limits GROUP", Short: "Show or change the limits of a group's results, sessions, idempotency keys and backlog",
 		Long: "Show a group's limits, or change them while it runs. The limits of results and sessions can only\n" +
 			"be raised. A higher --result-bytes restarts the state machine, and commands wait meanwhile.\n" +
 			"A shorter --key-retention also applies to the keys that the group holds.",
@@ -31,7 +31,7 @@ func groupLimitsCommand() *cobra.Command {
 			change.KeySeconds = int(retention / time.Second)
 			for flag, value := range map[string]int{
 				"result-bytes": change.ResultBytes, "sessions": change.Sessions, "session-result-bytes": change.SessionResultBytes,
-				"keys": change.Keys, "key-retention": change.KeySeconds,
+				"keys": change.Keys, "key-retention": change.KeySeconds, "backlog-bytes": change.BacklogBytes,
 			} {
 				if cmd.Flags().Changed(flag) && value <= 0 {
 					return usagef("--%s must be above 0", flag)
@@ -53,6 +53,7 @@ func groupLimitsCommand() *cobra.Command {
 	f.Var(bytesize.Flag[int]{To: &change.SessionResultBytes}, "session-result-bytes", "size of the results that each session keeps for retries")
 	f.IntVar(&change.Keys, "keys", 0, "maximum number of idempotency keys")
 	f.DurationVar(&retention, "key-retention", 0, "how long an idempotency key is kept")
+	f.Var(bytesize.Flag[int]{To: &change.BacklogBytes}, "backlog-bytes", "size of all consumers' backlogs at which commands are rejected")
 	return cmd
 }
 
@@ -68,6 +69,7 @@ func showLimits(ctx context.Context, cmd *cobra.Command, t *target, group string
 	held := s.GetUsage().GetKeys()
 	text := fmt.Sprintf("commands: %d bytes (fixed)\nresults: %d bytes\nsessions: %d, each with %d bytes of results\nidempotency keys: %d, each kept for %s; it holds %d",
 		l.CommandBytes, l.ResultBytes, l.Sessions, l.SessionResultBytes, l.Keys, l.KeyRetention(), held)
+	text += fmt.Sprintf("\nbacklog of consumers: %d bytes", l.BacklogBytes)
 	if !strings.HasPrefix(s.GetInfo().GetSpec().GetMachine(), "builtin:") && l.ResultBytes > fsmpb.ResultBytesMax {
 		text += fmt.Sprintf("\nnote: its state machine is a plugin, whose results can have at most %d bytes", fsmpb.ResultBytesMax)
 	}

@@ -66,6 +66,7 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 		return err
 	}
 	if !confirmed {
+		t.warnOfRewind(limited, cmd, group)
 		return usagef("group %s would return to %s; that discards %s. To go on, repeat with --from %s --confirm %[1]s",
 			group, revertedTo(r), discarded(r), buildName(r.GetFromMachine()))
 	}
@@ -84,6 +85,7 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 	if why := r.GetNotTried(); why != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the earlier state was restored without a trial:", why)
 	}
+	defer t.reportRewound(ctx, cmd, group)
 	return done(cmd, r, "group %s has returned to %s; that has discarded %s. %s", group, revertedTo(r), discarded(r), keptByRevert(r))
 }
 

@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"fmt"
 	"log/slog"
 	"os"
 	"os/signal"
@@ -8,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
 )
 
@@ -47,7 +49,12 @@ func groupRecoverCommand() *cobra.Command {
 			for _, p := range peers {
 				c.Peers = append(c.Peers, engine.NodeID(p))
 			}
-			return framework.RecoverGroup(ctx, c)
+			err := framework.RecoverGroup(ctx, c)
+			if err == nil && c.Group != service.SystemGroup { // only the survivors together know where the log ends
+				fmt.Fprintf(cmd.ErrOrStderr(), "note: a recovery stops the group's consumers, if it has any. "+
+					"Once the group runs, 'diarchy consumer list %s' shows the last event that has survived for each\n", c.Group)
+			}
+			return err
 		},
 	}
 	cmd.Flags().StringVar(&dir, "data-dir", "", "the stopped node's data directory")

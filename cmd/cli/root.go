@@ -131,7 +131,7 @@ func newRoot(io stdio) *cobra.Command {
 	root.PersistentFlags().StringP("output", "o", "table", "output format: table or json")
 	complete(root, "output", "table", "json")
 	section(root, "Get started", devCommand(io), statusCommand(io), explainCommand(), versionCommand(io))
-	section(root, "Use a cluster", kvCommand(io), lockCommand(io), proposeCommand(io), queryCommand(io))
+	section(root, "Use a cluster", kvCommand(io), lockCommand(io), proposeCommand(io), queryCommand(io), consumerCommand())
 	section(root, "Write and ship a state machine", pluginCommand(io), deployCommand(), groupCommand(io))
 	section(root, "Run nodes",
 		initCommand(), agentCommand(io), validateCommand(io), readyCommand(io), membersCommand(io), joinCommand(io), leaveCommand(io),

@@ -187,6 +187,7 @@ func snapshotRestoreCommand() *cobra.Command {
 			}
 			if confirm != args[0] {
 				_ = follow(cmd, func(ctx context.Context, t *target) error { // the refusal needs no node
+					t.warnOfRewind(ctx, cmd, args[0])
 					warn(ctx, t)
 					return nil
 				})
@@ -209,6 +210,7 @@ func snapshotRestoreCommand() *cobra.Command {
 				if c := r.GetCatalogue(); c != nil {
 					return done(cmd, r, "%s", catalogueText(c))
 				}
+				defer t.reportRewound(ctx, cmd, args[0])
 				return done(cmd, r, "group %s is restored, machine %s; its commands continue after number %d", args[0], orDash(r.GetMachineName()), r.GetNumber())
 			})
 		},

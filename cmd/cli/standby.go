@@ -182,6 +182,9 @@ func standbyTakeOverCommand() *cobra.Command {
 				if err != nil {
 					return err
 				}
+				if !dryRun {
+					defer t.reportRewound(ctx, cmd, takenOver(answer)...)
+				}
 				return reportTakeOver(cmd, answer, dryRun)
 			})
 		},
@@ -213,6 +216,15 @@ var leftOut = map[service.Outcome]string{
 	service.LeftInMemory:  "its log is in memory: save it with 'diarchy group snapshot save --stale', and restore that into a new group",
 	service.LeftSwitching: "it was switching its engine: see 'diarchy group recover --help'",
 	service.LeftNoLearner: "it had no working learner here: restore a backup, or wait for the other side",
+}
+
+func takenOver(answer *pb.TakeOverResponse) (groups []string) {
+	for _, g := range answer.GetGroups() {
+		if leftOut[service.Outcome(g.GetOutcome())] == "" {
+			groups = append(groups, g.GetName())
+		}
+	}
+	return groups
 }
 
 func reportTakeOver(cmd *cobra.Command, answer *pb.TakeOverResponse, dryRun bool) error {

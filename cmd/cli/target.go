@@ -275,13 +275,14 @@ func nextStep(err error) string {
 // errorJSON returns an error in the form that -o json prints.
 func errorJSON(err error) any {
 	out := struct {
-		Error    string `json:"error"`
-		Code     string `json:"code,omitempty"`
-		Happened string `json:"happened,omitempty"`
-		Leader   string `json:"leader,omitempty"`
+		Error     string `json:"error"`
+		Code      string `json:"code,omitempty"`
+		Happened  string `json:"happened,omitempty"`
+		Leader    string `json:"leader,omitempty"`
+		LastEvent string `json:"last_event,omitempty"`
 	}{Error: err.Error(), Code: client.CodeOf(err)}
 	if e, ok := errors.AsType[*client.Error](err); ok {
-		out.Happened, out.Leader = e.Happened.String(), e.LeaderAddr
+		out.Happened, out.Leader, out.LastEvent = e.Happened.String(), e.LeaderAddr, e.LastEvent
 	}
 	return out
 }

@@ -28,6 +28,7 @@ var timeoutLimits = map[string]string{
 	"backup restore":         limitsStall,
 	"backup save":            limitsStart,
 	"backup verify":          limitsStall,
+	"consumer run":           limitsConnecting,
 	"deploy":                 "time limit for each short request, and for an upgrade without progress; if given, for each whole upgrade and a stalled upload",
 	"group accept":           "time limit for a time in which the group has no leader",
 	"group check":            limitsIfGiven,

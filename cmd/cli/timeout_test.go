@@ -29,6 +29,7 @@ import (
 // withoutQuorum has the arguments of the commands that need any. A plus sign stands for a space within one.
 var withoutQuorum = map[string]string{
 	"access add": "a --read g", "access change": "a --read g", "access remove": "a",
+	"consumer create": "g c", "consumer delete": "g c", "consumer resume": "g c", "consumer run": "g c", "consumer skip": "g c --all",
 	"backup choose": ".", "backup restore": "cluster.backup --group g --confirm g", "backup save": "new.backup", "backup verify": "cluster.backup",
 	"backup sqlite": "g.backup deployed:g out.db --signers signers", "backup from-sqlite": "g.backup deployed:g out.backup --signers signers",
 	"debug": "debug.tar.gz --seconds 0", "deploy": "--back --group g", "force-leave": "n3", "join": "127.0.0.9",

@@ -65,6 +65,7 @@ type view struct {
 	Changes      []changeView
 	Nodes        []nodeView
 	Members      *memberView
+	Consumers    []consumerView
 	Machine      *machineView
 
 	scene  Scene
@@ -102,6 +103,7 @@ func (p *Page) newView(k *clusterState, q query, now time.Time) *view {
 			h.Survives = min(h.Survives, surveyed.Survives)
 		}
 		v.Facts, v.Members = groupFacts(&h), v.memberView(groups[0])
+		v.Consumers = consumerViews(groups[0].status.Consumers())
 		problems = slices.Concat(problems, problemsOf(&groups[0].status), problemsOfNodes(&groups[0].status, k.health.Problems))
 	default:
 		v.Absent = k.err == nil
