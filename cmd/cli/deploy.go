@@ -19,7 +19,6 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/protocol/specpb"
 )
@@ -264,16 +263,17 @@ func leadingMachine(s *pb.GroupStatusResponse) (m *pb.MachineStatus) {
 }
 
 func (d *deployment) awaitServing(ctx context.Context, machine string) error {
-	for why := "it has no leader"; ; {
+	why := "it has no leader"
+	serves := poll(ctx, 100*time.Millisecond, func() bool {
 		s, _ := d.t.Group(d.group).Status(ctx)
 		m := leadingMachine(s)
-		if m.GetState() == "running" && m.GetRuns() == machine {
-			return nil
-		}
-		if why = cmp.Or(m.GetError(), m.GetState(), why); !notify.Sleep(ctx, 100*time.Millisecond) {
-			return fmt.Errorf("group %s has %s, but does not serve yet: %s; see 'diarchy group status %[1]s'", d.group, buildName(machine), why)
-		}
+		why = cmp.Or(m.GetError(), m.GetState(), why)
+		return m.GetState() == "running" && m.GetRuns() == machine
+	})
+	if !serves {
+		return fmt.Errorf("group %s has %s, but does not serve yet: %s; see 'diarchy group status %[1]s'", d.group, buildName(machine), why)
 	}
+	return nil
 }
 
 // change makes an existing group run a machine.

@@ -163,12 +163,19 @@ func groupReplaceCommand() *cobra.Command {
 			"replica's data is set aside, and an empty replica is added in its place.\n" +
 			"A voter that runs keeps its data, and the command fails.",
 		Example: "  diarchy group replace orders n3 n4\n  diarchy group replace orders n3 n3\n  diarchy group replace orders 3f0c2a9e-1b7d-4a53-8d0e-5f6a7b8c9d0e n3", Args: exactly("GROUP", "OLD", "NEW"),
-		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
-			if err := t.Group(args[0]).Replace(ctx, args[1], args[2], force); err != nil {
-				return err
+		RunE: func(cmd *cobra.Command, args []string) error {
+			run := follow
+			if cmd.Flags().Changed("timeout") { // then it covers connecting too
+				run = call
 			}
-			return done(cmd, map[string]string{"group": args[0], "old": args[1], "new": args[2]}, "group %s: replaced %s by %s", args[0], args[1], args[2])
-		}),
+			return run(cmd, func(ctx context.Context, t *target) error {
+				replace := func(ctx context.Context) error { return t.Group(args[0]).Replace(ctx, args[1], args[2], force) }
+				if err := t.whileMoving(ctx, cmd, args[0], replace); err != nil {
+					return err
+				}
+				return done(cmd, map[string]string{"group": args[0], "old": args[1], "new": args[2]}, "group %s: replaced %s by %s", args[0], args[1], args[2])
+			})
+		},
 	}
 	cmd.Flags().BoolVar(&force, "force", false, "proceed even if the group may lose its quorum meanwhile")
 	return cmd

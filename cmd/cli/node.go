@@ -21,7 +21,7 @@ func nodeDrainCommand(stdio) *cobra.Command {
 		Long: "Move a node's replicas to other nodes, one by one, then remove the node from the cluster\n" +
 			"for good. Every group keeps its quorum meanwhile. After an interruption or an error, run\n" +
 			"the command again: it continues. The command also works for a node that has failed.\n" +
-			"--timeout limits the time of each move: set it high enough to copy a group's whole state.",
+			"It waits for as long as a move makes progress. If given, --timeout limits each move instead.",
 		Example: "  diarchy node drain n3\n  diarchy node drain n3 --cancel\n  diarchy node drain --self",
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
@@ -50,7 +50,7 @@ func drain(ctx context.Context, cmd *cobra.Command, t *target, r *pb.DrainNodeRe
 	moves := []move{}
 	for {
 		var s *pb.DrainNodeResponse
-		err := t.whileMoving(ctx, cmd, func(ctx context.Context) (err error) {
+		err := t.stepWhileMoving(ctx, cmd, func(ctx context.Context) (err error) {
 			s, err = t.DrainNode(ctx, r)
 			return err
 		})

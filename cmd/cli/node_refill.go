@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/spf13/cobra"
 )
 
@@ -35,7 +34,8 @@ func refill(ctx context.Context, cmd *cobra.Command, t *target, node string) err
 	var errs []error
 	groups := []string{}
 	for _, lost := range lostReplicas(h, node) {
-		if err := replaceLost(ctx, t, lost, node); err != nil {
+		replace := func(ctx context.Context) error { return t.Group(lost.group).Replace(ctx, lost.node, node, false) }
+		if err := t.whileMoving(ctx, cmd, lost.group, replace); err != nil {
 			if errs = append(errs, fmt.Errorf("group %s: %w", lost.group, err)); ctx.Err() != nil {
 				break
 			}
@@ -49,32 +49,24 @@ func refill(ctx context.Context, cmd *cobra.Command, t *target, node string) err
 	return done(cmd, map[string]any{"node": node, "groups": groups}, "no replica is left on a lost disk of %s", node)
 }
 
-func replaceLost(ctx context.Context, t *target, lost lostReplica, node string) error {
-	ctx, cancel := context.WithTimeout(ctx, t.timeout)
-	defer cancel()
-	return t.Group(lost.group).Replace(ctx, lost.node, node, false)
-}
-
 // awaitReturn returns the cluster's health once a node answers. A new one needs some seconds to take over its name.
-func (t *target) awaitReturn(ctx context.Context, node string) (service.ClusterHealth, error) {
+func (t *target) awaitReturn(ctx context.Context, node string) (h service.ClusterHealth, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	why := fmt.Errorf("node %s does not answer, and nothing was changed: start it, and repeat the command", node)
-	for {
-		h, err := t.clusterHealth(ctx)
+	err = pollError(ctx, surveyPause, func() (again bool, err error) {
+		h, err = t.clusterHealth(ctx)
 		switch i := slices.IndexFunc(h.Nodes, func(n service.NodeHealth) bool { return n.Name == node }); {
 		case ctx.Err() != nil:
 		case err != nil: // the node that was asked may be the new one
-			why = err
+			return true, err
 		case i < 0:
-			return h, fmt.Errorf("no such node: %q; see 'diarchy members'", node)
+			return false, fmt.Errorf("no such node: %q; see 'diarchy members'", node)
 		case h.Nodes[i].Reachable:
-			return h, nil
+			return false, nil
 		}
-		if !notify.Sleep(ctx, surveyPause) {
-			return h, why
-		}
-	}
+		return true, fmt.Errorf("node %s does not answer, and nothing was changed: start it, and repeat the command", node)
+	})
+	return h, err
 }
 
 // A lostReplica is on a node whose name another has taken over. The cluster calls that node NAME~ID.

@@ -12,8 +12,6 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
-
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 func readyCommand(stdio) *cobra.Command {
@@ -86,29 +84,20 @@ func (t *target) awaitAllReady(ctx context.Context, path string, wait bool) erro
 // awaitReady asks the node whether it is ready. If wait is true, it repeats the question until
 // the node is ready or ctx ends.
 func (t *target) awaitReady(ctx context.Context, path string, wait bool) error {
-	var reason error
-	for {
+	return pollError(ctx, readyPause, func() (again bool, _ error) {
 		err := t.reach(ctx) // its errors say what to do
 		switch code := client.CodeOf(err); {
 		case err == nil, code == pb.CodeStopped, code == pb.CodeUnauthenticated && t.token == "": // a probe needs no token
 			_, err = t.get(ctx, t.addr, path)
 		case code != pb.CodeUnavailable && ctx.Err() == nil:
-			return err
+			return false, err
 		}
 		switch client.CodeOf(err) {
 		case pb.CodeNotFound:
-			return errors.New("the node runs a release without --for: leave it out")
+			return false, errors.New("the node runs a release without --for: leave it out")
 		case pb.CodeNotReady:
 			err = errors.New("not ready: " + err.Error())
 		}
-		if err == nil {
-			return nil
-		}
-		if reason == nil || ctx.Err() == nil {
-			reason = err // when ctx has ended, the previous error is more useful
-		}
-		if !wait || !notify.Sleep(ctx, readyPause) {
-			return reason
-		}
-	}
+		return wait, err
+	})
 }

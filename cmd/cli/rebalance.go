@@ -19,8 +19,8 @@ and gets a replica in every zone. Votes that a group gave up for lack of nodes r
 that are tied to their nodes stay as they are, and so do those with a voter that does not work.
 
 Up to four groups move at a time, and all keep serving. After an interruption or an error, run
-the command again: it continues. --timeout limits the time of each move: set it high enough
-to copy a group's whole state.
+the command again: it continues. It waits for as long as a move makes progress. If given,
+--timeout limits each move instead.
 
 With --auto on, the cluster makes the moves that let a group survive more by itself from now
 on. It evens out the nodes only on command. A cluster that was founded at feature level 6 or
@@ -95,7 +95,7 @@ func rebalance(ctx context.Context, cmd *cobra.Command, t *target, dryRun bool) 
 	result, w := rebalanceResult{DryRun: dryRun, Moves: []moveRow{}, Skipped: []skippedRow{}}, cmd.OutOrStdout()
 	var last *pb.RebalanceResponse
 	for !last.GetDone() {
-		if err := t.whileMoving(ctx, cmd, func(ctx context.Context) (err error) {
+		if err := t.stepWhileMoving(ctx, cmd, func(ctx context.Context) (err error) {
 			last, err = t.Rebalance(ctx, dryRun)
 			return err
 		}); err != nil {

@@ -17,7 +17,6 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/app/config"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/credentials"
 	"github.com/spf13/cobra"
 )
@@ -153,20 +152,16 @@ const reconnectPause = 200 * time.Millisecond
 func (t *target) connect(ctx context.Context, cmd *cobra.Command) error {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
-	err := t.reach(ctx)
-	if t.given == 0 {
-		return err
-	}
-	for began, told := time.Now(), jsonOutput(cmd); isTransient(err) && notify.Sleep(ctx, reconnectPause); {
-		if !told && time.Since(began) >= progressRepeated {
+	began, told := time.Now(), jsonOutput(cmd)
+	return pollError(ctx, reconnectPause, func() (again bool, err error) {
+		err = t.reach(ctx)
+		again = t.given > 0 && isTransient(err)
+		if again && !told && ctx.Err() == nil && time.Since(began) >= progressRepeated {
 			told = true
 			fmt.Fprintf(cmd.ErrOrStderr(), "retrying until --timeout %s has passed: %v\n", t.given, err)
 		}
-		if next := t.reach(ctx); next == nil || ctx.Err() == nil { // the deadline would hide the cause
-			err = next
-		}
-	}
-	return err
+		return again, err
+	})
 }
 
 // isTransient reports whether a failed connection may succeed later with the same flags.

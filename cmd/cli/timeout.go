@@ -14,7 +14,7 @@ const (
 	limitsAll        = "time limit for the whole command"
 	limitsIfGiven    = "if given, time limit for the whole operation; otherwise for a time without progress"
 	limitsOnlyGiven  = "if given, time limit for the whole command; otherwise only for its first checks"
-	limitsEachMove   = "time limit for each move"
+	limitsEachMove   = "if given, time limit for each move; otherwise for a time without progress"
 	limitsStart      = "time limit for each transfer to begin"
 	limitsStall      = "time limit for each short request and, if given, for a time without progress; never ends a transfer that advances"
 	limitsConnecting = "time limit for connecting; it does not end the stream"
@@ -36,6 +36,7 @@ var timeoutLimits = map[string]string{
 	"group events":           limitsConnecting,
 	"group export":           limitsStart,
 	"group rebuild":          limitsIfGiven,
+	"group replace":          limitsIfGiven,
 	"group resolve":          limitsAll + "; with --upgrade, unless given, only for a time without progress",
 	"group revert":           limitsOnlyGiven,
 	"group shrink":           "if given, time limit for each replica; otherwise for a time in which it does not answer",

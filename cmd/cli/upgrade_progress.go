@@ -10,7 +10,6 @@ import (
 	"github.com/spf13/cobra"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
 // An upgrade takes as long as its state and its migrations need, so no fixed limit suits it. A command waits while a
@@ -104,25 +103,28 @@ func isSaving(k *pb.KeptStatus) bool { return k != nil && k.GetFile() == "" && k
 // awaitKept waits until a replica has the state from before the upgrade to a machine on its disk, and returns that as
 // NODE:PATH. Otherwise it says why none has.
 func (t *target) awaitKept(ctx context.Context, group, machine string) (kept, whyNot string) {
-	for {
+	ended := poll(ctx, progressEvery, func() bool {
 		s, _ := t.Group(group).Status(ctx)
 		saving := false
 		for _, r := range s.GetReplicas() {
 			switch k := r.GetMachine().GetKept(); {
 			case !r.GetReachable() || r.GetMachine().GetRuns() != machine:
 			case k.GetFile() != "":
-				return r.GetName() + ":" + k.GetFile(), ""
+				kept = r.GetName() + ":" + k.GetFile()
+				return true
 			case k.GetError() != "":
 				whyNot = fmt.Sprintf("on %s, %s", r.GetName(), k.GetError())
 			case isSaving(k):
 				saving = true
 			}
 		}
-		if !saving && whyNot != "" {
-			return "", "the state from before the upgrade is NOT kept: " + whyNot
-		}
-		if !saving || !notify.Sleep(ctx, progressEvery) {
-			return "", "no replica has saved the state from before the upgrade, or not yet: see docs/developing/rollback.md"
-		}
+		return !saving
+	})
+	switch {
+	case kept != "":
+		return kept, ""
+	case ended && whyNot != "":
+		return "", "the state from before the upgrade is NOT kept: " + whyNot
 	}
+	return "", "no replica has saved the state from before the upgrade, or not yet: see docs/developing/rollback.md"
 }

@@ -20,6 +20,30 @@ const (
 	lookTimeMin = 5 * time.Second
 )
 
+// poll calls isDone at once, and then after each pause, until it returns true. It returns false if ctx ends first.
+// It is for waits that have only a time limit, and no progress to show.
+func poll(ctx context.Context, pause time.Duration, isDone func() bool) bool {
+	for !isDone() {
+		if !notify.Sleep(ctx, pause) {
+			return false
+		}
+	}
+	return true
+}
+
+// pollError repeats an attempt until it succeeds, or returns false for "again". When ctx ends, pollError returns the last
+// error from before that, which says more than a timeout.
+func pollError(ctx context.Context, pause time.Duration, attempt func() (again bool, err error)) (last error) {
+	poll(ctx, pause, func() bool {
+		again, err := attempt()
+		if err == nil || last == nil || ctx.Err() == nil {
+			last = err
+		}
+		return err == nil || !again
+	})
+	return last
+}
+
 // A wait runs a call that may take long. Meanwhile it looks at the cluster, shows the progress, and ends a call that makes
 // none. timeout.go says what --timeout means to each command.
 type wait struct {

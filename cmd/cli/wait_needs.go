@@ -126,12 +126,50 @@ func (t *target) whileAnyGroupLeads(ctx context.Context, call func(context.Conte
 // movesEvery is long, because each look asks all nodes about all groups.
 const movesEvery = 5 * time.Second
 
-// whileMoving runs one step of a drain or a rebalance, and shows the moves that are under way or waiting.
-func (t *target) whileMoving(ctx context.Context, cmd *cobra.Command, step func(context.Context) error) error {
-	return wait{limit: t.timeout, every: movesEvery, out: stagesTo(cmd), look: func(ctx context.Context) sight {
-		h, _ := t.askHealth(ctx) // the step itself reports failures
-		return sight{stage: problemsNamed(h, "moving", "move-waits")}
-	}}.run(ctx, step)
+// moveTimeMax stands for no limit, because a node gives a call without a deadline one of its own.
+const moveTimeMax = 7 * 24 * time.Hour
+
+// whileMoving runs a call that moves replicas of a group, or with "" of any groups, and shows the moves that are under way or
+// waiting. A timeout that the user has given limits the call. Otherwise it runs for as long as a move advances.
+func (t *target) whileMoving(ctx context.Context, cmd *cobra.Command, group string, move func(context.Context) error) error {
+	w := wait{limit: t.given, every: movesEvery, out: stagesTo(cmd), look: func(ctx context.Context) sight {
+		h, _ := t.clusterHealth(ctx) // the call itself reports failures
+		return sightOfMoves(h, group)
+	}}
+	if t.given == 0 {
+		w.limit, w.patience = moveTimeMax, t.timeout
+	}
+	err := w.run(ctx, move)
+	if isStalled(err) && group != "" {
+		return fmt.Errorf("%w: the cluster continues a move that has begun, see 'diarchy group status %s'", err, group)
+	}
+	return err
+}
+
+// stepWhileMoving is whileMoving for a step of a drain or a rebalance. These can be repeated, so after a stall a short
+// call lets the node say what it is waiting for.
+func (t *target) stepWhileMoving(ctx context.Context, cmd *cobra.Command, step func(context.Context) error) error {
+	err := t.whileMoving(ctx, cmd, "", step)
+	if !isStalled(err) {
+		return err
+	}
+	if why := (wait{limit: lookTimeMin}).run(ctx, step); why != nil {
+		return fmt.Errorf("%w: %s", err, why.Error()) // only the first call knows what may have happened
+	}
+	return nil
+}
+
+func sightOfMoves(h service.ClusterHealth, group string) sight {
+	s := sight{lacks: "no move has made progress", stage: problemsNamed(h, "moving", "move-waits")}
+	for _, g := range h.Groups {
+		if g.Name == service.SystemGroup && !leaderRuns(g) { // every step needs it
+			return sight{lacks: leaderOfGroup(g.Name).lacks, stage: s.stage}
+		}
+		if g.Health.MoveAdvances && (group == "" || g.Name == group) {
+			s.lacks = ""
+		}
+	}
+	return s
 }
 
 func problemsNamed(h service.ClusterHealth, names ...string) string {

@@ -1,25 +1,32 @@
 package health
 
 import (
-	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// Checks are throttled, so a rebalance can stand still for minutes.
-func TestMoveSaysThatItWaitsForACheck(t *testing.T) {
-	gs := &service.GroupStatus{Leader: "a", Replicas: []service.ReplicaStatus{
-		{Node: "a", Number: 1, Digests: &service.DigestReport{}},
-		{Node: "b", Suffrage: "learner", Condition: service.Fit},
-	}}
-	gs.Name, gs.Replicas[0].States.Checkable = "orders", true
-	for _, c := range []struct{ planned, checkable bool }{{true, true}, {true, false}, {false, true}} {
-		gs.Replicas[1].States.Checkable = c.checkable
-		text := DescribeMove(&catalogue.State{}, &catalogue.Move{From: "a", To: "b", Planned: c.planned}, gs)
-		if strings.Contains(text, "'diarchy group check orders'") != (c.planned && c.checkable) {
-			t.Errorf("%+v: %s", c, text)
+func TestMoveAdvances(t *testing.T) {
+	for _, c := range []struct {
+		condition             service.Condition
+		state, loading, stuck string
+		want                  bool
+	}{
+		{service.Behind, "running", "", "", true},
+		{service.Behind, "running", "", "it stores nothing", false},
+		{service.Behind, "starting", "5 MiB", "it stores nothing", true},
+		{service.MachineDown, "replaying", "", "", true},
+		{service.MachineDown, "quarantined", "", "", false},
+		{service.DiskFull, "replaying", "", "", false},
+		{service.Fit, "running", "", "", false}, // the move waits for something else
+	} {
+		leader := &Report{Stuck: map[engine.NodeID]string{"new": c.stuck}}
+		leader.Status.Role, leader.Membership.Members = engine.RoleLeader.String(), []engine.Member{{ID: "new"}}
+		fresh := service.ReplicaStatus{Node: "new", Condition: c.condition, Machine: service.MachineStatus{State: c.state, Err: c.loading}}
+		if got := moveAdvances(&catalogue.Move{To: "new"}, &service.GroupStatus{Replicas: []service.ReplicaStatus{fresh}}, leader); got != c.want {
+			t.Errorf("%+v: got %v", c, got)
 		}
 	}
 }

@@ -88,6 +88,8 @@ type GroupHealth struct {
 	// whose loss would stop it. Both are empty if it does not serve, or if no node has a zone.
 	SurvivesZones int      `json:"survives_zones,omitempty"`
 	NeedsZones    []string `json:"needs_zones,omitempty"`
+	// MoveAdvances is true while the new replica of a move is starting, or getting closer to the leader's state.
+	MoveAdvances bool `json:"move_advances,omitempty"`
 	// Tied is true if the group is tied to its nodes: see Rebalancer.
 	Tied bool `json:"tied,omitempty"`
 	// Standby is nil unless the cluster has a standby.
