@@ -27,8 +27,12 @@ func (n *Node) ClusterHealth(ctx context.Context) (service.ClusterHealth, error)
 	if s.Cluster == (engine.UUID{}) {
 		return service.ClusterHealth{}, errNotFormed
 	}
+	began := n.cfg.Now() // a server may answer the survey, and then be terminated in the last moment of its reservation
 	answers := n.survey.askAbout(ctx, s, s.AllGroups())
 	h := health.Cluster(s, answers)
+	for i := range h.Nodes {
+		h.Nodes[i].ReservedFor = s.ReservedFor(h.Nodes[i].ID, began)
+	}
 	h.Problems = append(h.Problems, n.placer.Explain(v, answers)...)
 	return health.WithRivals(h, n.rollCall.Rivals()), nil
 }

@@ -37,6 +37,7 @@ type adapters struct {
 	quotas        optional[service.Quotas]
 	rebalancer    optional[service.Rebalancer]
 	releaseStatus optional[service.Releases]
+	reserver      optional[service.TerminationReserver]
 	reverter      optional[service.Reverter]
 	namedReverter optional[service.NamedReverter]
 	selector      optional[service.Selector]
@@ -79,6 +80,7 @@ func adapt(s service.Service) adapters {
 		quotas:        orRefuse[service.Quotas](s, "this node cannot set quotas"),
 		rebalancer:    orRefuse[service.Rebalancer](s, "this node cannot rebalance"),
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),
+		reserver:      orRefuse[service.TerminationReserver](s, "this node cannot reserve a termination"),
 		reverter:      orRefuse[service.Reverter](s, "this node cannot revert an upgrade"),
 		namedReverter: orRefuse[service.NamedReverter](s, "this node cannot revert a named build"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),

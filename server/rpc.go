@@ -76,6 +76,9 @@ var procedures = map[string]need{
 	pb.DiarchySetQuotaProcedure:       {admin, groupData},
 	pb.DiarchySwitchEngineProcedure:   {admin, groupData},
 
+	pb.DiarchyReserveTerminationProcedure: {admin, clusterData},
+	pb.DiarchyReleaseTerminationProcedure: {admin, clusterData},
+
 	pb.DiarchyListConsumersProcedure:   {reader, groupData},
 	pb.DiarchyCreateConsumerProcedure:  {admin, groupData},
 	pb.DiarchyDeleteConsumerProcedure:  {admin, groupData},

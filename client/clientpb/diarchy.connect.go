@@ -146,6 +146,12 @@ const (
 	DiarchyFinishUpgradeProcedure = "/diarchy.v1.Diarchy/FinishUpgrade"
 	// DiarchyDrainNodeProcedure is the fully-qualified name of the Diarchy's DrainNode RPC.
 	DiarchyDrainNodeProcedure = "/diarchy.v1.Diarchy/DrainNode"
+	// DiarchyReserveTerminationProcedure is the fully-qualified name of the Diarchy's
+	// ReserveTermination RPC.
+	DiarchyReserveTerminationProcedure = "/diarchy.v1.Diarchy/ReserveTermination"
+	// DiarchyReleaseTerminationProcedure is the fully-qualified name of the Diarchy's
+	// ReleaseTermination RPC.
+	DiarchyReleaseTerminationProcedure = "/diarchy.v1.Diarchy/ReleaseTermination"
 	// DiarchyRebalanceProcedure is the fully-qualified name of the Diarchy's Rebalance RPC.
 	DiarchyRebalanceProcedure = "/diarchy.v1.Diarchy/Rebalance"
 	// DiarchySetAutoMovesProcedure is the fully-qualified name of the Diarchy's SetAutoMoves RPC.
@@ -295,6 +301,11 @@ type DiarchyClient interface {
 	// DrainNode takes one step towards a node's departure for good: it moves one replica to
 	// another node, or ends the node if none is left. Repeat it until done is set.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	// ReserveTermination checks whether a node's server may be terminated. If so, no other is
+	// approved until the reservation ends. It needs feature level 8. A retry is safe.
+	ReserveTermination(context.Context, *ReserveTerminationRequest) (*ReserveTerminationResponse, error)
+	// ReleaseTermination ends a node's reservation, if it has one.
+	ReleaseTermination(context.Context, *ReleaseTerminationRequest) (*ReleaseTerminationResponse, error)
 	// Rebalance makes the next few moves that spread replicas over the zones, and evenly over
 	// the nodes. Repeat it until the answer is done.
 	Rebalance(context.Context, *RebalanceRequest) (*RebalanceResponse, error)
@@ -671,6 +682,18 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("DrainNode")),
 			connect.WithClientOptions(opts...),
 		),
+		reserveTermination: connect.NewClient[ReserveTerminationRequest, ReserveTerminationResponse](
+			httpClient,
+			baseURL+DiarchyReserveTerminationProcedure,
+			connect.WithSchema(diarchyMethods.ByName("ReserveTermination")),
+			connect.WithClientOptions(opts...),
+		),
+		releaseTermination: connect.NewClient[ReleaseTerminationRequest, ReleaseTerminationResponse](
+			httpClient,
+			baseURL+DiarchyReleaseTerminationProcedure,
+			connect.WithSchema(diarchyMethods.ByName("ReleaseTermination")),
+			connect.WithClientOptions(opts...),
+		),
 		rebalance: connect.NewClient[RebalanceRequest, RebalanceResponse](
 			httpClient,
 			baseURL+DiarchyRebalanceProcedure,
@@ -760,75 +783,77 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 
 // diarchyClient implements DiarchyClient.
 type diarchyClient struct {
-	propose          *connect.Client[ProposeRequest, ProposeResponse]
-	query            *connect.Client[QueryRequest, QueryResponse]
-	stream           *connect.Client[StreamRequest, StreamResponse]
-	openSession      *connect.Client[OpenSessionRequest, OpenSessionResponse]
-	closeSession     *connect.Client[CloseSessionRequest, CloseSessionResponse]
-	keepAlive        *connect.Client[KeepAliveRequest, KeepAliveResponse]
-	awaitCalls       *connect.Client[AwaitCallsRequest, AwaitCallsResponse]
-	giveUp           *connect.Client[GiveUpRequest, CallEnd]
-	events           *connect.Client[EventsRequest, EventsResponse]
-	watchKeys        *connect.Client[WatchKeysRequest, WatchKeysResponse]
-	listConsumers    *connect.Client[ListConsumersRequest, ListConsumersResponse]
-	createConsumer   *connect.Client[CreateConsumerRequest, ConsumerChanged]
-	deleteConsumer   *connect.Client[DeleteConsumerRequest, ConsumerChanged]
-	fetchEvents      *connect.Client[FetchEventsRequest, FetchEventsResponse]
-	ackEvents        *connect.Client[AckEventsRequest, ConsumerChanged]
-	skipEvents       *connect.Client[SkipEventsRequest, ConsumerChanged]
-	releaseConsumer  *connect.Client[ReleaseConsumerRequest, ConsumerChanged]
-	resumeConsumer   *connect.Client[ResumeConsumerRequest, ConsumerChanged]
-	tail             *connect.Client[TailRequest, TailResponse]
-	waitIndex        *connect.Client[WaitIndexRequest, WaitIndexResponse]
-	listGroups       *connect.Client[ListGroupsRequest, ListGroupsResponse]
-	groupStatus      *connect.Client[GroupStatusRequest, GroupStatusResponse]
-	createGroup      *connect.Client[CreateGroupRequest, CreateGroupResponse]
-	createGroupFrom  *connect.Client[CreateGroupFromRequest, CreateGroupResponse]
-	destroyGroup     *connect.Client[DestroyGroupRequest, DestroyGroupResponse]
-	changeMembership *connect.Client[ChangeMembershipRequest, ChangeMembershipResponse]
-	replace          *connect.Client[ReplaceRequest, ReplaceResponse]
-	transfer         *connect.Client[TransferRequest, TransferResponse]
-	upgrade          *connect.Client[UpgradeRequest, UpgradeResponse]
-	tryUpgrade       *connect.Client[UpgradeRequest, UpgradeResponse]
-	revert           *connect.Client[RevertRequest, RevertResponse]
-	rebuild          *connect.Client[RebuildRequest, RebuildResponse]
-	accept           *connect.Client[AcceptRequest, AcceptResponse]
-	checkStates      *connect.Client[CheckStatesRequest, CheckStatesResponse]
-	shrink           *connect.Client[ShrinkRequest, ShrinkResponse]
-	resolve          *connect.Client[ResolveRequest, ResolveResponse]
-	takeSnapshot     *connect.Client[TakeSnapshotRequest, SnapshotReport]
-	checksum         *connect.Client[ChecksumRequest, ChecksumResponse]
-	readState        *connect.Client[ReadStateRequest, ReadStateResponse]
-	_select          *connect.Client[SelectRequest, SelectResponse]
-	saveSnapshot     *connect.Client[SaveSnapshotRequest, SaveSnapshotResponse]
-	export           *connect.Client[ExportRequest, SaveSnapshotResponse]
-	restoreSnapshot  *connect.Client[RestoreSnapshotRequest, SnapshotReport]
-	listNodes        *connect.Client[ListNodesRequest, ListNodesResponse]
-	members          *connect.Client[MembersRequest, MembersResponse]
-	join             *connect.Client[JoinRequest, JoinResponse]
-	leave            *connect.Client[LeaveRequest, LeaveResponse]
-	forceLeave       *connect.Client[ForceLeaveRequest, ForceLeaveResponse]
-	listPlugins      *connect.Client[ListPluginsRequest, ListPluginsResponse]
-	pluginInfo       *connect.Client[PluginInfoRequest, PluginInfoResponse]
-	status           *connect.Client[StatusRequest, StatusResponse]
-	version          *connect.Client[VersionRequest, VersionResponse]
-	releaseStatus    *connect.Client[ReleaseStatusRequest, ReleaseStatusResponse]
-	finishUpgrade    *connect.Client[FinishUpgradeRequest, FinishUpgradeResponse]
-	drainNode        *connect.Client[DrainNodeRequest, DrainNodeResponse]
-	rebalance        *connect.Client[RebalanceRequest, RebalanceResponse]
-	setAutoMoves     *connect.Client[SetAutoMovesRequest, SetAutoMovesResponse]
-	setTied          *connect.Client[SetTiedRequest, SetTiedResponse]
-	placeLeader      *connect.Client[PlaceLeaderRequest, PlaceLeaderResponse]
-	setLeaderZones   *connect.Client[SetLeaderZonesRequest, SetLeaderZonesResponse]
-	setStandby       *connect.Client[SetStandbyRequest, SetStandbyResponse]
-	takeOver         *connect.Client[TakeOverRequest, TakeOverResponse]
-	setQuota         *connect.Client[SetQuotaRequest, SetQuotaResponse]
-	setLimits        *connect.Client[SetLimitsRequest, SetLimitsResponse]
-	setOnCrash       *connect.Client[SetOnCrashRequest, SetOnCrashResponse]
-	switchEngine     *connect.Client[SwitchEngineRequest, SwitchEngineResponse]
-	listAccess       *connect.Client[ListAccessRequest, ListAccessResponse]
-	setAccess        *connect.Client[SetAccessRequest, SetAccessResponse]
-	removeAccess     *connect.Client[RemoveAccessRequest, RemoveAccessResponse]
+	propose            *connect.Client[ProposeRequest, ProposeResponse]
+	query              *connect.Client[QueryRequest, QueryResponse]
+	stream             *connect.Client[StreamRequest, StreamResponse]
+	openSession        *connect.Client[OpenSessionRequest, OpenSessionResponse]
+	closeSession       *connect.Client[CloseSessionRequest, CloseSessionResponse]
+	keepAlive          *connect.Client[KeepAliveRequest, KeepAliveResponse]
+	awaitCalls         *connect.Client[AwaitCallsRequest, AwaitCallsResponse]
+	giveUp             *connect.Client[GiveUpRequest, CallEnd]
+	events             *connect.Client[EventsRequest, EventsResponse]
+	watchKeys          *connect.Client[WatchKeysRequest, WatchKeysResponse]
+	listConsumers      *connect.Client[ListConsumersRequest, ListConsumersResponse]
+	createConsumer     *connect.Client[CreateConsumerRequest, ConsumerChanged]
+	deleteConsumer     *connect.Client[DeleteConsumerRequest, ConsumerChanged]
+	fetchEvents        *connect.Client[FetchEventsRequest, FetchEventsResponse]
+	ackEvents          *connect.Client[AckEventsRequest, ConsumerChanged]
+	skipEvents         *connect.Client[SkipEventsRequest, ConsumerChanged]
+	releaseConsumer    *connect.Client[ReleaseConsumerRequest, ConsumerChanged]
+	resumeConsumer     *connect.Client[ResumeConsumerRequest, ConsumerChanged]
+	tail               *connect.Client[TailRequest, TailResponse]
+	waitIndex          *connect.Client[WaitIndexRequest, WaitIndexResponse]
+	listGroups         *connect.Client[ListGroupsRequest, ListGroupsResponse]
+	groupStatus        *connect.Client[GroupStatusRequest, GroupStatusResponse]
+	createGroup        *connect.Client[CreateGroupRequest, CreateGroupResponse]
+	createGroupFrom    *connect.Client[CreateGroupFromRequest, CreateGroupResponse]
+	destroyGroup       *connect.Client[DestroyGroupRequest, DestroyGroupResponse]
+	changeMembership   *connect.Client[ChangeMembershipRequest, ChangeMembershipResponse]
+	replace            *connect.Client[ReplaceRequest, ReplaceResponse]
+	transfer           *connect.Client[TransferRequest, TransferResponse]
+	upgrade            *connect.Client[UpgradeRequest, UpgradeResponse]
+	tryUpgrade         *connect.Client[UpgradeRequest, UpgradeResponse]
+	revert             *connect.Client[RevertRequest, RevertResponse]
+	rebuild            *connect.Client[RebuildRequest, RebuildResponse]
+	accept             *connect.Client[AcceptRequest, AcceptResponse]
+	checkStates        *connect.Client[CheckStatesRequest, CheckStatesResponse]
+	shrink             *connect.Client[ShrinkRequest, ShrinkResponse]
+	resolve            *connect.Client[ResolveRequest, ResolveResponse]
+	takeSnapshot       *connect.Client[TakeSnapshotRequest, SnapshotReport]
+	checksum           *connect.Client[ChecksumRequest, ChecksumResponse]
+	readState          *connect.Client[ReadStateRequest, ReadStateResponse]
+	_select            *connect.Client[SelectRequest, SelectResponse]
+	saveSnapshot       *connect.Client[SaveSnapshotRequest, SaveSnapshotResponse]
+	export             *connect.Client[ExportRequest, SaveSnapshotResponse]
+	restoreSnapshot    *connect.Client[RestoreSnapshotRequest, SnapshotReport]
+	listNodes          *connect.Client[ListNodesRequest, ListNodesResponse]
+	members            *connect.Client[MembersRequest, MembersResponse]
+	join               *connect.Client[JoinRequest, JoinResponse]
+	leave              *connect.Client[LeaveRequest, LeaveResponse]
+	forceLeave         *connect.Client[ForceLeaveRequest, ForceLeaveResponse]
+	listPlugins        *connect.Client[ListPluginsRequest, ListPluginsResponse]
+	pluginInfo         *connect.Client[PluginInfoRequest, PluginInfoResponse]
+	status             *connect.Client[StatusRequest, StatusResponse]
+	version            *connect.Client[VersionRequest, VersionResponse]
+	releaseStatus      *connect.Client[ReleaseStatusRequest, ReleaseStatusResponse]
+	finishUpgrade      *connect.Client[FinishUpgradeRequest, FinishUpgradeResponse]
+	drainNode          *connect.Client[DrainNodeRequest, DrainNodeResponse]
+	reserveTermination *connect.Client[ReserveTerminationRequest, ReserveTerminationResponse]
+	releaseTermination *connect.Client[ReleaseTerminationRequest, ReleaseTerminationResponse]
+	rebalance          *connect.Client[RebalanceRequest, RebalanceResponse]
+	setAutoMoves       *connect.Client[SetAutoMovesRequest, SetAutoMovesResponse]
+	setTied            *connect.Client[SetTiedRequest, SetTiedResponse]
+	placeLeader        *connect.Client[PlaceLeaderRequest, PlaceLeaderResponse]
+	setLeaderZones     *connect.Client[SetLeaderZonesRequest, SetLeaderZonesResponse]
+	setStandby         *connect.Client[SetStandbyRequest, SetStandbyResponse]
+	takeOver           *connect.Client[TakeOverRequest, TakeOverResponse]
+	setQuota           *connect.Client[SetQuotaRequest, SetQuotaResponse]
+	setLimits          *connect.Client[SetLimitsRequest, SetLimitsResponse]
+	setOnCrash         *connect.Client[SetOnCrashRequest, SetOnCrashResponse]
+	switchEngine       *connect.Client[SwitchEngineRequest, SwitchEngineResponse]
+	listAccess         *connect.Client[ListAccessRequest, ListAccessResponse]
+	setAccess          *connect.Client[SetAccessRequest, SetAccessResponse]
+	removeAccess       *connect.Client[RemoveAccessRequest, RemoveAccessResponse]
 }
 
 // Propose calls diarchy.v1.Diarchy.Propose.
@@ -1298,6 +1323,24 @@ func (c *diarchyClient) DrainNode(ctx context.Context, req *DrainNodeRequest) (*
 	return nil, err
 }
 
+// ReserveTermination calls diarchy.v1.Diarchy.ReserveTermination.
+func (c *diarchyClient) ReserveTermination(ctx context.Context, req *ReserveTerminationRequest) (*ReserveTerminationResponse, error) {
+	response, err := c.reserveTermination.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// ReleaseTermination calls diarchy.v1.Diarchy.ReleaseTermination.
+func (c *diarchyClient) ReleaseTermination(ctx context.Context, req *ReleaseTerminationRequest) (*ReleaseTerminationResponse, error) {
+	response, err := c.releaseTermination.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
 // Rebalance calls diarchy.v1.Diarchy.Rebalance.
 func (c *diarchyClient) Rebalance(ctx context.Context, req *RebalanceRequest) (*RebalanceResponse, error) {
 	response, err := c.rebalance.CallUnary(ctx, connect.NewRequest(req))
@@ -1543,6 +1586,11 @@ type DiarchyHandler interface {
 	// DrainNode takes one step towards a node's departure for good: it moves one replica to
 	// another node, or ends the node if none is left. Repeat it until done is set.
 	DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error)
+	// ReserveTermination checks whether a node's server may be terminated. If so, no other is
+	// approved until the reservation ends. It needs feature level 8. A retry is safe.
+	ReserveTermination(context.Context, *ReserveTerminationRequest) (*ReserveTerminationResponse, error)
+	// ReleaseTermination ends a node's reservation, if it has one.
+	ReleaseTermination(context.Context, *ReleaseTerminationRequest) (*ReleaseTerminationResponse, error)
 	// Rebalance makes the next few moves that spread replicas over the zones, and evenly over
 	// the nodes. Repeat it until the answer is done.
 	Rebalance(context.Context, *RebalanceRequest) (*RebalanceResponse, error)
@@ -1915,6 +1963,18 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("DrainNode")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchyReserveTerminationHandler := connect.NewUnaryHandlerSimple(
+		DiarchyReserveTerminationProcedure,
+		svc.ReserveTermination,
+		connect.WithSchema(diarchyMethods.ByName("ReserveTermination")),
+		connect.WithHandlerOptions(opts...),
+	)
+	diarchyReleaseTerminationHandler := connect.NewUnaryHandlerSimple(
+		DiarchyReleaseTerminationProcedure,
+		svc.ReleaseTermination,
+		connect.WithSchema(diarchyMethods.ByName("ReleaseTermination")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchyRebalanceHandler := connect.NewUnaryHandlerSimple(
 		DiarchyRebalanceProcedure,
 		svc.Rebalance,
@@ -2111,6 +2171,10 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyFinishUpgradeHandler.ServeHTTP(w, r)
 		case DiarchyDrainNodeProcedure:
 			diarchyDrainNodeHandler.ServeHTTP(w, r)
+		case DiarchyReserveTerminationProcedure:
+			diarchyReserveTerminationHandler.ServeHTTP(w, r)
+		case DiarchyReleaseTerminationProcedure:
+			diarchyReleaseTerminationHandler.ServeHTTP(w, r)
 		case DiarchyRebalanceProcedure:
 			diarchyRebalanceHandler.ServeHTTP(w, r)
 		case DiarchySetAutoMovesProcedure:
@@ -2366,6 +2430,14 @@ func (UnimplementedDiarchyHandler) FinishUpgrade(context.Context, *FinishUpgrade
 
 func (UnimplementedDiarchyHandler) DrainNode(context.Context, *DrainNodeRequest) (*DrainNodeResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.DrainNode is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) ReserveTermination(context.Context, *ReserveTerminationRequest) (*ReserveTerminationResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.ReserveTermination is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) ReleaseTermination(context.Context, *ReleaseTerminationRequest) (*ReleaseTerminationResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.ReleaseTermination is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Rebalance(context.Context, *RebalanceRequest) (*RebalanceResponse, error) {

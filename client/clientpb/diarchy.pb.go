@@ -6456,6 +6456,186 @@ func (x *SwitchEngineResponse) GetObstacles() []string {
 	return nil
 }
 
+type ReserveTerminationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id.
+	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	// From a second to an hour.
+	DurationNs    int64 `protobuf:"varint,2,opt,name=duration_ns,json=durationNs,proto3" json:"duration_ns,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveTerminationRequest) Reset() {
+	*x = ReserveTerminationRequest{}
+	mi := &file_diarchy_proto_msgTypes[91]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveTerminationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveTerminationRequest) ProtoMessage() {}
+
+func (x *ReserveTerminationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[91]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveTerminationRequest.ProtoReflect.Descriptor instead.
+func (*ReserveTerminationRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{91}
+}
+
+func (x *ReserveTerminationRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+func (x *ReserveTerminationRequest) GetDurationNs() int64 {
+	if x != nil {
+		return x.DurationNs
+	}
+	return 0
+}
+
+type ReserveTerminationResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Why the server must not be terminated now. If there are none, it has the reservation.
+	Obstacles     []string `protobuf:"bytes,1,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReserveTerminationResponse) Reset() {
+	*x = ReserveTerminationResponse{}
+	mi := &file_diarchy_proto_msgTypes[92]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReserveTerminationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReserveTerminationResponse) ProtoMessage() {}
+
+func (x *ReserveTerminationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[92]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReserveTerminationResponse.ProtoReflect.Descriptor instead.
+func (*ReserveTerminationResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{92}
+}
+
+func (x *ReserveTerminationResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
+type ReleaseTerminationRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Name or id.
+	Node          string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseTerminationRequest) Reset() {
+	*x = ReleaseTerminationRequest{}
+	mi := &file_diarchy_proto_msgTypes[93]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseTerminationRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseTerminationRequest) ProtoMessage() {}
+
+func (x *ReleaseTerminationRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[93]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseTerminationRequest.ProtoReflect.Descriptor instead.
+func (*ReleaseTerminationRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{93}
+}
+
+func (x *ReleaseTerminationRequest) GetNode() string {
+	if x != nil {
+		return x.Node
+	}
+	return ""
+}
+
+type ReleaseTerminationResponse struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *ReleaseTerminationResponse) Reset() {
+	*x = ReleaseTerminationResponse{}
+	mi := &file_diarchy_proto_msgTypes[94]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *ReleaseTerminationResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*ReleaseTerminationResponse) ProtoMessage() {}
+
+func (x *ReleaseTerminationResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[94]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use ReleaseTerminationResponse.ProtoReflect.Descriptor instead.
+func (*ReleaseTerminationResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{94}
+}
+
 type DrainNodeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Name or id.
@@ -6470,7 +6650,7 @@ type DrainNodeRequest struct {
 
 func (x *DrainNodeRequest) Reset() {
 	*x = DrainNodeRequest{}
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[95]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6482,7 +6662,7 @@ func (x *DrainNodeRequest) String() string {
 func (*DrainNodeRequest) ProtoMessage() {}
 
 func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[91]
+	mi := &file_diarchy_proto_msgTypes[95]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6495,7 +6675,7 @@ func (x *DrainNodeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeRequest.ProtoReflect.Descriptor instead.
 func (*DrainNodeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{91}
+	return file_diarchy_proto_rawDescGZIP(), []int{95}
 }
 
 func (x *DrainNodeRequest) GetNode() string {
@@ -6535,7 +6715,7 @@ type DrainNodeResponse struct {
 
 func (x *DrainNodeResponse) Reset() {
 	*x = DrainNodeResponse{}
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[96]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6547,7 +6727,7 @@ func (x *DrainNodeResponse) String() string {
 func (*DrainNodeResponse) ProtoMessage() {}
 
 func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[92]
+	mi := &file_diarchy_proto_msgTypes[96]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6560,7 +6740,7 @@ func (x *DrainNodeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DrainNodeResponse.ProtoReflect.Descriptor instead.
 func (*DrainNodeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{92}
+	return file_diarchy_proto_rawDescGZIP(), []int{96}
 }
 
 func (x *DrainNodeResponse) GetGroup() string {
@@ -6603,7 +6783,7 @@ type ReplaceRequest struct {
 
 func (x *ReplaceRequest) Reset() {
 	*x = ReplaceRequest{}
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[97]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6615,7 +6795,7 @@ func (x *ReplaceRequest) String() string {
 func (*ReplaceRequest) ProtoMessage() {}
 
 func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[93]
+	mi := &file_diarchy_proto_msgTypes[97]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6628,7 +6808,7 @@ func (x *ReplaceRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceRequest.ProtoReflect.Descriptor instead.
 func (*ReplaceRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{93}
+	return file_diarchy_proto_rawDescGZIP(), []int{97}
 }
 
 func (x *ReplaceRequest) GetGroup() string {
@@ -6667,7 +6847,7 @@ type ReplaceResponse struct {
 
 func (x *ReplaceResponse) Reset() {
 	*x = ReplaceResponse{}
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[98]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6679,7 +6859,7 @@ func (x *ReplaceResponse) String() string {
 func (*ReplaceResponse) ProtoMessage() {}
 
 func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[94]
+	mi := &file_diarchy_proto_msgTypes[98]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6692,7 +6872,7 @@ func (x *ReplaceResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReplaceResponse.ProtoReflect.Descriptor instead.
 func (*ReplaceResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{94}
+	return file_diarchy_proto_rawDescGZIP(), []int{98}
 }
 
 type TransferRequest struct {
@@ -6706,7 +6886,7 @@ type TransferRequest struct {
 
 func (x *TransferRequest) Reset() {
 	*x = TransferRequest{}
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[99]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6718,7 +6898,7 @@ func (x *TransferRequest) String() string {
 func (*TransferRequest) ProtoMessage() {}
 
 func (x *TransferRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[95]
+	mi := &file_diarchy_proto_msgTypes[99]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6731,7 +6911,7 @@ func (x *TransferRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferRequest.ProtoReflect.Descriptor instead.
 func (*TransferRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{95}
+	return file_diarchy_proto_rawDescGZIP(), []int{99}
 }
 
 func (x *TransferRequest) GetGroup() string {
@@ -6756,7 +6936,7 @@ type TransferResponse struct {
 
 func (x *TransferResponse) Reset() {
 	*x = TransferResponse{}
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[100]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6768,7 +6948,7 @@ func (x *TransferResponse) String() string {
 func (*TransferResponse) ProtoMessage() {}
 
 func (x *TransferResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[96]
+	mi := &file_diarchy_proto_msgTypes[100]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6781,7 +6961,7 @@ func (x *TransferResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TransferResponse.ProtoReflect.Descriptor instead.
 func (*TransferResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{96}
+	return file_diarchy_proto_rawDescGZIP(), []int{100}
 }
 
 type UpgradeRequest struct {
@@ -6804,7 +6984,7 @@ type UpgradeRequest struct {
 
 func (x *UpgradeRequest) Reset() {
 	*x = UpgradeRequest{}
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[101]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6816,7 +6996,7 @@ func (x *UpgradeRequest) String() string {
 func (*UpgradeRequest) ProtoMessage() {}
 
 func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[97]
+	mi := &file_diarchy_proto_msgTypes[101]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6829,7 +7009,7 @@ func (x *UpgradeRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeRequest.ProtoReflect.Descriptor instead.
 func (*UpgradeRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{97}
+	return file_diarchy_proto_rawDescGZIP(), []int{101}
 }
 
 func (x *UpgradeRequest) GetGroup() string {
@@ -6888,7 +7068,7 @@ type UpgradeResponse struct {
 
 func (x *UpgradeResponse) Reset() {
 	*x = UpgradeResponse{}
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[102]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -6900,7 +7080,7 @@ func (x *UpgradeResponse) String() string {
 func (*UpgradeResponse) ProtoMessage() {}
 
 func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[98]
+	mi := &file_diarchy_proto_msgTypes[102]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -6913,7 +7093,7 @@ func (x *UpgradeResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradeResponse.ProtoReflect.Descriptor instead.
 func (*UpgradeResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{98}
+	return file_diarchy_proto_rawDescGZIP(), []int{102}
 }
 
 func (x *UpgradeResponse) GetName() string {
@@ -6990,7 +7170,7 @@ type TrialReport struct {
 
 func (x *TrialReport) Reset() {
 	*x = TrialReport{}
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[103]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7002,7 +7182,7 @@ func (x *TrialReport) String() string {
 func (*TrialReport) ProtoMessage() {}
 
 func (x *TrialReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[99]
+	mi := &file_diarchy_proto_msgTypes[103]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7015,7 +7195,7 @@ func (x *TrialReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialReport.ProtoReflect.Descriptor instead.
 func (*TrialReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{99}
+	return file_diarchy_proto_rawDescGZIP(), []int{103}
 }
 
 func (x *TrialReport) GetFieldsCompared() bool {
@@ -7116,7 +7296,7 @@ type UpgradePause struct {
 
 func (x *UpgradePause) Reset() {
 	*x = UpgradePause{}
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[104]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7128,7 +7308,7 @@ func (x *UpgradePause) String() string {
 func (*UpgradePause) ProtoMessage() {}
 
 func (x *UpgradePause) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[100]
+	mi := &file_diarchy_proto_msgTypes[104]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7141,7 +7321,7 @@ func (x *UpgradePause) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use UpgradePause.ProtoReflect.Descriptor instead.
 func (*UpgradePause) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{100}
+	return file_diarchy_proto_rawDescGZIP(), []int{104}
 }
 
 func (x *UpgradePause) GetCopy() int64 {
@@ -7179,7 +7359,7 @@ type TrialStatus struct {
 
 func (x *TrialStatus) Reset() {
 	*x = TrialStatus{}
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[105]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7191,7 +7371,7 @@ func (x *TrialStatus) String() string {
 func (*TrialStatus) ProtoMessage() {}
 
 func (x *TrialStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[101]
+	mi := &file_diarchy_proto_msgTypes[105]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7204,7 +7384,7 @@ func (x *TrialStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TrialStatus.ProtoReflect.Descriptor instead.
 func (*TrialStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{101}
+	return file_diarchy_proto_rawDescGZIP(), []int{105}
 }
 
 func (x *TrialStatus) GetMachine() string {
@@ -7241,7 +7421,7 @@ type KeptStatus struct {
 
 func (x *KeptStatus) Reset() {
 	*x = KeptStatus{}
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[106]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7253,7 +7433,7 @@ func (x *KeptStatus) String() string {
 func (*KeptStatus) ProtoMessage() {}
 
 func (x *KeptStatus) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[102]
+	mi := &file_diarchy_proto_msgTypes[106]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7266,7 +7446,7 @@ func (x *KeptStatus) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use KeptStatus.ProtoReflect.Descriptor instead.
 func (*KeptStatus) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{102}
+	return file_diarchy_proto_rawDescGZIP(), []int{106}
 }
 
 func (x *KeptStatus) GetFile() string {
@@ -7297,7 +7477,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[107]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7309,7 +7489,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[103]
+	mi := &file_diarchy_proto_msgTypes[107]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7322,7 +7502,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{103}
+	return file_diarchy_proto_rawDescGZIP(), []int{107}
 }
 
 func (x *RevertRequest) GetGroup() string {
@@ -7371,7 +7551,7 @@ type RevertResponse struct {
 
 func (x *RevertResponse) Reset() {
 	*x = RevertResponse{}
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[108]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7383,7 +7563,7 @@ func (x *RevertResponse) String() string {
 func (*RevertResponse) ProtoMessage() {}
 
 func (x *RevertResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[104]
+	mi := &file_diarchy_proto_msgTypes[108]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7396,7 +7576,7 @@ func (x *RevertResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertResponse.ProtoReflect.Descriptor instead.
 func (*RevertResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{104}
+	return file_diarchy_proto_rawDescGZIP(), []int{108}
 }
 
 func (x *RevertResponse) GetFromMachine() string {
@@ -7479,7 +7659,7 @@ type RebuildRequest struct {
 
 func (x *RebuildRequest) Reset() {
 	*x = RebuildRequest{}
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[109]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7491,7 +7671,7 @@ func (x *RebuildRequest) String() string {
 func (*RebuildRequest) ProtoMessage() {}
 
 func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[105]
+	mi := &file_diarchy_proto_msgTypes[109]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7504,7 +7684,7 @@ func (x *RebuildRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildRequest.ProtoReflect.Descriptor instead.
 func (*RebuildRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{105}
+	return file_diarchy_proto_rawDescGZIP(), []int{109}
 }
 
 func (x *RebuildRequest) GetGroup() string {
@@ -7529,7 +7709,7 @@ type RebuildResponse struct {
 
 func (x *RebuildResponse) Reset() {
 	*x = RebuildResponse{}
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[110]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7541,7 +7721,7 @@ func (x *RebuildResponse) String() string {
 func (*RebuildResponse) ProtoMessage() {}
 
 func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[106]
+	mi := &file_diarchy_proto_msgTypes[110]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7554,7 +7734,7 @@ func (x *RebuildResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RebuildResponse.ProtoReflect.Descriptor instead.
 func (*RebuildResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{106}
+	return file_diarchy_proto_rawDescGZIP(), []int{110}
 }
 
 type AcceptRequest struct {
@@ -7566,7 +7746,7 @@ type AcceptRequest struct {
 
 func (x *AcceptRequest) Reset() {
 	*x = AcceptRequest{}
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[111]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7578,7 +7758,7 @@ func (x *AcceptRequest) String() string {
 func (*AcceptRequest) ProtoMessage() {}
 
 func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[107]
+	mi := &file_diarchy_proto_msgTypes[111]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7591,7 +7771,7 @@ func (x *AcceptRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptRequest.ProtoReflect.Descriptor instead.
 func (*AcceptRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{107}
+	return file_diarchy_proto_rawDescGZIP(), []int{111}
 }
 
 func (x *AcceptRequest) GetGroup() string {
@@ -7609,7 +7789,7 @@ type AcceptResponse struct {
 
 func (x *AcceptResponse) Reset() {
 	*x = AcceptResponse{}
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[112]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7621,7 +7801,7 @@ func (x *AcceptResponse) String() string {
 func (*AcceptResponse) ProtoMessage() {}
 
 func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[108]
+	mi := &file_diarchy_proto_msgTypes[112]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7634,7 +7814,7 @@ func (x *AcceptResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AcceptResponse.ProtoReflect.Descriptor instead.
 func (*AcceptResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{108}
+	return file_diarchy_proto_rawDescGZIP(), []int{112}
 }
 
 type ShrinkRequest struct {
@@ -7647,7 +7827,7 @@ type ShrinkRequest struct {
 
 func (x *ShrinkRequest) Reset() {
 	*x = ShrinkRequest{}
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[113]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7659,7 +7839,7 @@ func (x *ShrinkRequest) String() string {
 func (*ShrinkRequest) ProtoMessage() {}
 
 func (x *ShrinkRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[109]
+	mi := &file_diarchy_proto_msgTypes[113]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7672,7 +7852,7 @@ func (x *ShrinkRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShrinkRequest.ProtoReflect.Descriptor instead.
 func (*ShrinkRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{109}
+	return file_diarchy_proto_rawDescGZIP(), []int{113}
 }
 
 func (x *ShrinkRequest) GetGroup() string {
@@ -7700,7 +7880,7 @@ type ShrinkResponse struct {
 
 func (x *ShrinkResponse) Reset() {
 	*x = ShrinkResponse{}
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[114]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7712,7 +7892,7 @@ func (x *ShrinkResponse) String() string {
 func (*ShrinkResponse) ProtoMessage() {}
 
 func (x *ShrinkResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[110]
+	mi := &file_diarchy_proto_msgTypes[114]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7725,7 +7905,7 @@ func (x *ShrinkResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ShrinkResponse.ProtoReflect.Descriptor instead.
 func (*ShrinkResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{110}
+	return file_diarchy_proto_rawDescGZIP(), []int{114}
 }
 
 func (x *ShrinkResponse) GetBytesBefore() int64 {
@@ -7751,7 +7931,7 @@ type CheckStatesRequest struct {
 
 func (x *CheckStatesRequest) Reset() {
 	*x = CheckStatesRequest{}
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[115]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7763,7 +7943,7 @@ func (x *CheckStatesRequest) String() string {
 func (*CheckStatesRequest) ProtoMessage() {}
 
 func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[111]
+	mi := &file_diarchy_proto_msgTypes[115]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7776,7 +7956,7 @@ func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesRequest.ProtoReflect.Descriptor instead.
 func (*CheckStatesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{111}
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
 }
 
 func (x *CheckStatesRequest) GetGroup() string {
@@ -7797,7 +7977,7 @@ type CheckStatesResponse struct {
 
 func (x *CheckStatesResponse) Reset() {
 	*x = CheckStatesResponse{}
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[116]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7809,7 +7989,7 @@ func (x *CheckStatesResponse) String() string {
 func (*CheckStatesResponse) ProtoMessage() {}
 
 func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[112]
+	mi := &file_diarchy_proto_msgTypes[116]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7822,7 +8002,7 @@ func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesResponse.ProtoReflect.Descriptor instead.
 func (*CheckStatesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{112}
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
 }
 
 func (x *CheckStatesResponse) GetNumber() uint64 {
@@ -7853,7 +8033,7 @@ type CheckedReplica struct {
 
 func (x *CheckedReplica) Reset() {
 	*x = CheckedReplica{}
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7865,7 +8045,7 @@ func (x *CheckedReplica) String() string {
 func (*CheckedReplica) ProtoMessage() {}
 
 func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[113]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7878,7 +8058,7 @@ func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedReplica.ProtoReflect.Descriptor instead.
 func (*CheckedReplica) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{113}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *CheckedReplica) GetNode() string {
@@ -7930,7 +8110,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7942,7 +8122,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[114]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7955,7 +8135,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{114}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -8008,7 +8188,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8020,7 +8200,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8033,7 +8213,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 type TakeSnapshotRequest struct {
@@ -8045,7 +8225,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8057,7 +8237,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8070,7 +8250,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -8102,7 +8282,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8114,7 +8294,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8127,7 +8307,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -8216,7 +8396,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8228,7 +8408,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8241,7 +8421,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -8288,7 +8468,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8300,7 +8480,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8313,7 +8493,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -8346,7 +8526,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8358,7 +8538,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8371,7 +8551,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -8393,7 +8573,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8405,7 +8585,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8418,7 +8598,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -8457,7 +8637,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8469,7 +8649,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8482,7 +8662,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -8531,7 +8711,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8543,7 +8723,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8556,7 +8736,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -8623,7 +8803,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8635,7 +8815,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8648,7 +8828,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *StateCut) GetPath() string {
@@ -8698,7 +8878,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8710,7 +8890,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8723,7 +8903,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -8762,7 +8942,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8774,7 +8954,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8787,7 +8967,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -8833,7 +9013,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8845,7 +9025,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8858,7 +9038,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -8908,7 +9088,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8920,7 +9100,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8933,7 +9113,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -8959,7 +9139,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8971,7 +9151,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8984,7 +9164,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -9005,7 +9185,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9017,7 +9197,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9030,7 +9210,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -9066,7 +9246,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9078,7 +9258,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9091,7 +9271,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -9149,7 +9329,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9161,7 +9341,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9174,7 +9354,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -9262,7 +9442,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9274,7 +9454,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9287,7 +9467,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 type ListNodesResponse struct {
@@ -9299,7 +9479,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9311,7 +9491,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9324,7 +9504,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -9356,7 +9536,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9368,7 +9548,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9381,7 +9561,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 func (x *PoolMember) GetName() string {
@@ -9457,7 +9637,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9469,7 +9649,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9482,7 +9662,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -9521,7 +9701,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9533,7 +9713,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9546,7 +9726,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 type MembersResponse struct {
@@ -9558,7 +9738,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9570,7 +9750,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9583,7 +9763,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -9602,7 +9782,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9614,7 +9794,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9627,7 +9807,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{143}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -9647,7 +9827,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9659,7 +9839,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9672,7 +9852,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -9690,7 +9870,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9702,7 +9882,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9715,7 +9895,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{145}
 }
 
 type LeaveResponse struct {
@@ -9726,7 +9906,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9738,7 +9918,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9751,7 +9931,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{142}
+	return file_diarchy_proto_rawDescGZIP(), []int{146}
 }
 
 type ForceLeaveRequest struct {
@@ -9763,7 +9943,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9775,7 +9955,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9788,7 +9968,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{143}
+	return file_diarchy_proto_rawDescGZIP(), []int{147}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -9806,7 +9986,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9818,7 +9998,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9831,7 +10011,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{144}
+	return file_diarchy_proto_rawDescGZIP(), []int{148}
 }
 
 type Plugin struct {
@@ -9851,7 +10031,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9863,7 +10043,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9876,7 +10056,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{145}
+	return file_diarchy_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *Plugin) GetName() string {
@@ -9945,7 +10125,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9957,7 +10137,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9970,7 +10150,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{146}
+	return file_diarchy_proto_rawDescGZIP(), []int{150}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -10023,7 +10203,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10035,7 +10215,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10048,7 +10228,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{147}
+	return file_diarchy_proto_rawDescGZIP(), []int{151}
 }
 
 type ListPluginsResponse struct {
@@ -10060,7 +10240,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10072,7 +10252,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10085,7 +10265,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{148}
+	return file_diarchy_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -10104,7 +10284,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10116,7 +10296,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10129,7 +10309,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{149}
+	return file_diarchy_proto_rawDescGZIP(), []int{153}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -10148,7 +10328,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10160,7 +10340,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10173,7 +10353,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{150}
+	return file_diarchy_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -10191,7 +10371,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10203,7 +10383,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10216,7 +10396,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{151}
+	return file_diarchy_proto_rawDescGZIP(), []int{155}
 }
 
 type StatusResponse struct {
@@ -10234,7 +10414,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10246,7 +10426,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10259,7 +10439,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{152}
+	return file_diarchy_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -10305,7 +10485,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10317,7 +10497,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10330,7 +10510,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{153}
+	return file_diarchy_proto_rawDescGZIP(), []int{157}
 }
 
 type VersionResponse struct {
@@ -10346,7 +10526,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10358,7 +10538,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10371,7 +10551,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{154}
+	return file_diarchy_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -10418,7 +10598,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10430,7 +10610,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10443,7 +10623,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{155}
+	return file_diarchy_proto_rawDescGZIP(), []int{159}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -10485,7 +10665,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10497,7 +10677,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10510,7 +10690,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{156}
+	return file_diarchy_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *Access) GetName() string {
@@ -10556,7 +10736,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10568,7 +10748,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10581,7 +10761,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{157}
+	return file_diarchy_proto_rawDescGZIP(), []int{161}
 }
 
 type ListAccessResponse struct {
@@ -10593,7 +10773,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[158]
+	mi := &file_diarchy_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10605,7 +10785,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[158]
+	mi := &file_diarchy_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10618,7 +10798,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{158}
+	return file_diarchy_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -10640,7 +10820,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[159]
+	mi := &file_diarchy_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10652,7 +10832,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[159]
+	mi := &file_diarchy_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10665,7 +10845,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{159}
+	return file_diarchy_proto_rawDescGZIP(), []int{163}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -10690,7 +10870,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[160]
+	mi := &file_diarchy_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10702,7 +10882,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[160]
+	mi := &file_diarchy_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10715,7 +10895,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{160}
+	return file_diarchy_proto_rawDescGZIP(), []int{164}
 }
 
 type RemoveAccessRequest struct {
@@ -10727,7 +10907,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[161]
+	mi := &file_diarchy_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10739,7 +10919,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[161]
+	mi := &file_diarchy_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10752,7 +10932,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{161}
+	return file_diarchy_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -10770,7 +10950,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[162]
+	mi := &file_diarchy_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10782,7 +10962,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[162]
+	mi := &file_diarchy_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10795,7 +10975,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{162}
+	return file_diarchy_proto_rawDescGZIP(), []int{166}
 }
 
 // Consumer describes a durable consumer and its backlog.
@@ -10823,7 +11003,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_diarchy_proto_msgTypes[163]
+	mi := &file_diarchy_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10835,7 +11015,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[163]
+	mi := &file_diarchy_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10848,7 +11028,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{163}
+	return file_diarchy_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *Consumer) GetName() string {
@@ -10937,7 +11117,7 @@ type ListConsumersRequest struct {
 
 func (x *ListConsumersRequest) Reset() {
 	*x = ListConsumersRequest{}
-	mi := &file_diarchy_proto_msgTypes[164]
+	mi := &file_diarchy_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10949,7 +11129,7 @@ func (x *ListConsumersRequest) String() string {
 func (*ListConsumersRequest) ProtoMessage() {}
 
 func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[164]
+	mi := &file_diarchy_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10962,7 +11142,7 @@ func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{164}
+	return file_diarchy_proto_rawDescGZIP(), []int{168}
 }
 
 func (x *ListConsumersRequest) GetGroup() string {
@@ -10981,7 +11161,7 @@ type ListConsumersResponse struct {
 
 func (x *ListConsumersResponse) Reset() {
 	*x = ListConsumersResponse{}
-	mi := &file_diarchy_proto_msgTypes[165]
+	mi := &file_diarchy_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10993,7 +11173,7 @@ func (x *ListConsumersResponse) String() string {
 func (*ListConsumersResponse) ProtoMessage() {}
 
 func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[165]
+	mi := &file_diarchy_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11006,7 +11186,7 @@ func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
 func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{165}
+	return file_diarchy_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *ListConsumersResponse) GetConsumers() []*Consumer {
@@ -11024,7 +11204,7 @@ type ConsumerChanged struct {
 
 func (x *ConsumerChanged) Reset() {
 	*x = ConsumerChanged{}
-	mi := &file_diarchy_proto_msgTypes[166]
+	mi := &file_diarchy_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11036,7 +11216,7 @@ func (x *ConsumerChanged) String() string {
 func (*ConsumerChanged) ProtoMessage() {}
 
 func (x *ConsumerChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[166]
+	mi := &file_diarchy_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11049,7 +11229,7 @@ func (x *ConsumerChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerChanged.ProtoReflect.Descriptor instead.
 func (*ConsumerChanged) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{166}
+	return file_diarchy_proto_rawDescGZIP(), []int{170}
 }
 
 type CreateConsumerRequest struct {
@@ -11066,7 +11246,7 @@ type CreateConsumerRequest struct {
 
 func (x *CreateConsumerRequest) Reset() {
 	*x = CreateConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[167]
+	mi := &file_diarchy_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11078,7 +11258,7 @@ func (x *CreateConsumerRequest) String() string {
 func (*CreateConsumerRequest) ProtoMessage() {}
 
 func (x *CreateConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[167]
+	mi := &file_diarchy_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11091,7 +11271,7 @@ func (x *CreateConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConsumerRequest.ProtoReflect.Descriptor instead.
 func (*CreateConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{167}
+	return file_diarchy_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *CreateConsumerRequest) GetGroup() string {
@@ -11132,7 +11312,7 @@ type DeleteConsumerRequest struct {
 
 func (x *DeleteConsumerRequest) Reset() {
 	*x = DeleteConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[168]
+	mi := &file_diarchy_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11144,7 +11324,7 @@ func (x *DeleteConsumerRequest) String() string {
 func (*DeleteConsumerRequest) ProtoMessage() {}
 
 func (x *DeleteConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[168]
+	mi := &file_diarchy_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11157,7 +11337,7 @@ func (x *DeleteConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsumerRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{168}
+	return file_diarchy_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *DeleteConsumerRequest) GetGroup() string {
@@ -11200,7 +11380,7 @@ type FetchEventsRequest struct {
 
 func (x *FetchEventsRequest) Reset() {
 	*x = FetchEventsRequest{}
-	mi := &file_diarchy_proto_msgTypes[169]
+	mi := &file_diarchy_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11212,7 +11392,7 @@ func (x *FetchEventsRequest) String() string {
 func (*FetchEventsRequest) ProtoMessage() {}
 
 func (x *FetchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[169]
+	mi := &file_diarchy_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11225,7 +11405,7 @@ func (x *FetchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEventsRequest.ProtoReflect.Descriptor instead.
 func (*FetchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{169}
+	return file_diarchy_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *FetchEventsRequest) GetGroup() string {
@@ -11309,7 +11489,7 @@ type FetchEventsResponse struct {
 
 func (x *FetchEventsResponse) Reset() {
 	*x = FetchEventsResponse{}
-	mi := &file_diarchy_proto_msgTypes[170]
+	mi := &file_diarchy_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11321,7 +11501,7 @@ func (x *FetchEventsResponse) String() string {
 func (*FetchEventsResponse) ProtoMessage() {}
 
 func (x *FetchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[170]
+	mi := &file_diarchy_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11334,7 +11514,7 @@ func (x *FetchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEventsResponse.ProtoReflect.Descriptor instead.
 func (*FetchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{170}
+	return file_diarchy_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *FetchEventsResponse) GetTurn() uint64 {
@@ -11367,7 +11547,7 @@ type ConsumedEvent struct {
 
 func (x *ConsumedEvent) Reset() {
 	*x = ConsumedEvent{}
-	mi := &file_diarchy_proto_msgTypes[171]
+	mi := &file_diarchy_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11379,7 +11559,7 @@ func (x *ConsumedEvent) String() string {
 func (*ConsumedEvent) ProtoMessage() {}
 
 func (x *ConsumedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[171]
+	mi := &file_diarchy_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11392,7 +11572,7 @@ func (x *ConsumedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumedEvent.ProtoReflect.Descriptor instead.
 func (*ConsumedEvent) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{171}
+	return file_diarchy_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *ConsumedEvent) GetId() string {
@@ -11444,7 +11624,7 @@ type AckEventsRequest struct {
 
 func (x *AckEventsRequest) Reset() {
 	*x = AckEventsRequest{}
-	mi := &file_diarchy_proto_msgTypes[172]
+	mi := &file_diarchy_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11456,7 +11636,7 @@ func (x *AckEventsRequest) String() string {
 func (*AckEventsRequest) ProtoMessage() {}
 
 func (x *AckEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[172]
+	mi := &file_diarchy_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11469,7 +11649,7 @@ func (x *AckEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEventsRequest.ProtoReflect.Descriptor instead.
 func (*AckEventsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{172}
+	return file_diarchy_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *AckEventsRequest) GetGroup() string {
@@ -11512,7 +11692,7 @@ type SkipEventsRequest struct {
 
 func (x *SkipEventsRequest) Reset() {
 	*x = SkipEventsRequest{}
-	mi := &file_diarchy_proto_msgTypes[173]
+	mi := &file_diarchy_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11524,7 +11704,7 @@ func (x *SkipEventsRequest) String() string {
 func (*SkipEventsRequest) ProtoMessage() {}
 
 func (x *SkipEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[173]
+	mi := &file_diarchy_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11537,7 +11717,7 @@ func (x *SkipEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipEventsRequest.ProtoReflect.Descriptor instead.
 func (*SkipEventsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{173}
+	return file_diarchy_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *SkipEventsRequest) GetGroup() string {
@@ -11572,7 +11752,7 @@ type ReleaseConsumerRequest struct {
 
 func (x *ReleaseConsumerRequest) Reset() {
 	*x = ReleaseConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[174]
+	mi := &file_diarchy_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11584,7 +11764,7 @@ func (x *ReleaseConsumerRequest) String() string {
 func (*ReleaseConsumerRequest) ProtoMessage() {}
 
 func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[174]
+	mi := &file_diarchy_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11597,7 +11777,7 @@ func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseConsumerRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{174}
+	return file_diarchy_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *ReleaseConsumerRequest) GetGroup() string {
@@ -11633,7 +11813,7 @@ type ResumeConsumerRequest struct {
 
 func (x *ResumeConsumerRequest) Reset() {
 	*x = ResumeConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[175]
+	mi := &file_diarchy_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11645,7 +11825,7 @@ func (x *ResumeConsumerRequest) String() string {
 func (*ResumeConsumerRequest) ProtoMessage() {}
 
 func (x *ResumeConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[175]
+	mi := &file_diarchy_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11658,7 +11838,7 @@ func (x *ResumeConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeConsumerRequest.ProtoReflect.Descriptor instead.
 func (*ResumeConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{175}
+	return file_diarchy_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *ResumeConsumerRequest) GetGroup() string {
@@ -12164,7 +12344,16 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04from\x18\x01 \x01(\v2\x1a.diarchy.v1.EngineSettingsR\x04from\x12*\n" +
 	"\x02to\x18\x02 \x01(\v2\x1a.diarchy.v1.EngineSettingsR\x02to\x12\x1a\n" +
 	"\bfinished\x18\x03 \x01(\bR\bfinished\x12\x1c\n" +
-	"\tobstacles\x18\x04 \x03(\tR\tobstacles\"V\n" +
+	"\tobstacles\x18\x04 \x03(\tR\tobstacles\"P\n" +
+	"\x19ReserveTerminationRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\x12\x1f\n" +
+	"\vduration_ns\x18\x02 \x01(\x03R\n" +
+	"durationNs\":\n" +
+	"\x1aReserveTerminationResponse\x12\x1c\n" +
+	"\tobstacles\x18\x01 \x03(\tR\tobstacles\"/\n" +
+	"\x19ReleaseTerminationRequest\x12\x12\n" +
+	"\x04node\x18\x01 \x01(\tR\x04node\"\x1c\n" +
+	"\x1aReleaseTerminationResponse\"V\n" +
 	"\x10DrainNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06shrink\x18\x02 \x01(\bR\x06shrink\x12\x16\n" +
@@ -12551,7 +12740,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\xbd(\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\x87*\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -12613,7 +12802,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\aVersion\x12\x1a.diarchy.v1.VersionRequest\x1a\x1b.diarchy.v1.VersionResponse\x12T\n" +
 	"\rReleaseStatus\x12 .diarchy.v1.ReleaseStatusRequest\x1a!.diarchy.v1.ReleaseStatusResponse\x12T\n" +
 	"\rFinishUpgrade\x12 .diarchy.v1.FinishUpgradeRequest\x1a!.diarchy.v1.FinishUpgradeResponse\x12H\n" +
-	"\tDrainNode\x12\x1c.diarchy.v1.DrainNodeRequest\x1a\x1d.diarchy.v1.DrainNodeResponse\x12H\n" +
+	"\tDrainNode\x12\x1c.diarchy.v1.DrainNodeRequest\x1a\x1d.diarchy.v1.DrainNodeResponse\x12c\n" +
+	"\x12ReserveTermination\x12%.diarchy.v1.ReserveTerminationRequest\x1a&.diarchy.v1.ReserveTerminationResponse\x12c\n" +
+	"\x12ReleaseTermination\x12%.diarchy.v1.ReleaseTerminationRequest\x1a&.diarchy.v1.ReleaseTerminationResponse\x12H\n" +
 	"\tRebalance\x12\x1c.diarchy.v1.RebalanceRequest\x1a\x1d.diarchy.v1.RebalanceResponse\x12Q\n" +
 	"\fSetAutoMoves\x12\x1f.diarchy.v1.SetAutoMovesRequest\x1a .diarchy.v1.SetAutoMovesResponse\x12B\n" +
 	"\aSetTied\x12\x1a.diarchy.v1.SetTiedRequest\x1a\x1b.diarchy.v1.SetTiedResponse\x12N\n" +
@@ -12645,190 +12836,194 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 178)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 182)
 var file_diarchy_proto_goTypes = []any{
-	(Happened)(0),                    // 0: diarchy.v1.Happened
-	(Consistency)(0),                 // 1: diarchy.v1.Consistency
-	(CallEnding)(0),                  // 2: diarchy.v1.CallEnding
-	(ChangeOp)(0),                    // 3: diarchy.v1.ChangeOp
-	(*Error)(nil),                    // 4: diarchy.v1.Error
-	(*Token)(nil),                    // 5: diarchy.v1.Token
-	(*Proposal)(nil),                 // 6: diarchy.v1.Proposal
-	(*ProposeRequest)(nil),           // 7: diarchy.v1.ProposeRequest
-	(*ProposeResponse)(nil),          // 8: diarchy.v1.ProposeResponse
-	(*QueryRequest)(nil),             // 9: diarchy.v1.QueryRequest
-	(*QueryResponse)(nil),            // 10: diarchy.v1.QueryResponse
-	(*Read)(nil),                     // 11: diarchy.v1.Read
-	(*Run)(nil),                      // 12: diarchy.v1.Run
-	(*StreamRequest)(nil),            // 13: diarchy.v1.StreamRequest
-	(*Outcome)(nil),                  // 14: diarchy.v1.Outcome
-	(*OutcomeRun)(nil),               // 15: diarchy.v1.OutcomeRun
-	(*StreamResponse)(nil),           // 16: diarchy.v1.StreamResponse
-	(*OpenSessionRequest)(nil),       // 17: diarchy.v1.OpenSessionRequest
-	(*OpenSessionResponse)(nil),      // 18: diarchy.v1.OpenSessionResponse
-	(*CloseSessionRequest)(nil),      // 19: diarchy.v1.CloseSessionRequest
-	(*CloseSessionResponse)(nil),     // 20: diarchy.v1.CloseSessionResponse
-	(*KeepAliveRequest)(nil),         // 21: diarchy.v1.KeepAliveRequest
-	(*KeepAliveResponse)(nil),        // 22: diarchy.v1.KeepAliveResponse
-	(*AwaitCallsRequest)(nil),        // 23: diarchy.v1.AwaitCallsRequest
-	(*AwaitCallsResponse)(nil),       // 24: diarchy.v1.AwaitCallsResponse
-	(*GiveUpRequest)(nil),            // 25: diarchy.v1.GiveUpRequest
-	(*CallEnd)(nil),                  // 26: diarchy.v1.CallEnd
-	(*EventsRequest)(nil),            // 27: diarchy.v1.EventsRequest
-	(*Event)(nil),                    // 28: diarchy.v1.Event
-	(*EventsResponse)(nil),           // 29: diarchy.v1.EventsResponse
-	(*WatchKeysRequest)(nil),         // 30: diarchy.v1.WatchKeysRequest
-	(*WatchKeysResponse)(nil),        // 31: diarchy.v1.WatchKeysResponse
-	(*WatchAnswer)(nil),              // 32: diarchy.v1.WatchAnswer
-	(*TailRequest)(nil),              // 33: diarchy.v1.TailRequest
-	(*TailEntry)(nil),                // 34: diarchy.v1.TailEntry
-	(*TailResponse)(nil),             // 35: diarchy.v1.TailResponse
-	(*WaitIndexRequest)(nil),         // 36: diarchy.v1.WaitIndexRequest
-	(*WaitIndexResponse)(nil),        // 37: diarchy.v1.WaitIndexResponse
-	(*Limits)(nil),                   // 38: diarchy.v1.Limits
-	(*GroupSpec)(nil),                // 39: diarchy.v1.GroupSpec
-	(*GroupInfo)(nil),                // 40: diarchy.v1.GroupInfo
-	(*EngineSettings)(nil),           // 41: diarchy.v1.EngineSettings
-	(*EngineSwitch)(nil),             // 42: diarchy.v1.EngineSwitch
-	(*ReplicaEra)(nil),               // 43: diarchy.v1.ReplicaEra
-	(*Member)(nil),                   // 44: diarchy.v1.Member
-	(*Membership)(nil),               // 45: diarchy.v1.Membership
-	(*MachineStatus)(nil),            // 46: diarchy.v1.MachineStatus
-	(*TimerStatus)(nil),              // 47: diarchy.v1.TimerStatus
-	(*SnapshotFailure)(nil),          // 48: diarchy.v1.SnapshotFailure
-	(*HaltedCommand)(nil),            // 49: diarchy.v1.HaltedCommand
-	(*ReplicaStatus)(nil),            // 50: diarchy.v1.ReplicaStatus
-	(*ListGroupsRequest)(nil),        // 51: diarchy.v1.ListGroupsRequest
-	(*ListGroupsResponse)(nil),       // 52: diarchy.v1.ListGroupsResponse
-	(*GroupStatusRequest)(nil),       // 53: diarchy.v1.GroupStatusRequest
-	(*GroupStatusResponse)(nil),      // 54: diarchy.v1.GroupStatusResponse
-	(*Usage)(nil),                    // 55: diarchy.v1.Usage
-	(*GroupHealth)(nil),              // 56: diarchy.v1.GroupHealth
-	(*Problem)(nil),                  // 57: diarchy.v1.Problem
-	(*CreateGroupRequest)(nil),       // 58: diarchy.v1.CreateGroupRequest
-	(*CreateGroupFromRequest)(nil),   // 59: diarchy.v1.CreateGroupFromRequest
-	(*CreateGroupResponse)(nil),      // 60: diarchy.v1.CreateGroupResponse
-	(*DestroyGroupRequest)(nil),      // 61: diarchy.v1.DestroyGroupRequest
-	(*DestroyGroupResponse)(nil),     // 62: diarchy.v1.DestroyGroupResponse
-	(*ChangeMembershipRequest)(nil),  // 63: diarchy.v1.ChangeMembershipRequest
-	(*ChangeMembershipResponse)(nil), // 64: diarchy.v1.ChangeMembershipResponse
-	(*ReleaseStatusRequest)(nil),     // 65: diarchy.v1.ReleaseStatusRequest
-	(*ReleaseStatusResponse)(nil),    // 66: diarchy.v1.ReleaseStatusResponse
-	(*NodeRelease)(nil),              // 67: diarchy.v1.NodeRelease
-	(*FinishUpgradeRequest)(nil),     // 68: diarchy.v1.FinishUpgradeRequest
-	(*FinishUpgradeResponse)(nil),    // 69: diarchy.v1.FinishUpgradeResponse
-	(*RebalanceRequest)(nil),         // 70: diarchy.v1.RebalanceRequest
-	(*RebalanceResponse)(nil),        // 71: diarchy.v1.RebalanceResponse
-	(*PlannedMove)(nil),              // 72: diarchy.v1.PlannedMove
-	(*SkippedGroup)(nil),             // 73: diarchy.v1.SkippedGroup
-	(*SetAutoMovesRequest)(nil),      // 74: diarchy.v1.SetAutoMovesRequest
-	(*SetAutoMovesResponse)(nil),     // 75: diarchy.v1.SetAutoMovesResponse
-	(*SetTiedRequest)(nil),           // 76: diarchy.v1.SetTiedRequest
-	(*SetTiedResponse)(nil),          // 77: diarchy.v1.SetTiedResponse
-	(*PlaceLeaderRequest)(nil),       // 78: diarchy.v1.PlaceLeaderRequest
-	(*PlaceLeaderResponse)(nil),      // 79: diarchy.v1.PlaceLeaderResponse
-	(*SetLeaderZonesRequest)(nil),    // 80: diarchy.v1.SetLeaderZonesRequest
-	(*SetLeaderZonesResponse)(nil),   // 81: diarchy.v1.SetLeaderZonesResponse
-	(*SetStandbyRequest)(nil),        // 82: diarchy.v1.SetStandbyRequest
-	(*SetStandbyResponse)(nil),       // 83: diarchy.v1.SetStandbyResponse
-	(*TakeOverRequest)(nil),          // 84: diarchy.v1.TakeOverRequest
-	(*TakeOverResponse)(nil),         // 85: diarchy.v1.TakeOverResponse
-	(*TakenGroup)(nil),               // 86: diarchy.v1.TakenGroup
-	(*SetQuotaRequest)(nil),          // 87: diarchy.v1.SetQuotaRequest
-	(*SetQuotaResponse)(nil),         // 88: diarchy.v1.SetQuotaResponse
-	(*SetLimitsRequest)(nil),         // 89: diarchy.v1.SetLimitsRequest
-	(*SetLimitsResponse)(nil),        // 90: diarchy.v1.SetLimitsResponse
-	(*SetOnCrashRequest)(nil),        // 91: diarchy.v1.SetOnCrashRequest
-	(*SetOnCrashResponse)(nil),       // 92: diarchy.v1.SetOnCrashResponse
-	(*SwitchEngineRequest)(nil),      // 93: diarchy.v1.SwitchEngineRequest
-	(*SwitchEngineResponse)(nil),     // 94: diarchy.v1.SwitchEngineResponse
-	(*DrainNodeRequest)(nil),         // 95: diarchy.v1.DrainNodeRequest
-	(*DrainNodeResponse)(nil),        // 96: diarchy.v1.DrainNodeResponse
-	(*ReplaceRequest)(nil),           // 97: diarchy.v1.ReplaceRequest
-	(*ReplaceResponse)(nil),          // 98: diarchy.v1.ReplaceResponse
-	(*TransferRequest)(nil),          // 99: diarchy.v1.TransferRequest
-	(*TransferResponse)(nil),         // 100: diarchy.v1.TransferResponse
-	(*UpgradeRequest)(nil),           // 101: diarchy.v1.UpgradeRequest
-	(*UpgradeResponse)(nil),          // 102: diarchy.v1.UpgradeResponse
-	(*TrialReport)(nil),              // 103: diarchy.v1.TrialReport
-	(*UpgradePause)(nil),             // 104: diarchy.v1.UpgradePause
-	(*TrialStatus)(nil),              // 105: diarchy.v1.TrialStatus
-	(*KeptStatus)(nil),               // 106: diarchy.v1.KeptStatus
-	(*RevertRequest)(nil),            // 107: diarchy.v1.RevertRequest
-	(*RevertResponse)(nil),           // 108: diarchy.v1.RevertResponse
-	(*RebuildRequest)(nil),           // 109: diarchy.v1.RebuildRequest
-	(*RebuildResponse)(nil),          // 110: diarchy.v1.RebuildResponse
-	(*AcceptRequest)(nil),            // 111: diarchy.v1.AcceptRequest
-	(*AcceptResponse)(nil),           // 112: diarchy.v1.AcceptResponse
-	(*ShrinkRequest)(nil),            // 113: diarchy.v1.ShrinkRequest
-	(*ShrinkResponse)(nil),           // 114: diarchy.v1.ShrinkResponse
-	(*CheckStatesRequest)(nil),       // 115: diarchy.v1.CheckStatesRequest
-	(*CheckStatesResponse)(nil),      // 116: diarchy.v1.CheckStatesResponse
-	(*CheckedReplica)(nil),           // 117: diarchy.v1.CheckedReplica
-	(*ResolveRequest)(nil),           // 118: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),          // 119: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),      // 120: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),           // 121: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),             // 122: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),          // 123: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),          // 124: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),         // 125: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),         // 126: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),        // 127: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                 // 128: diarchy.v1.StateCut
-	(*SelectRequest)(nil),            // 129: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),           // 130: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),              // 131: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),      // 132: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),            // 133: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),     // 134: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),   // 135: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                 // 136: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),         // 137: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),        // 138: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),               // 139: diarchy.v1.PoolMember
-	(*Certificate)(nil),              // 140: diarchy.v1.Certificate
-	(*MembersRequest)(nil),           // 141: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),          // 142: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),              // 143: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),             // 144: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),             // 145: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),            // 146: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),        // 147: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),       // 148: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                   // 149: diarchy.v1.Plugin
-	(*PluginProcess)(nil),            // 150: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),       // 151: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),      // 152: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),        // 153: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),       // 154: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),            // 155: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),           // 156: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),           // 157: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),          // 158: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),               // 159: diarchy.v1.AccessRule
-	(*Access)(nil),                   // 160: diarchy.v1.Access
-	(*ListAccessRequest)(nil),        // 161: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),       // 162: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),         // 163: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),        // 164: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),      // 165: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),     // 166: diarchy.v1.RemoveAccessResponse
-	(*Consumer)(nil),                 // 167: diarchy.v1.Consumer
-	(*ListConsumersRequest)(nil),     // 168: diarchy.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),    // 169: diarchy.v1.ListConsumersResponse
-	(*ConsumerChanged)(nil),          // 170: diarchy.v1.ConsumerChanged
-	(*CreateConsumerRequest)(nil),    // 171: diarchy.v1.CreateConsumerRequest
-	(*DeleteConsumerRequest)(nil),    // 172: diarchy.v1.DeleteConsumerRequest
-	(*FetchEventsRequest)(nil),       // 173: diarchy.v1.FetchEventsRequest
-	(*FetchEventsResponse)(nil),      // 174: diarchy.v1.FetchEventsResponse
-	(*ConsumedEvent)(nil),            // 175: diarchy.v1.ConsumedEvent
-	(*AckEventsRequest)(nil),         // 176: diarchy.v1.AckEventsRequest
-	(*SkipEventsRequest)(nil),        // 177: diarchy.v1.SkipEventsRequest
-	(*ReleaseConsumerRequest)(nil),   // 178: diarchy.v1.ReleaseConsumerRequest
-	(*ResumeConsumerRequest)(nil),    // 179: diarchy.v1.ResumeConsumerRequest
-	nil,                              // 180: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                              // 181: diarchy.v1.EngineSettings.OptionsEntry
+	(Happened)(0),                      // 0: diarchy.v1.Happened
+	(Consistency)(0),                   // 1: diarchy.v1.Consistency
+	(CallEnding)(0),                    // 2: diarchy.v1.CallEnding
+	(ChangeOp)(0),                      // 3: diarchy.v1.ChangeOp
+	(*Error)(nil),                      // 4: diarchy.v1.Error
+	(*Token)(nil),                      // 5: diarchy.v1.Token
+	(*Proposal)(nil),                   // 6: diarchy.v1.Proposal
+	(*ProposeRequest)(nil),             // 7: diarchy.v1.ProposeRequest
+	(*ProposeResponse)(nil),            // 8: diarchy.v1.ProposeResponse
+	(*QueryRequest)(nil),               // 9: diarchy.v1.QueryRequest
+	(*QueryResponse)(nil),              // 10: diarchy.v1.QueryResponse
+	(*Read)(nil),                       // 11: diarchy.v1.Read
+	(*Run)(nil),                        // 12: diarchy.v1.Run
+	(*StreamRequest)(nil),              // 13: diarchy.v1.StreamRequest
+	(*Outcome)(nil),                    // 14: diarchy.v1.Outcome
+	(*OutcomeRun)(nil),                 // 15: diarchy.v1.OutcomeRun
+	(*StreamResponse)(nil),             // 16: diarchy.v1.StreamResponse
+	(*OpenSessionRequest)(nil),         // 17: diarchy.v1.OpenSessionRequest
+	(*OpenSessionResponse)(nil),        // 18: diarchy.v1.OpenSessionResponse
+	(*CloseSessionRequest)(nil),        // 19: diarchy.v1.CloseSessionRequest
+	(*CloseSessionResponse)(nil),       // 20: diarchy.v1.CloseSessionResponse
+	(*KeepAliveRequest)(nil),           // 21: diarchy.v1.KeepAliveRequest
+	(*KeepAliveResponse)(nil),          // 22: diarchy.v1.KeepAliveResponse
+	(*AwaitCallsRequest)(nil),          // 23: diarchy.v1.AwaitCallsRequest
+	(*AwaitCallsResponse)(nil),         // 24: diarchy.v1.AwaitCallsResponse
+	(*GiveUpRequest)(nil),              // 25: diarchy.v1.GiveUpRequest
+	(*CallEnd)(nil),                    // 26: diarchy.v1.CallEnd
+	(*EventsRequest)(nil),              // 27: diarchy.v1.EventsRequest
+	(*Event)(nil),                      // 28: diarchy.v1.Event
+	(*EventsResponse)(nil),             // 29: diarchy.v1.EventsResponse
+	(*WatchKeysRequest)(nil),           // 30: diarchy.v1.WatchKeysRequest
+	(*WatchKeysResponse)(nil),          // 31: diarchy.v1.WatchKeysResponse
+	(*WatchAnswer)(nil),                // 32: diarchy.v1.WatchAnswer
+	(*TailRequest)(nil),                // 33: diarchy.v1.TailRequest
+	(*TailEntry)(nil),                  // 34: diarchy.v1.TailEntry
+	(*TailResponse)(nil),               // 35: diarchy.v1.TailResponse
+	(*WaitIndexRequest)(nil),           // 36: diarchy.v1.WaitIndexRequest
+	(*WaitIndexResponse)(nil),          // 37: diarchy.v1.WaitIndexResponse
+	(*Limits)(nil),                     // 38: diarchy.v1.Limits
+	(*GroupSpec)(nil),                  // 39: diarchy.v1.GroupSpec
+	(*GroupInfo)(nil),                  // 40: diarchy.v1.GroupInfo
+	(*EngineSettings)(nil),             // 41: diarchy.v1.EngineSettings
+	(*EngineSwitch)(nil),               // 42: diarchy.v1.EngineSwitch
+	(*ReplicaEra)(nil),                 // 43: diarchy.v1.ReplicaEra
+	(*Member)(nil),                     // 44: diarchy.v1.Member
+	(*Membership)(nil),                 // 45: diarchy.v1.Membership
+	(*MachineStatus)(nil),              // 46: diarchy.v1.MachineStatus
+	(*TimerStatus)(nil),                // 47: diarchy.v1.TimerStatus
+	(*SnapshotFailure)(nil),            // 48: diarchy.v1.SnapshotFailure
+	(*HaltedCommand)(nil),              // 49: diarchy.v1.HaltedCommand
+	(*ReplicaStatus)(nil),              // 50: diarchy.v1.ReplicaStatus
+	(*ListGroupsRequest)(nil),          // 51: diarchy.v1.ListGroupsRequest
+	(*ListGroupsResponse)(nil),         // 52: diarchy.v1.ListGroupsResponse
+	(*GroupStatusRequest)(nil),         // 53: diarchy.v1.GroupStatusRequest
+	(*GroupStatusResponse)(nil),        // 54: diarchy.v1.GroupStatusResponse
+	(*Usage)(nil),                      // 55: diarchy.v1.Usage
+	(*GroupHealth)(nil),                // 56: diarchy.v1.GroupHealth
+	(*Problem)(nil),                    // 57: diarchy.v1.Problem
+	(*CreateGroupRequest)(nil),         // 58: diarchy.v1.CreateGroupRequest
+	(*CreateGroupFromRequest)(nil),     // 59: diarchy.v1.CreateGroupFromRequest
+	(*CreateGroupResponse)(nil),        // 60: diarchy.v1.CreateGroupResponse
+	(*DestroyGroupRequest)(nil),        // 61: diarchy.v1.DestroyGroupRequest
+	(*DestroyGroupResponse)(nil),       // 62: diarchy.v1.DestroyGroupResponse
+	(*ChangeMembershipRequest)(nil),    // 63: diarchy.v1.ChangeMembershipRequest
+	(*ChangeMembershipResponse)(nil),   // 64: diarchy.v1.ChangeMembershipResponse
+	(*ReleaseStatusRequest)(nil),       // 65: diarchy.v1.ReleaseStatusRequest
+	(*ReleaseStatusResponse)(nil),      // 66: diarchy.v1.ReleaseStatusResponse
+	(*NodeRelease)(nil),                // 67: diarchy.v1.NodeRelease
+	(*FinishUpgradeRequest)(nil),       // 68: diarchy.v1.FinishUpgradeRequest
+	(*FinishUpgradeResponse)(nil),      // 69: diarchy.v1.FinishUpgradeResponse
+	(*RebalanceRequest)(nil),           // 70: diarchy.v1.RebalanceRequest
+	(*RebalanceResponse)(nil),          // 71: diarchy.v1.RebalanceResponse
+	(*PlannedMove)(nil),                // 72: diarchy.v1.PlannedMove
+	(*SkippedGroup)(nil),               // 73: diarchy.v1.SkippedGroup
+	(*SetAutoMovesRequest)(nil),        // 74: diarchy.v1.SetAutoMovesRequest
+	(*SetAutoMovesResponse)(nil),       // 75: diarchy.v1.SetAutoMovesResponse
+	(*SetTiedRequest)(nil),             // 76: diarchy.v1.SetTiedRequest
+	(*SetTiedResponse)(nil),            // 77: diarchy.v1.SetTiedResponse
+	(*PlaceLeaderRequest)(nil),         // 78: diarchy.v1.PlaceLeaderRequest
+	(*PlaceLeaderResponse)(nil),        // 79: diarchy.v1.PlaceLeaderResponse
+	(*SetLeaderZonesRequest)(nil),      // 80: diarchy.v1.SetLeaderZonesRequest
+	(*SetLeaderZonesResponse)(nil),     // 81: diarchy.v1.SetLeaderZonesResponse
+	(*SetStandbyRequest)(nil),          // 82: diarchy.v1.SetStandbyRequest
+	(*SetStandbyResponse)(nil),         // 83: diarchy.v1.SetStandbyResponse
+	(*TakeOverRequest)(nil),            // 84: diarchy.v1.TakeOverRequest
+	(*TakeOverResponse)(nil),           // 85: diarchy.v1.TakeOverResponse
+	(*TakenGroup)(nil),                 // 86: diarchy.v1.TakenGroup
+	(*SetQuotaRequest)(nil),            // 87: diarchy.v1.SetQuotaRequest
+	(*SetQuotaResponse)(nil),           // 88: diarchy.v1.SetQuotaResponse
+	(*SetLimitsRequest)(nil),           // 89: diarchy.v1.SetLimitsRequest
+	(*SetLimitsResponse)(nil),          // 90: diarchy.v1.SetLimitsResponse
+	(*SetOnCrashRequest)(nil),          // 91: diarchy.v1.SetOnCrashRequest
+	(*SetOnCrashResponse)(nil),         // 92: diarchy.v1.SetOnCrashResponse
+	(*SwitchEngineRequest)(nil),        // 93: diarchy.v1.SwitchEngineRequest
+	(*SwitchEngineResponse)(nil),       // 94: diarchy.v1.SwitchEngineResponse
+	(*ReserveTerminationRequest)(nil),  // 95: diarchy.v1.ReserveTerminationRequest
+	(*ReserveTerminationResponse)(nil), // 96: diarchy.v1.ReserveTerminationResponse
+	(*ReleaseTerminationRequest)(nil),  // 97: diarchy.v1.ReleaseTerminationRequest
+	(*ReleaseTerminationResponse)(nil), // 98: diarchy.v1.ReleaseTerminationResponse
+	(*DrainNodeRequest)(nil),           // 99: diarchy.v1.DrainNodeRequest
+	(*DrainNodeResponse)(nil),          // 100: diarchy.v1.DrainNodeResponse
+	(*ReplaceRequest)(nil),             // 101: diarchy.v1.ReplaceRequest
+	(*ReplaceResponse)(nil),            // 102: diarchy.v1.ReplaceResponse
+	(*TransferRequest)(nil),            // 103: diarchy.v1.TransferRequest
+	(*TransferResponse)(nil),           // 104: diarchy.v1.TransferResponse
+	(*UpgradeRequest)(nil),             // 105: diarchy.v1.UpgradeRequest
+	(*UpgradeResponse)(nil),            // 106: diarchy.v1.UpgradeResponse
+	(*TrialReport)(nil),                // 107: diarchy.v1.TrialReport
+	(*UpgradePause)(nil),               // 108: diarchy.v1.UpgradePause
+	(*TrialStatus)(nil),                // 109: diarchy.v1.TrialStatus
+	(*KeptStatus)(nil),                 // 110: diarchy.v1.KeptStatus
+	(*RevertRequest)(nil),              // 111: diarchy.v1.RevertRequest
+	(*RevertResponse)(nil),             // 112: diarchy.v1.RevertResponse
+	(*RebuildRequest)(nil),             // 113: diarchy.v1.RebuildRequest
+	(*RebuildResponse)(nil),            // 114: diarchy.v1.RebuildResponse
+	(*AcceptRequest)(nil),              // 115: diarchy.v1.AcceptRequest
+	(*AcceptResponse)(nil),             // 116: diarchy.v1.AcceptResponse
+	(*ShrinkRequest)(nil),              // 117: diarchy.v1.ShrinkRequest
+	(*ShrinkResponse)(nil),             // 118: diarchy.v1.ShrinkResponse
+	(*CheckStatesRequest)(nil),         // 119: diarchy.v1.CheckStatesRequest
+	(*CheckStatesResponse)(nil),        // 120: diarchy.v1.CheckStatesResponse
+	(*CheckedReplica)(nil),             // 121: diarchy.v1.CheckedReplica
+	(*ResolveRequest)(nil),             // 122: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),            // 123: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),        // 124: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),             // 125: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),               // 126: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),            // 127: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),            // 128: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),           // 129: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),           // 130: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),          // 131: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                   // 132: diarchy.v1.StateCut
+	(*SelectRequest)(nil),              // 133: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),             // 134: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),                // 135: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),        // 136: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),              // 137: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),       // 138: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),     // 139: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                   // 140: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),           // 141: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),          // 142: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),                 // 143: diarchy.v1.PoolMember
+	(*Certificate)(nil),                // 144: diarchy.v1.Certificate
+	(*MembersRequest)(nil),             // 145: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),            // 146: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),                // 147: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),               // 148: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),               // 149: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),              // 150: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),          // 151: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),         // 152: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                     // 153: diarchy.v1.Plugin
+	(*PluginProcess)(nil),              // 154: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),         // 155: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),        // 156: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),          // 157: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),         // 158: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),              // 159: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),             // 160: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),             // 161: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),            // 162: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),                 // 163: diarchy.v1.AccessRule
+	(*Access)(nil),                     // 164: diarchy.v1.Access
+	(*ListAccessRequest)(nil),          // 165: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),         // 166: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),           // 167: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),          // 168: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),        // 169: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),       // 170: diarchy.v1.RemoveAccessResponse
+	(*Consumer)(nil),                   // 171: diarchy.v1.Consumer
+	(*ListConsumersRequest)(nil),       // 172: diarchy.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 173: diarchy.v1.ListConsumersResponse
+	(*ConsumerChanged)(nil),            // 174: diarchy.v1.ConsumerChanged
+	(*CreateConsumerRequest)(nil),      // 175: diarchy.v1.CreateConsumerRequest
+	(*DeleteConsumerRequest)(nil),      // 176: diarchy.v1.DeleteConsumerRequest
+	(*FetchEventsRequest)(nil),         // 177: diarchy.v1.FetchEventsRequest
+	(*FetchEventsResponse)(nil),        // 178: diarchy.v1.FetchEventsResponse
+	(*ConsumedEvent)(nil),              // 179: diarchy.v1.ConsumedEvent
+	(*AckEventsRequest)(nil),           // 180: diarchy.v1.AckEventsRequest
+	(*SkipEventsRequest)(nil),          // 181: diarchy.v1.SkipEventsRequest
+	(*ReleaseConsumerRequest)(nil),     // 182: diarchy.v1.ReleaseConsumerRequest
+	(*ResumeConsumerRequest)(nil),      // 183: diarchy.v1.ResumeConsumerRequest
+	nil,                                // 184: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                                // 185: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -12852,16 +13047,16 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	180, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	184, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	181, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	185, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
-	105, // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
-	106, // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
+	109, // 29: diarchy.v1.MachineStatus.trial:type_name -> diarchy.v1.TrialStatus
+	110, // 30: diarchy.v1.MachineStatus.kept:type_name -> diarchy.v1.KeptStatus
 	48,  // 31: diarchy.v1.MachineStatus.snapshot_failure:type_name -> diarchy.v1.SnapshotFailure
 	47,  // 32: diarchy.v1.MachineStatus.timers:type_name -> diarchy.v1.TimerStatus
 	46,  // 33: diarchy.v1.ReplicaStatus.machine:type_name -> diarchy.v1.MachineStatus
@@ -12872,7 +13067,7 @@ var file_diarchy_proto_depIdxs = []int32{
 	50,  // 38: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
 	56,  // 39: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
 	55,  // 40: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
-	167, // 41: diarchy.v1.GroupStatusResponse.consumers:type_name -> diarchy.v1.Consumer
+	171, // 41: diarchy.v1.GroupStatusResponse.consumers:type_name -> diarchy.v1.Consumer
 	57,  // 42: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
 	39,  // 43: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
 	39,  // 44: diarchy.v1.CreateGroupFromRequest.spec:type_name -> diarchy.v1.GroupSpec
@@ -12886,28 +13081,28 @@ var file_diarchy_proto_depIdxs = []int32{
 	41,  // 52: diarchy.v1.SwitchEngineRequest.to:type_name -> diarchy.v1.EngineSettings
 	41,  // 53: diarchy.v1.SwitchEngineResponse.from:type_name -> diarchy.v1.EngineSettings
 	41,  // 54: diarchy.v1.SwitchEngineResponse.to:type_name -> diarchy.v1.EngineSettings
-	103, // 55: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
-	104, // 56: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
+	107, // 55: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
+	108, // 56: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
 	5,   // 57: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
-	117, // 58: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
-	123, // 59: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	122, // 60: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	128, // 61: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	131, // 62: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	121, // 63: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	136, // 64: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	140, // 65: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	139, // 66: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	150, // 67: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	149, // 68: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	149, // 69: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	136, // 70: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	121, // 58: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
+	127, // 59: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	126, // 60: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	132, // 61: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	135, // 62: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	125, // 63: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	140, // 64: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	144, // 65: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	143, // 66: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	154, // 67: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	153, // 68: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	153, // 69: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	140, // 70: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
 	50,  // 71: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	159, // 72: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	160, // 73: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	160, // 74: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	167, // 75: diarchy.v1.ListConsumersResponse.consumers:type_name -> diarchy.v1.Consumer
-	175, // 76: diarchy.v1.FetchEventsResponse.events:type_name -> diarchy.v1.ConsumedEvent
+	163, // 72: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	164, // 73: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	164, // 74: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	171, // 75: diarchy.v1.ListConsumersResponse.consumers:type_name -> diarchy.v1.Consumer
+	179, // 76: diarchy.v1.FetchEventsResponse.events:type_name -> diarchy.v1.ConsumedEvent
 	7,   // 77: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
 	9,   // 78: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
 	13,  // 79: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
@@ -12918,14 +13113,14 @@ var file_diarchy_proto_depIdxs = []int32{
 	25,  // 84: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
 	27,  // 85: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
 	30,  // 86: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	168, // 87: diarchy.v1.Diarchy.ListConsumers:input_type -> diarchy.v1.ListConsumersRequest
-	171, // 88: diarchy.v1.Diarchy.CreateConsumer:input_type -> diarchy.v1.CreateConsumerRequest
-	172, // 89: diarchy.v1.Diarchy.DeleteConsumer:input_type -> diarchy.v1.DeleteConsumerRequest
-	173, // 90: diarchy.v1.Diarchy.FetchEvents:input_type -> diarchy.v1.FetchEventsRequest
-	176, // 91: diarchy.v1.Diarchy.AckEvents:input_type -> diarchy.v1.AckEventsRequest
-	177, // 92: diarchy.v1.Diarchy.SkipEvents:input_type -> diarchy.v1.SkipEventsRequest
-	178, // 93: diarchy.v1.Diarchy.ReleaseConsumer:input_type -> diarchy.v1.ReleaseConsumerRequest
-	179, // 94: diarchy.v1.Diarchy.ResumeConsumer:input_type -> diarchy.v1.ResumeConsumerRequest
+	172, // 87: diarchy.v1.Diarchy.ListConsumers:input_type -> diarchy.v1.ListConsumersRequest
+	175, // 88: diarchy.v1.Diarchy.CreateConsumer:input_type -> diarchy.v1.CreateConsumerRequest
+	176, // 89: diarchy.v1.Diarchy.DeleteConsumer:input_type -> diarchy.v1.DeleteConsumerRequest
+	177, // 90: diarchy.v1.Diarchy.FetchEvents:input_type -> diarchy.v1.FetchEventsRequest
+	180, // 91: diarchy.v1.Diarchy.AckEvents:input_type -> diarchy.v1.AckEventsRequest
+	181, // 92: diarchy.v1.Diarchy.SkipEvents:input_type -> diarchy.v1.SkipEventsRequest
+	182, // 93: diarchy.v1.Diarchy.ReleaseConsumer:input_type -> diarchy.v1.ReleaseConsumerRequest
+	183, // 94: diarchy.v1.Diarchy.ResumeConsumer:input_type -> diarchy.v1.ResumeConsumerRequest
 	33,  // 95: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
 	36,  // 96: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
 	51,  // 97: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
@@ -12934,120 +13129,124 @@ var file_diarchy_proto_depIdxs = []int32{
 	59,  // 100: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
 	61,  // 101: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
 	63,  // 102: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	97,  // 103: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	99,  // 104: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	101, // 105: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	101, // 106: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	107, // 107: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
-	109, // 108: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	111, // 109: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	115, // 110: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
-	113, // 111: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
-	118, // 112: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	120, // 113: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	124, // 114: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	126, // 115: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	129, // 116: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	132, // 117: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	133, // 118: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	135, // 119: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	137, // 120: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	141, // 121: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	143, // 122: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	145, // 123: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	147, // 124: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	151, // 125: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	153, // 126: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	155, // 127: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	157, // 128: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	101, // 103: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	103, // 104: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	105, // 105: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	105, // 106: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	111, // 107: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	113, // 108: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	115, // 109: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	119, // 110: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
+	117, // 111: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
+	122, // 112: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	124, // 113: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	128, // 114: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	130, // 115: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	133, // 116: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	136, // 117: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	137, // 118: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	139, // 119: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	141, // 120: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	145, // 121: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	147, // 122: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	149, // 123: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	151, // 124: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	155, // 125: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	157, // 126: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	159, // 127: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	161, // 128: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
 	65,  // 129: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
 	68,  // 130: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	95,  // 131: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	70,  // 132: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	74,  // 133: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	76,  // 134: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	78,  // 135: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	80,  // 136: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
-	82,  // 137: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
-	84,  // 138: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
-	87,  // 139: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	89,  // 140: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
-	91,  // 141: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	93,  // 142: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	161, // 143: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	163, // 144: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	165, // 145: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 146: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 147: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 148: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 149: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 150: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 151: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 152: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 153: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 154: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 155: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	169, // 156: diarchy.v1.Diarchy.ListConsumers:output_type -> diarchy.v1.ListConsumersResponse
-	170, // 157: diarchy.v1.Diarchy.CreateConsumer:output_type -> diarchy.v1.ConsumerChanged
-	170, // 158: diarchy.v1.Diarchy.DeleteConsumer:output_type -> diarchy.v1.ConsumerChanged
-	174, // 159: diarchy.v1.Diarchy.FetchEvents:output_type -> diarchy.v1.FetchEventsResponse
-	170, // 160: diarchy.v1.Diarchy.AckEvents:output_type -> diarchy.v1.ConsumerChanged
-	170, // 161: diarchy.v1.Diarchy.SkipEvents:output_type -> diarchy.v1.ConsumerChanged
-	170, // 162: diarchy.v1.Diarchy.ReleaseConsumer:output_type -> diarchy.v1.ConsumerChanged
-	170, // 163: diarchy.v1.Diarchy.ResumeConsumer:output_type -> diarchy.v1.ConsumerChanged
-	35,  // 164: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 165: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 166: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 167: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	60,  // 168: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 169: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
-	62,  // 170: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	64,  // 171: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	98,  // 172: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	100, // 173: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	102, // 174: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	102, // 175: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	108, // 176: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	110, // 177: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	112, // 178: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	116, // 179: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
-	114, // 180: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
-	119, // 181: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	121, // 182: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	125, // 183: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	127, // 184: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	130, // 185: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	134, // 186: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	134, // 187: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	121, // 188: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	138, // 189: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	142, // 190: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	144, // 191: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	146, // 192: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	148, // 193: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	152, // 194: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	154, // 195: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	156, // 196: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	158, // 197: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	66,  // 198: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	69,  // 199: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	96,  // 200: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	71,  // 201: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	75,  // 202: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	77,  // 203: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	79,  // 204: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	81,  // 205: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
-	83,  // 206: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
-	85,  // 207: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
-	88,  // 208: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	90,  // 209: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
-	92,  // 210: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	94,  // 211: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	162, // 212: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	164, // 213: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	166, // 214: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	146, // [146:215] is the sub-list for method output_type
-	77,  // [77:146] is the sub-list for method input_type
+	99,  // 131: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	95,  // 132: diarchy.v1.Diarchy.ReserveTermination:input_type -> diarchy.v1.ReserveTerminationRequest
+	97,  // 133: diarchy.v1.Diarchy.ReleaseTermination:input_type -> diarchy.v1.ReleaseTerminationRequest
+	70,  // 134: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	74,  // 135: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	76,  // 136: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	78,  // 137: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	80,  // 138: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	82,  // 139: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	84,  // 140: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	87,  // 141: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	89,  // 142: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
+	91,  // 143: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	93,  // 144: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	165, // 145: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	167, // 146: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	169, // 147: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 148: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 149: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 150: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 151: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 152: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 153: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 154: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 155: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 156: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 157: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	173, // 158: diarchy.v1.Diarchy.ListConsumers:output_type -> diarchy.v1.ListConsumersResponse
+	174, // 159: diarchy.v1.Diarchy.CreateConsumer:output_type -> diarchy.v1.ConsumerChanged
+	174, // 160: diarchy.v1.Diarchy.DeleteConsumer:output_type -> diarchy.v1.ConsumerChanged
+	178, // 161: diarchy.v1.Diarchy.FetchEvents:output_type -> diarchy.v1.FetchEventsResponse
+	174, // 162: diarchy.v1.Diarchy.AckEvents:output_type -> diarchy.v1.ConsumerChanged
+	174, // 163: diarchy.v1.Diarchy.SkipEvents:output_type -> diarchy.v1.ConsumerChanged
+	174, // 164: diarchy.v1.Diarchy.ReleaseConsumer:output_type -> diarchy.v1.ConsumerChanged
+	174, // 165: diarchy.v1.Diarchy.ResumeConsumer:output_type -> diarchy.v1.ConsumerChanged
+	35,  // 166: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 167: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 168: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 169: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	60,  // 170: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 171: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
+	62,  // 172: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	64,  // 173: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	102, // 174: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	104, // 175: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	106, // 176: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	106, // 177: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	112, // 178: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	114, // 179: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	116, // 180: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	120, // 181: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
+	118, // 182: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
+	123, // 183: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	125, // 184: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	129, // 185: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	131, // 186: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	134, // 187: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	138, // 188: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	138, // 189: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	125, // 190: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	142, // 191: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	146, // 192: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	148, // 193: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	150, // 194: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	152, // 195: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	156, // 196: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	158, // 197: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	160, // 198: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	162, // 199: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	66,  // 200: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	69,  // 201: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	100, // 202: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	96,  // 203: diarchy.v1.Diarchy.ReserveTermination:output_type -> diarchy.v1.ReserveTerminationResponse
+	98,  // 204: diarchy.v1.Diarchy.ReleaseTermination:output_type -> diarchy.v1.ReleaseTerminationResponse
+	71,  // 205: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	75,  // 206: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	77,  // 207: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	79,  // 208: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	81,  // 209: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	83,  // 210: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	85,  // 211: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	88,  // 212: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	90,  // 213: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
+	92,  // 214: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	94,  // 215: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	166, // 216: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	168, // 217: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	170, // 218: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	148, // [148:219] is the sub-list for method output_type
+	77,  // [77:148] is the sub-list for method input_type
 	77,  // [77:77] is the sub-list for extension type_name
 	77,  // [77:77] is the sub-list for extension extendee
 	0,   // [0:77] is the sub-list for field type_name
@@ -13058,14 +13257,14 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[156].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[160].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   178,
+			NumMessages:   182,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

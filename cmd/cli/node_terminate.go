@@ -9,8 +9,9 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/protocol/termination"
 	"github.com/spf13/cobra"
 )
@@ -19,48 +20,73 @@ const canTerminateLong = `Check whether a node's server may be terminated, and i
 exit with 1. The answer is no while a voter of any group does not work, a replica is moving,
 a group would lose its quorum or its last copy, or the cluster cannot tell.
 
-It reserves nothing, so terminate one server at a time, and ask again before each.
-The probe /readyz/terminate gives the same answer for the node that serves it.`
+With --reserve, a yes makes the answer no for every other node during that time, so two
+rollouts cannot each terminate a server. The server must be down before the time ends.
+This needs admin rights. --release ends a reservation early.
+
+The probe /readyz/terminate gives the same answer for its own node, and reserves nothing.`
 
 // surveyPause is the time between two requests for the cluster's health, each of which asks every node.
 const surveyPause = time.Second
 
 func nodeCanTerminateCommand() *cobra.Command {
-	var wait bool
+	var wait, release bool
+	var reserve time.Duration
 	cmd := &cobra.Command{
 		Use: "can-terminate [NODE]", Short: "Check whether a rollout may terminate a node's server", Long: canTerminateLong,
-		Example: "  diarchy node can-terminate n3 --wait --timeout 1h\n  diarchy node can-terminate --self",
-		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, args []string) error {
-			node, name, err := t.chosenNode(ctx, args)
-			if err != nil {
-				return err
+		Example: "  diarchy node can-terminate n3 --reserve 5m --wait --timeout 1h\n  diarchy node can-terminate --self",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch reserves := cmd.Flags().Changed("reserve"); {
+			case release && (reserves || wait):
+				return usagef("--release takes neither --reserve nor --wait")
+			case reserves && (reserve < time.Second || reserve > service.ReservationMax):
+				return usagef("--reserve %s: expected 1s to %s", reserve, service.ReservationMax)
 			}
-			refusal := t.checkTermination(ctx, node)
-			for refusal != nil && wait && notify.Sleep(ctx, surveyPause) {
-				if err := t.checkTermination(ctx, node); err == nil || ctx.Err() == nil { // the last reason says more than a timeout
-					refusal = err
+			return call(cmd, func(ctx context.Context, t *target) error {
+				node, name, err := t.chosenNode(ctx, args)
+				if err != nil {
+					return err
 				}
-			}
-			if refusal != nil {
-				return fmt.Errorf("do not terminate %s: %s", name, refusal)
-			}
-			t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node)
-			return done(cmd, map[string]string{"can_terminate": name}, "%s may be terminated", name)
-		}),
+				if release {
+					if err := t.ReleaseTermination(ctx, node); err != nil {
+						return err
+					}
+					return done(cmd, map[string]string{"released": name}, "%s has no reservation", name)
+				}
+				if err := t.approveTermination(ctx, node, reserve, wait); err != nil {
+					return fmt.Errorf("do not terminate %s: %s", name, err)
+				}
+				t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node)
+				if reserve > 0 {
+					return done(cmd, map[string]string{"can_terminate": name, "reserved": reserve.String()}, "%s may be terminated within %s", name, reserve)
+				}
+				return done(cmd, map[string]string{"can_terminate": name}, "%s may be terminated", name)
+			})
+		},
 	}
 	cmd.Flags().BoolVar(&wait, "wait", false, "wait until the answer is yes, for at most --timeout")
+	cmd.Flags().DurationVar(&reserve, "reserve", 0, "after a yes, approve no other node for this long; at most 1h")
+	cmd.Flags().BoolVar(&release, "release", false, "only end the node's reservation")
 	return nodeOrSelf(cmd)
 }
 
-func (t *target) checkTermination(ctx context.Context, node string) error {
-	h, err := t.clusterHealth(ctx)
-	if err != nil {
-		return err
-	}
-	if why := termination.Obstacles(h, node); len(why) > 0 {
-		return errors.New(strings.Join(why, "; "))
-	}
-	return nil
+// approveTermination returns why a server must not be terminated, or nil.
+func (t *target) approveTermination(ctx context.Context, node string, reserve time.Duration, wait bool) error {
+	return pollError(ctx, surveyPause, func() (again bool, _ error) {
+		h, err := t.clusterHealth(ctx)
+		if err != nil {
+			return wait, err
+		}
+		obstacles := termination.Obstacles(h, node)
+		if len(obstacles) == 0 && reserve > 0 { // only now, because each attempt is a line in the audit log
+			obstacles, err = t.ReserveTermination(ctx, node, reserve)
+		}
+		if len(obstacles) > 0 {
+			return wait, errors.New(strings.Join(obstacles, "; "))
+		}
+		code := client.CodeOf(err)
+		return wait && code != pb.CodeDenied && code != pb.CodeUnsupported, err
+	})
 }
 
 // nodeOrSelf makes a command take either the argument NODE or the flag --self. See chosenNode.

@@ -25,6 +25,8 @@ func TestCommandsOfARollout(t *testing.T) {
 		{"can-terminate n9 --addr WELL", 1, "does not list the node"},
 		{"can-terminate n1 --addr OLD", 1, "do not terminate n1"},
 		{"can-terminate --addr WELL", 2, "needs NODE"},
+		{"can-terminate n1 --reserve 0 --addr WELL", 2, "expected 1s to"},
+		{"can-terminate n1 --release --wait --addr WELL", 2, "takes neither"},
 		{"drain --self --shrink --addr WELL", 2, "takes no --shrink"},
 		{"drain --self n1 --addr WELL", 2, "either NODE or --self"},
 		{"drain --self --addr WELL,ILL", 2, "about one node"},

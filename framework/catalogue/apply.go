@@ -47,6 +47,7 @@ const (
 	OpTakeOver    Op = "take-over"    // Zones: the standby; Recoveries; Cancel, if the standby is the side that is lost
 	OpLeaderZones Op = "leader-zones" // Zones: where leaders should be by default, the best first
 	opExpire      Op = "expire"       // Target; Nodes: those of its site when it was chosen. See State.Expiry
+	opReserve     Op = "reserve"      // Reservation; ID: that of the one that it replaces. See State.Reserve
 )
 
 // Command is one command, as JSON.
@@ -81,6 +82,7 @@ type Command struct {
 	Tie         Tie                `json:"tie,omitempty"`
 	Zones       []string           `json:"zones,omitempty"`
 	Recoveries  []Recovery         `json:"recoveries,omitempty"`
+	Reservation reservation        `json:"reservation,omitzero"`
 }
 
 // Encode returns the command's bytes for the log.
@@ -174,6 +176,10 @@ func (s *State) applyByLevel(c Command) (any, error) {
 	case opExpire:
 		if s.FeatureLevel() >= level.NodeExpiry {
 			return nil, s.expire(c)
+		}
+	case opReserve:
+		if s.FeatureLevel() >= level.Reservations {
+			return nil, s.reserve(c)
 		}
 	case OpLimit:
 		if s.FeatureLevel() >= level.GrantSettings {

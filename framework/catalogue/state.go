@@ -60,6 +60,8 @@ type State struct {
 	Standby     []string `json:"standby,omitempty"`
 	Out         []string `json:"out,omitempty"`
 	LeaderZones []string `json:"leader_zones,omitempty"`
+	// Reservation is the latest one, which may have ended. See reservation.go.
+	Reservation reservation `json:"reservation,omitzero"`
 }
 
 // Node is a node that has joined the cluster.

@@ -179,6 +179,8 @@ type NodeHealth struct {
 	Version   string        `json:"version"`
 	Reachable bool          `json:"reachable"`
 	Draining  bool          `json:"draining,omitempty"`
+	// ReservedFor is how much longer the node is the only one that may be terminated: see TerminationReserver.
+	ReservedFor time.Duration `json:"reserved_for,omitempty"`
 	// Replicas is how many replicas the node has, and Leads how many of them lead.
 	Replicas int `json:"replicas"`
 	Leads    int `json:"leads"`

@@ -130,6 +130,8 @@ const (
 	NewTickTimes = 8
 	// NarrowRights: access rules may have the rights "command", "query" and "consume".
 	NarrowRights = 8
+	// Reservations: the catalogue has the one node whose server may be terminated.
+	Reservations = 8
 	// IdempotencyKeys: commands in the log may have keys, snapshots have their table, and groups have limits for it.
 	IdempotencyKeys = 8
 	// LimitChanges: the catalogue and a group's log can change its limits, and snapshots have them.

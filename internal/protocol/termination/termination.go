@@ -1,13 +1,14 @@
 // Package termination decides whether a server may be terminated, and its disk with it.
 //
 // It needs only the cluster's health, which nodes of earlier releases report too. So a node's probe and the CLI share
-// one rule, and the CLI can gate a rollout that begins on such a release. The package reserves nothing: two servers
-// that ask at the same moment can both be told yes.
+// one rule, and the CLI can gate a rollout that begins on such a release. The package heeds reservations, and
+// service.TerminationReserver makes them.
 package termination
 
 import (
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -22,7 +23,7 @@ const reasonsMax = 10
 func Obstacles(h service.ClusterHealth, node string) (why []string) {
 	i := slices.IndexFunc(h.Nodes, func(n service.NodeHealth) bool { return n.Name == node || string(n.ID) == node })
 	if i < 0 {
-		return []string{fmt.Sprintf("the cluster does not list the node: %q has not joined, or has been removed", node)}
+		return []string{Unlisted(node)}
 	}
 	n, sites := h.Nodes[i], sitesOf(h)
 	if sites[n.Name] == "out" {
@@ -31,6 +32,9 @@ func Obstacles(h service.ClusterHealth, node string) (why []string) {
 	for _, other := range h.Nodes {
 		if other.Draining && other.Replicas > 0 {
 			why = append(why, "a node is being drained: "+other.Name)
+		}
+		if isReplaced := !other.Reachable && other.Replicas == 0; other.ReservedFor > 0 && other.Name != n.Name && !isReplaced {
+			why = append(why, fmt.Sprintf("another termination is reserved: that of %s, for %s more", other.Name, other.ReservedFor.Round(time.Second)))
 		}
 	}
 	for _, p := range h.Problems {
@@ -53,6 +57,11 @@ func Obstacles(h service.ClusterHealth, node string) (why []string) {
 		why = append(why[:reasonsMax], fmt.Sprintf("and %d more", len(why)-reasonsMax))
 	}
 	return why
+}
+
+// Unlisted returns the obstacle for a node that the cluster does not know.
+func Unlisted(node string) string {
+	return fmt.Sprintf("the cluster does not list the node: %q has not joined, or has been removed", node)
 }
 
 // sitesOf returns the site of each node, by name.
