@@ -17,7 +17,7 @@ import (
 func standbyCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "standby", Short: "Keep a second site ready, switch to it, or let it take over",
-		Example: "  diarchy standby set west-a,west-b,west-c\n  diarchy standby switch\n  diarchy standby take-over --dry-run",
+		Example: "  diarchy standby set west-a,west-b,west-c\n  diarchy standby switch --to west-a\n  diarchy standby take-over --dry-run",
 	}
 	parent(cmd, standbySetCommand(), standbyClearCommand(), standbySwitchCommand(), standbyTakeOverCommand())
 	return targetFlags(cmd)
@@ -68,18 +68,25 @@ Nothing is lost, and all groups keep serving. Groups that are tied to their node
 first, and nothing changes until you untie them or give --keep-tied. Nor does anything change
 if the standby cannot run a group.
 
+--to names the site that should vote, by any of its zones. The command is then idempotent, and
+can reverse a switchover that is under way. Without --to, a repeat after the end switches back.
+
 The command waits until all votes have moved. If it is interrupted, the cluster goes on by
 itself, and a repeat before the end only waits. --timeout limits the time without progress,
-to a minute at least. To turn back in the middle, use 'diarchy standby set'.`
+to a minute at least.`
 
 func standbySwitchCommand() *cobra.Command {
+	var to []string
 	var keepTied bool
 	cmd := &cobra.Command{
 		Use: "switch", Short: "Exchange the standby and the active side, without loss", Long: standbySwitchLong,
-		Example: "  diarchy standby switch", Args: exactly(),
+		Example: "  diarchy standby switch --to west-a", Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if len(to) == 0 && cmd.Flags().Changed("to") { // most likely an unset variable
+				return usagef("--to is empty: name a zone of the site that should vote")
+			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				zones, err := beginSiteSwitch(ctx, t, keepTied)
+				zones, err := beginSiteSwitch(ctx, t, to, keepTied)
 				if err == nil {
 					err = awaitSiteSwitch(ctx, cmd, t, zones)
 				}
@@ -91,11 +98,12 @@ func standbySwitchCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().BoolVar(&keepTied, "keep-tied", false, keepTiedUsage)
+	cmd.Flags().StringSliceVar(&to, "to", nil, "one or more zones of the site that should vote")
 	return cmd
 }
 
 // beginSiteSwitch returns the new standby. It names the zones, so two operators at once make one switch.
-func beginSiteSwitch(ctx context.Context, t *target, keepTied bool) (zones []string, err error) {
+func beginSiteSwitch(ctx context.Context, t *target, to []string, keepTied bool) (zones []string, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	h, err := t.clusterHealth(ctx)
@@ -104,8 +112,9 @@ func beginSiteSwitch(ctx context.Context, t *target, keepTied bool) (zones []str
 		return nil, err
 	case h.Standby == nil:
 		return nil, fmt.Errorf("the cluster has no standby: see 'diarchy standby set --help'")
-	case h.Standby.Moving > 0:
-		return h.Standby.Zones, nil
+	}
+	if needed, err := needsSiteSwitch(h, to); !needed {
+		return h.Standby.Zones, err
 	}
 	for _, z := range h.Zones {
 		if z.Site == "" && z.Name != service.NoZone {
@@ -116,6 +125,29 @@ func beginSiteSwitch(ctx context.Context, t *target, keepTied bool) (zones []str
 		return nil, fmt.Errorf("the nodes that vote have no zone: set 'zone', and restart them")
 	}
 	return zones, t.SetStandby(ctx, zones, keepTied)
+}
+
+// needsSiteSwitch reports whether the sites must exchange their roles, for the zones "to" to vote. Without zones they
+// must, unless they are doing so.
+func needsSiteSwitch(h service.ClusterHealth, to []string) (bool, error) {
+	if len(to) == 0 {
+		return h.Standby.Moving == 0, nil
+	}
+	var onStandby, onActive bool
+	for _, zone := range to {
+		switch {
+		case slices.Contains(h.Standby.Zones, zone):
+			onStandby = true
+		case slices.ContainsFunc(h.Zones, func(z service.ZoneHealth) bool { return z.Name == zone && z.Site == "" }):
+			onActive = true
+		default:
+			return false, usagef("--to: neither site has the zone %q; 'diarchy status' lists the zones", zone)
+		}
+	}
+	if onStandby && onActive {
+		return false, usagef("--to has zones of both sites: the standby is %s", strings.Join(h.Standby.Zones, ","))
+	}
+	return onStandby, nil
 }
 
 func awaitSiteSwitch(ctx context.Context, cmd *cobra.Command, t *target, zones []string) error {
