@@ -1,6 +1,7 @@
 package framework_test
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -12,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
 )
 
@@ -42,6 +44,50 @@ func TestGoneNodeIsReplaced(t *testing.T) {
 		r.start(gone.name) // the returning node must not bring its old replicas back
 		r.propose(alive, "notes", "after its return")
 	})
+}
+
+// Each survivor restarts, so the leader changes, and no process has seen the whole absence.
+func TestReplaceAfterCountsWhileTheClusterIsUp_extended(t *testing.T) {
+	for name, driver := range map[string]EngineDriver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+		for _, isOutage := range []bool{false, true} {
+			t.Run(fmt.Sprint(name, ", outage ", isOutage), func(t *testing.T) {
+				synctest.Test(t, func(t *testing.T) { restartDuringReplaceAfter(newRig(t, driver), isOutage) })
+			})
+		}
+	}
+}
+
+func restartDuringReplaceAfter(r *rig, isOutage bool) {
+	const replaceAfter = 40 * time.Second
+	r.tune = func(c *NodeConfig) { c.ReplaceAfter, c.Tick, c.SystemReplicas = replaceAfter, 250*time.Millisecond, 3 }
+	nodes := r.form(4)
+	r.atLevel(level.Max, nodes...)
+	placed := r.status(nodes[0], SystemGroup).Placed
+	i := slices.IndexFunc(nodes, func(n *rigNode) bool { return slices.Contains(placed, n.id) })
+	dead, died := nodes[i], time.Now()
+	nodes = slices.Delete(nodes, i, i+1)
+	r.stop(dead.name)
+	time.Sleep(replaceAfter / 2)
+	if isOutage {
+		for _, n := range nodes {
+			r.stop(n.name)
+		}
+	}
+	for i, n := range nodes {
+		if !isOutage {
+			r.stop(n.name)
+		}
+		nodes[i] = r.start(n.name)
+		time.Sleep(4 * time.Second)
+	}
+	isReplacedAt := func(d time.Duration) bool {
+		time.Sleep(time.Until(died.Add(d)))
+		return !slices.Contains(r.status(nodes[0], SystemGroup).Placed, dead.id)
+	}
+	early, due, late := isReplacedAt(replaceAfter-time.Second), isReplacedAt(replaceAfter*3/2-time.Second), isReplacedAt(2*replaceAfter)
+	if early || due == isOutage || !late {
+		r.t.Errorf("replaced: %v before its time, %v after it, and %v after twice the time", early, due, late)
+	}
 }
 
 // A founder that is lost at once has a vote in the system group, and no record in the catalogue.

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -16,11 +17,25 @@ import (
 // This file connects the node to package placer, and has the operator's commands about placement.
 
 func newPlacer(mv *mover, registration *registration) *placer.Placer {
-	return placer.New(placer.Config{
+	p := placer.New(placer.Config{
 		Tick: mv.cfg.Tick, ReplaceAfter: mv.cfg.ReplaceAfter, Views: mv.views, Gossip: mv.gossip, Log: mv.log,
 		LeadsSystem: mv.replicas.leadsSystem, Ask: mv.survey.askAbout, Renew: mv.catalogue.renew, Change: mv.catalogue.change,
-		Move: mv.carryOut, Dismiss: registration.dismiss,
+		Move: mv.carryOut, Dismiss: registration.dismiss, FollowsSystem: mv.replicas.followsSystem,
 	})
+	mv.survey.downtime = p.Downtime()
+	return p
+}
+
+const leaderSilenceMax = 10 * time.Second
+
+// followsSystem implements placer.Config.FollowsSystem. A learner holds no election, so it may go on naming a dead leader.
+func (rs *replicaSet) followsSystem() bool {
+	g := rs.live(rs.identity.systemID())
+	if g == nil || !rs.systemIsLive() {
+		return false
+	}
+	contact := g.EngineStatus().LeaderContact
+	return contact.IsZero() || time.Since(contact) < leaderSilenceMax
 }
 
 var _ service.Rebalancer = (*Node)(nil)

@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -25,6 +26,7 @@ type survey struct {
 	deploy   atomic.Pointer[service.DeployStatus] // set by the depot; never modified
 	replicas *replicaSet
 	files    fileCount
+	downtime *placer.Downtime // set before the node serves
 
 	unloadable     atomic.Pointer[[]service.UnloadableBackup] // never modified
 	backupFailures atomic.Int64
@@ -173,6 +175,7 @@ func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engin
 	}
 	own := health.Answer{Reached: true, Info: sv.self(), Reports: map[engine.UUID]health.Report{}}
 	own.Info.Unseen = sv.gossip.Roster(sv.views.Get()).Unseen()
+	own.Info.Downtime = sv.downtime.Counts(time.Now())
 	own.CatalogueIsNew = time.Since(sv.views.Get().Seen) < health.NewFor
 	for _, id := range groups {
 		if r := sv.replicas.get(id); r != nil {

@@ -303,6 +303,8 @@ type NodeInfo struct {
 	// Unseen lists the nodes of the cluster that this node considers dead according to
 	// gossip. It is nil if this node has not answered lately, or has no gossip.
 	Unseen []engine.NodeID `json:"unseen"`
+	// Downtime has how long such nodes have been gone, as it counts for replace_after. Nodes tell it only to each other.
+	Downtime map[engine.NodeID]time.Duration `json:"downtime,omitempty"`
 	// Disk is zero if the node has not reported it.
 	Disk DiskStatus `json:"disk,omitzero"`
 	// Short has the resources that the node is short of.

@@ -60,7 +60,8 @@ func (p past) hesitation(s *catalogue.State, g *catalogue.Group, id engine.NodeI
 // memory is what a node has seen of nodes and moves. Every node keeps it, from gossip and the catalogue. So a new leader of
 // the system group knows which targets have failed, and so does a drain whose last move another node has given up.
 type memory struct {
-	tick time.Duration
+	tick     time.Duration
+	downtime Downtime
 
 	mu       sync.Mutex
 	arrivals plan.Arrivals
@@ -125,8 +126,12 @@ func (m *memory) note(group engine.UUID, move *catalogue.Move, made bool, now ti
 func (m *memory) recall(v *view.View, roster gossip.Roster, now time.Time) past {
 	m.mu.Lock()
 	defer m.mu.Unlock()
+	gone, counts := m.downtime.absences(now)
+	if !counts { // such a node repairs nothing, and only explains what the leader does
+		gone = m.gone
+	}
 	p := past{
-		overdue: roster.Overdue(m.gone, now, m.arrivals.ReplaceAfter), running: maps.Clone(m.running),
+		overdue: roster.Overdue(gone, now, m.arrivals.ReplaceAfter), running: maps.Clone(m.running),
 		isNew: map[engine.NodeID]bool{}, failed: map[try]failure{}, rests: map[engine.UUID]bool{},
 	}
 	for id := range v.Nodes {

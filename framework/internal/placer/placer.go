@@ -26,6 +26,8 @@ type Config struct {
 	Log                *slog.Logger
 
 	LeadsSystem func() bool
+	// FollowsSystem reports whether this node's replica of the system group hears from a leader.
+	FollowsSystem func() bool
 	// Ask asks all nodes about themselves, and about their replicas of some groups.
 	Ask func(context.Context, *catalogue.State, []*catalogue.Group) health.Survey
 	// Renew brings Views up to date, and reports whether the leader of the system group has answered.
@@ -83,6 +85,9 @@ func New(cfg Config) *Placer {
 	}
 }
 
+// Downtime returns this node's counts, for other nodes to adopt.
+func (p *Placer) Downtime() *Downtime { return &p.memory.downtime }
+
 // Run is the loop. It returns when ctx has ended, and with it the work on all moves.
 func (p *Placer) Run(ctx context.Context) {
 	defer p.jobs.Wait()
@@ -108,8 +113,13 @@ func (p *Placer) round(ctx context.Context, r *request) {
 	v, now := p.cfg.Views.Get(), time.Now()
 	roster := p.cfg.Gossip.Roster(v)
 	p.memory.observe(v, roster, now)
+	leads := p.cfg.LeadsSystem()
+	hasLeader := v.Formed() && (leads || p.cfg.FollowsSystem())
+	if p.memory.downtime.observe(roster.Absences(nil, now), hasLeader, now) && p.cfg.ReplaceAfter > 0 {
+		p.jobs.Go(func() { p.memory.downtime.adopt(p.cfg.Ask(ctx, v.State, nil)) })
+	}
 	known := p.memory.recall(v, roster, now)
-	want := p.goalsNow(standingGoals(v, roster, known), now)
+	want := p.goalsNow(standingGoals(v, roster, known), leads, now)
 	p.startExpiry(ctx, v, want.lost)
 	if r != nil {
 		want.drain, want.shrink, want.rebalance = r.goals.drain, r.goals.shrink, r.goals.rebalance
@@ -145,15 +155,15 @@ func standingGoals(v *view.View, roster gossip.Roster, known past) goals {
 }
 
 // goalsNow returns those of the standing goals that are this node's to pursue in this round.
-func (p *Placer) goalsNow(want goals, now time.Time) goals {
-	if !p.cfg.LeadsSystem() {
+func (p *Placer) goalsNow(want goals, leads bool, now time.Time) goals {
+	if !leads {
 		p.leadsSince = time.Time{}
 		return goals{}
 	}
 	if p.leadsSince.IsZero() {
 		p.leadsSince = now
 	}
-	if now.Sub(p.leadsSince) < p.cfg.ReplaceAfter { // until it led, this node may have been the one that was cut off
+	if now.Sub(p.leadsSince) < min(p.cfg.ReplaceAfter, settleTicks*p.cfg.Tick) { // if this node was cut off, its gossip needs time to catch up
 		want.lost = nil
 	}
 	if now.Before(p.nextPlan) {
