@@ -176,7 +176,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	var loops sync.WaitGroup
 	poll := func(ctx context.Context) { followers.poll(ctx, n.router.forgetDestroyed) }
 	for _, loop := range []func(context.Context){
-		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.depot.keepFiles, n.depot.discardOld,
+		n.rollCall.Run, n.catalogue.follow, n.gossip.Follow, poll, n.levels.follow, n.depot.keepFiles, n.depot.discardOld, n.depot.shortenLogs,
 		n.placer.Run, problems.run, (&leaderBalancer{n.nodeEnv, n.replicas}).run,
 		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.giveUpRoom, (&aside{nodeEnv: n.nodeEnv, replicas: n.replicas, survey: n.survey}).run,
 		n.probation.Run, n.links.Run, n.catalogue.confirmStored,

@@ -288,20 +288,24 @@ func TestCatalogueLearnsOfEachProgramThatRuns_extended(t *testing.T) {
 
 func TestQuietGroupDropsItsPrograms_long(t *testing.T) {
 	onDeployRigs(t, 3, func(t *testing.T, r *deployRig) {
-		const builds = 60
+		const builds = 33 // the fewest for which a group shortens its log
 		for i := range builds {
 			r.deploy(fmt.Sprint("build ", i))
 		}
 		time.Sleep(3 * programGrace)
 		list, err := r.nodes[0].Programs(r.ctx(time.Minute), "notes")
-		if err != nil || len(list.Programs) > builds/2 {
+		if err != nil || len(list.Programs) != catalogue.ProgramsKept+1 {
 			t.Fatalf("%d programs: %v", len(list.Programs), err)
 		}
 		fresh := r.start("n4")
 		r.must(fresh.Join(r.ctx(time.Minute), r.nodes[0].Cluster()))
 		r.registered(fresh)
 		r.must(r.nodes[0].Replace(r.ctx(time.Minute), "notes", "n3", "n4", false))
-		r.runs(list.Machine, fresh)
+		r.runs(list.Machine, fresh, r.restart(1))
+		oldest := list.Programs[0].Machine
+		_, err = r.nodes[0].Upgrade(r.ctx(time.Minute), "notes", oldest)
+		r.must(err)
+		r.runs(oldest, fresh)
 	})
 }
 
