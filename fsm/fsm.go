@@ -154,6 +154,8 @@ type Process struct {
 	FilesSHA256 string
 	// Interpreter is what runs the program, such as "CPython 3.11.2", or "" if the plugin does not say.
 	Interpreter string
+	// Limits describes the limits that the process runs under. When they change, a halted replica retries its command.
+	Limits string
 }
 
 // Capabilities lists the optional features of a machine; the zero value has none. Query,

@@ -37,6 +37,12 @@ const (
 	answerBytesMax = 256 << 20
 )
 
+// describeLimits returns fsm.Process.Limits.
+func (s Spec) describeLimits() string {
+	return fmt.Sprintf("memory=%d open_files=%d answer=%d batch_deadline=%s load_deadline=%s",
+		s.Limits.MemoryBytes, s.Limits.OpenFiles, s.Limits.AnswerBytes, s.BatchDeadline, s.LoadDeadline)
+}
+
 // checkLimits rejects limits that are out of range or that this system cannot enforce.
 func (s Spec) checkLimits() error {
 	l := s.Limits

@@ -180,6 +180,7 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 	if err == nil {
 		pid, _ := strconv.Atoi(p.child.ID())
 		o.Lost, o.Process = p.child.done, &fsm.Process{PID: pid, SHA256: p.sha256, Started: p.started, FilesSHA256: m.filesSHA256, Interpreter: m.Interpreter()}
+		o.Process.Limits = p.spec.describeLimits()
 		if check := o.Invariant; check != nil {
 			o.Invariant = func(ctx context.Context, last fsm.Step) error {
 				p.calls.await(checking)

@@ -137,7 +137,7 @@ func (a *applier) noteDeath(to engine.Position, cause error, notices ...fsm.Noti
 		return
 	}
 	if a.poison.RetriesAt(to) {
-		if a.nodeFault(cause) != "" || isLoadFailure(cause) {
+		if a.nodeFault(cause) != "" || isLoadFailure(cause) || !blamesNode(&a.life().Halt().HaltedCommand) {
 			a.haltAt(to, cause, notices)
 			return
 		}
@@ -162,12 +162,12 @@ func (a *applier) pastOf(at engine.Position) (unanswered, inReplay bool) {
 }
 
 // haltAt halts the machine before a command and saves the command for inspection. Unless the node
-// is to blame, no machine of the same version gets the command again, even after a restart of the node.
+// is to blame or the plugin's limits change, no machine of the same version gets the command again, even after a restart of the node.
 func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) {
 	h := &life.Halt{
 		HaltedCommand: service.HaltedCommand{Position: at, Number: a.st.number + 1, Tick: true, Cause: cause.Error()},
 		Incarnation:   a.cfg.Identity.Incarnation, Machine: a.opened.Version, Since: time.Now(),
-		Tried: a.poison.Decisions()[at].Decided, Notices: notices,
+		Tried: a.poison.Decisions()[at].Decided, Notices: notices, Limits: a.processLimits(),
 	}
 	h.NodeFault, h.Unexplained = a.nodeFault(cause), a.opened.Process != nil && a.crashCause(cause) != fsm.ByException
 	h.Unanswered, h.InReplay = a.pastOf(at)
@@ -263,7 +263,7 @@ func (a *applier) enterHalted() {
 	}
 	a.state.onBecause(life.ReachedHalt, fmt.Errorf("it dies on %s: %s", what, h.Cause))
 	a.ring.fallBehind()
-	a.retries.plan(&h.HaltedCommand)
+	a.retries.plan(&h.HaltedCommand, h.Limits != a.processLimits())
 	a.changed()
 	halted := engine.ErrMaybe.Because("the machine is halted at %s: the command may have happened, or may once the halt is resolved", h.What())
 	a.pending.failUnless(halted, func(c *call) bool { return c.control == codec.ControlDecision }) // scanForDecisions answers those

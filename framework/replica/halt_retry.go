@@ -15,7 +15,8 @@ import (
 
 // A crash that blames the node halts a machine like any other, because the blame may be wrong, and only a halted
 // group can be resolved. But a full disk gets room again, so the replica gives its machine the command again after
-// growing pauses. It counts as halted until a machine has survived.
+// growing pauses. It counts as halted until a machine has survived. Any other halt gets one retry when the plugin's
+// limits have changed, since a killed process does not always tell which limit it has exceeded.
 //
 // A retry must not cross a decision about the command. The leader holds its retries back from before it looks at the
 // members until the decision is committed, and every member does while it tries another version. A follower cannot
@@ -51,14 +52,14 @@ func (r *retries) died(cause error) {
 }
 
 // plan is called when a machine has come to the command that it is halted at.
-func (r *retries) plan(h *service.HaltedCommand) {
+func (r *retries) plan(h *service.HaltedCommand, hasNewLimits bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.at != h.Position {
 		r.at, r.pause = h.Position, 0
 	}
 	r.trying, r.due = false, time.Time{}
-	if h.NodeFault != "" || h.Restore {
+	if blamesNode(h) || hasNewLimits {
 		least, most := retryPauseMin, retryPauseMax
 		if r.costly {
 			least, most = costlyPauseMin, costlyPauseMax
@@ -67,6 +68,9 @@ func (r *retries) plan(h *service.HaltedCommand) {
 		r.due = time.Now().Add(r.pause)
 	}
 }
+
+// blamesNode reports whether a halt is retried for as long as it lasts.
+func blamesNode(h *service.HaltedCommand) bool { return h.NodeFault != "" || h.Restore }
 
 // end is called when the halt has ended.
 func (r *retries) end() {
@@ -126,10 +130,18 @@ func (a *applier) retryIfDue() bool {
 	if s := a.source.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !a.retries.begin() {
 		return false
 	}
-	a.log.Info("the halted machine gets its command again, because the node may have been to blame", "at", a.life().Halt().What())
+	a.log.Info("the halted machine gets its command again, because the node or a limit may have been to blame", "at", a.life().Halt().What())
 	a.poison.Retry()
 	a.backoff = 0 // retries have their own pauses, in which a machine answers stale reads
 	return true
+}
+
+// processLimits returns the limits of the newest machine, if that is a plugin.
+func (a *applier) processLimits() string {
+	if p := a.opened.Process; p != nil {
+		return p.Limits
+	}
+	return ""
 }
 
 // crashCause returns what the error of a call into the machine names as its cause, or nothing.

@@ -88,6 +88,46 @@ func TestCommandThatFillsTheNodeIsRetriedRarely(t *testing.T) {
 	})
 }
 
+// limitedPlugin is a sumMachine whose process has limits.
+type limitedPlugin struct {
+	fsm.Machine
+	limits string
+}
+
+func (m limitedPlugin) Open(ctx context.Context) (fsm.Opened, error) {
+	o, err := m.Machine.Open(ctx)
+	o.Process = &fsm.Process{Limits: m.limits}
+	return o, err
+}
+
+func TestHaltIsRetriedOnceForEachNewLimit(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		limit := func(r *rig, limits string) {
+			r.cfg.Machine = func(ctx context.Context) (fsm.Machine, error) {
+				m, err := r.shared.factory(ctx)
+				return limitedPlugin{m, limits}, err
+			}
+		}
+		r, _ := newHalted(t, func(r *rig) { limit(r, "low") })
+		r.dieOnThird(1, nil) // a second retry would succeed
+		restart := func(limits string) *service.HaltedCommand {
+			r.close()
+			limit(r, limits)
+			r.open()
+			time.Sleep(time.Hour)
+			return r.g.Status().Machine.Halted
+		}
+		for _, limits := range []string{"low", "higher", "higher"} {
+			if h := restart(limits); h == nil || !h.Unanswered { // a skip needs that proof
+				t.Fatalf("with the limits %q: %+v", limits, h)
+			}
+		}
+		if h := restart("enough"); h != nil || r.sum() != 11111 {
+			t.Errorf("with a sufficient limit: %+v", h)
+		}
+	})
+}
+
 func TestQueryThatFillsTheNodeIsNotRepeated(t *testing.T) {
 	err := new(readBatch).checkAnswer(nil, errors.Join(fsm.ErrLost, portion.ErrOutOfMemory), 0)
 	if !errors.Is(err, engine.ErrConflict) {
