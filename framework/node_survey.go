@@ -175,7 +175,6 @@ func (sv *survey) askOne(ctx context.Context, node engine.NodeID, groups []engin
 	}
 	own := health.Answer{Reached: true, Info: sv.self(), Reports: map[engine.UUID]health.Report{}}
 	own.Info.Unseen = sv.gossip.Roster(sv.views.Get()).Unseen()
-	own.Info.Downtime = sv.downtime.Counts(time.Now())
 	own.CatalogueIsNew = time.Since(sv.views.Get().Seen) < health.NewFor
 	for _, id := range groups {
 		if r := sv.replicas.get(id); r != nil {

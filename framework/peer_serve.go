@@ -140,6 +140,7 @@ func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerp
 	}
 	info := s.survey.self()
 	info.Unseen, info.Leads = s.gossip.Roster(s.views.Get()).Unseen(), int(s.followers.leads.Load())
+	info.Downtime = s.survey.downtime.Counts(time.Now())
 	var err error
 	reply.Node, err = json.Marshal(info)
 	return reply, peer.WireStatus(err)

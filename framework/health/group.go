@@ -88,7 +88,7 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 	if h.Serves {
 		setSurvival(s, h, working)
 	}
-	gs.Health.MoveAdvances = moveAdvances(g.Move, &gs, &leader)
+	h.MoveAdvances = moveAdvances(g.Move, &gs, &leader)
 	h.Problems, gs.Problems = groupProblems(s, g, &gs, reports, &leader, away), []string{}
 	for _, p := range h.Problems {
 		gs.Problems = append(gs.Problems, p.Text)

@@ -22,6 +22,7 @@ func moveAdvances(m *catalogue.Move, gs *service.GroupStatus, leader *Report) bo
 	if isStarting && fresh.Machine.Err != "" { // it is loading a snapshot, which its leader cannot see
 		return true
 	}
-	isCatchingUp := isStarting || fresh.Condition == service.Behind
+	// An engine may warn that it is no member, until its log has reached the entry that has added it.
+	isCatchingUp := isStarting || fresh.Condition == service.Behind || fresh.Condition == service.Impaired && fresh.Lag != 0
 	return isCatchingUp && leader.Stuck[m.To] == ""
 }

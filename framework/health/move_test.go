@@ -19,12 +19,14 @@ func TestMoveAdvances(t *testing.T) {
 		{service.Behind, "starting", "5 MiB", "it stores nothing", true},
 		{service.MachineDown, "replaying", "", "", true},
 		{service.MachineDown, "quarantined", "", "", false},
+		{service.Impaired, "running", "", "", true},
+		{service.Impaired, "running", "", "it stores nothing", false},
 		{service.DiskFull, "replaying", "", "", false},
 		{service.Fit, "running", "", "", false}, // the move waits for something else
 	} {
 		leader := &Report{Stuck: map[engine.NodeID]string{"new": c.stuck}}
 		leader.Status.Role, leader.Membership.Members = engine.RoleLeader.String(), []engine.Member{{ID: "new"}}
-		fresh := service.ReplicaStatus{Node: "new", Condition: c.condition, Machine: service.MachineStatus{State: c.state, Err: c.loading}}
+		fresh := service.ReplicaStatus{Node: "new", Lag: 9, Condition: c.condition, Machine: service.MachineStatus{State: c.state, Err: c.loading}}
 		if got := moveAdvances(&catalogue.Move{To: "new"}, &service.GroupStatus{Replicas: []service.ReplicaStatus{fresh}}, leader); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
 		}
