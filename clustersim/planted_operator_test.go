@@ -26,6 +26,7 @@ func TestWrongAdviceIsFound_extended(t *testing.T) {
 		{`"can stop" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "restart a node")},
 		{`"no problem" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "rehearse a loss")},
 		{`"can terminate" is true`, atSecond(3, "disks hang after a stop"), atSecond(3, "terminate servers")},
+		{"one termination is reserved at a time", atSecond(6, "stranger releases reservations"), atSecond(6, "terminate servers")},
 		{`"ready" serves`, atSecond(3, "disks hang after a restart"), atSecond(3, "restart a node")},
 		{"a refused command changes nothing", atSecond(3.2, "stranger upgrades the machine"), atSecond(3, "make a mistake")},
 		{ledger.Agree, plan.Step{Kind: "invariants are not checked", At: plan.BeforeStart}, atSecond(3, "stranger upgrades to the broken machine")},

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"math/rand/v2"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
@@ -23,12 +24,13 @@ const (
 // terminateServers is a rollout that trusts the gate alone: it cuts the power of one server after the other, as soon as each
 // one's probe allows. They return when the step ends, and replace_after may have made the cluster forget them by then.
 func (o *Operator) terminateServers(ctx context.Context, r *rand.Rand) {
-	if !o.restarting.TryLock() { // the gate reserves nothing
+	if !o.restarting.TryLock() { // the probe reserves nothing
 		return
 	}
 	defer o.restarting.Unlock()
 	cl := o.client(r)
 	defer cl.Close()
+	o.raceForReservation(ctx)
 	var terminated []string
 	for ctx.Err() == nil {
 		c, asked := plan.OneOf(r, o.w.Computers...), time.Now()
@@ -50,6 +52,36 @@ func (o *Operator) terminateServers(ctx context.Context, r *rand.Rand) {
 		o.w.Count(forgottenReturns)
 	}
 	o.w.Say("operator", "%v have power again", terminated)
+}
+
+// raceForReservation lets each node reserve its own termination, two of them at the same moment and the others soon after.
+func (o *Operator) raceForReservation(ctx context.Context) {
+	const lasts = 2 * time.Second
+	ctx, cancel := context.WithTimeout(ctx, lasts/2)
+	defer cancel()
+	nodes, asked := o.nodes(), time.Now()
+	approved := make([]*world.Computer, len(nodes))
+	var asking sync.WaitGroup
+	for i, c := range nodes {
+		asking.Go(func() {
+			world.Sleep(ctx, time.Duration(min(i/2, 1))*lasts/8)
+			if _, node := c.Running(); node != nil && !c.Clock.WasDisturbed() {
+				if obstacles, err := node.ReserveTermination(ctx, c.Name, lasts); err == nil && len(obstacles) == 0 {
+					approved[i] = c
+				}
+			}
+		})
+	}
+	asking.Wait()
+	approved = slices.DeleteFunc(approved, func(c *world.Computer) bool { return c == nil })
+	if len(approved) > 1 && time.Since(asked) < lasts/2 && o.undisturbed(asked) { // a drain or a recovery ends a reservation
+		o.w.Fail("one termination is reserved at a time", "%s and %s may both be terminated", approved[0].Name, approved[1].Name)
+	}
+	for _, c := range approved {
+		if _, node := c.Running(); node != nil {
+			_ = node.ReleaseTermination(ctx, c.Name) // otherwise it expires
+		}
+	}
 }
 
 // anyHealth is 'diarchy status' on the first node that runs.

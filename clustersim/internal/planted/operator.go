@@ -40,6 +40,7 @@ func Operator() []world.Kind {
 			last.Disable()
 			last.PowerCut()
 		}},
+		{Kind: plan.Kind{Name: "stranger releases reservations"}, Do: releaseReservations},
 		{Kind: plan.Kind{Name: "disks hang after a restart"}, Do: hangAfterRestart},
 		{Kind: plan.Kind{Name: "stranger removes a voter"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			return g.ChangeMembership(ctx, pb.ChangeOp_CHANGE_OP_REMOVE, "n3", 0, false)
@@ -97,6 +98,16 @@ func hangOthers(w *world.World, but *world.Computer) {
 	for _, c := range w.Computers {
 		if c != but {
 			c.Disk.Hang()
+		}
+	}
+}
+
+func releaseReservations(ctx context.Context, w *world.World, _ *rand.Rand) {
+	for world.Sleep(ctx, 20*time.Millisecond) {
+		for _, c := range w.Computers {
+			if _, node := c.Running(); node != nil {
+				_ = node.ReleaseTermination(ctx, c.Name) // the next round tries again
+			}
 		}
 	}
 }
