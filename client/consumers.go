@@ -92,6 +92,9 @@ func (r remoteConsumer) Fetch(ctx context.Context, f consuming.Fetch) (uint64, [
 		LeaseMs: uint32(f.Lease.Milliseconds()), WaitMs: uint32(f.Wait.Milliseconds()),
 		MaxEvents: uint32(min(f.MaxEvents, math.MaxInt32)), MaxBytes: uint32(min(f.MaxBytes, math.MaxInt32)),
 	}, pb.DiarchyClient.FetchEvents)
+	if err != nil && ctx.Err() == nil && r.Judge(err) == consuming.Outage {
+		r.g.c.warnIfDue("a consumer cannot fetch events, and keeps trying", "group", r.g.name, "consumer", r.name, "err", err)
+	}
 	events := make([]ConsumedEvent, len(res.GetEvents()))
 	for i, e := range res.GetEvents() {
 		events[i] = ConsumedEvent{ID: e.Id, Topic: string(e.Topic), Data: e.Data, Time: time.Unix(0, e.Time), Oversized: e.Oversized}
@@ -113,7 +116,7 @@ func (r remoteConsumer) Release(ctx context.Context, turn uint64) error {
 
 func (remoteConsumer) Judge(err error) consuming.Verdict {
 	switch e, ok := errors.AsType[*Error](err); {
-	case !ok || e.permanent:
+	case !ok, e.permanent && !errors.Is(e, ErrNotANode): // a proxy without nodes may answer 404
 		return consuming.Final
 	case e.Code == pb.CodeConsumerReplaced:
 		return consuming.Replaced

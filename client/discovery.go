@@ -109,6 +109,10 @@ const (
 
 // reportOutage is for the calls that keep trying, whose callers cannot tell an outage from a quiet group.
 func (c *Client) reportOutage(cause *Error) {
+	c.warnIfDue("a watch reaches no node of the cluster, and keeps trying", "err", cause)
+}
+
+func (c *Client) warnIfDue(message string, args ...any) {
 	c.mu.Lock()
 	isDue := time.Since(c.reportedAt) >= reportEvery
 	if isDue {
@@ -116,6 +120,6 @@ func (c *Client) reportOutage(cause *Error) {
 	}
 	c.mu.Unlock()
 	if isDue {
-		cmp.Or(c.outages, slog.Default()).Warn("a watch reaches no node of the cluster, and keeps trying", "err", cause)
+		cmp.Or(c.outages, slog.Default()).Warn(message, args...)
 	}
 }
