@@ -94,6 +94,7 @@ func TestSitesPage_long(t *testing.T) {
 	r := newReader(t, "go")
 	east, west := startSites(r, ownNetwork(), [2]string{}, "")
 	r.run("diarchy group create orders && diarchy kv put greeting hello --group orders", "")
+	r.run("diarchy consumer create orders mail --topic paid", "")
 	local := strings.NewReplacer(
 		"w1.internal", west.hosts[0], "/var/lib/diarchy", "e1",
 		"$ diarchy status\n", "$ for i in $(seq 180); do diarchy status >/dev/null && break; sleep 1; done; diarchy status\n",
@@ -102,12 +103,15 @@ func TestSitesPage_long(t *testing.T) {
 	r.follow(local.Replace(manualPage(t, "operating/standby")))
 	east.kill(t)
 	r.follow(takeOver)
+	r.run("diarchy standby take-over --i-accept-loss", "warning: consumer mail of group orders has stopped…")
+	r.run("diarchy consumer resume orders mail", "")
 	west.kill(t) // so the east returns before its link does
 	east.start(r)
 	r.await("diarchy kv put greeting lost --group orders --addr " + east.addresses()[0])
 	west.start(r)
 	r.await("diarchy status | grep 'are out since a failover'")
 	r.follow(rest)
+	r.run("diarchy consumer delete orders-lost mail", "")
 	for line := range strings.Lines(manualPage(t, "operating/disaster-recovery")) {
 		if command, ok := strings.CutPrefix(line, "    diarchy "); ok {
 			r.run("diarchy "+strings.NewReplacer("east", "east-a", "west", "west-a").Replace(command), "")
