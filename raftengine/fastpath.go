@@ -78,18 +78,19 @@ func (g *termGuard) change(term uint64) bool {
 // SetHeartbeatHandler gets raft's fast path.
 func (t *transport) SetHeartbeatHandler(fast func(raft.RPC)) {
 	t.onStart()
-	t.idle.SetHandler(func(rpc raft.RPC, mayWait bool) { t.answerHeartbeat(fast, rpc, mayWait) })
-	t.net.SetHeartbeatHandler(func(rpc raft.RPC) { t.answerHeartbeat(fast, rpc, true) })
+	answer := func(rpc raft.RPC) { t.answerHeartbeat(fast, rpc) }
+	t.idle.SetHandler(answer)
+	t.net.SetHeartbeatHandler(answer)
 }
 
 // answerHeartbeat returns when the heartbeat has an answer. That is an error if this replica's storage
-// hangs, if raft is shutting down, or if the heartbeat needs the main goroutine and may not wait.
-func (t *transport) answerHeartbeat(fast func(raft.RPC), rpc raft.RPC, mayWait bool) {
+// hangs, or if raft is shutting down.
+func (t *transport) answerHeartbeat(fast func(raft.RPC), rpc raft.RPC) {
 	if t.gate.held() {
 		rpc.Respond(nil, errStorageHangs)
 		return
 	}
-	if !t.tryFastPath(fast, rpc) && mayWait {
+	if !t.tryFastPath(fast, rpc) {
 		t.askMainGoroutine(rpc)
 	}
 	if len(rpc.RespChan) == 0 {

@@ -40,6 +40,7 @@ import (
 //   - It decides how many requests a pipeline has in flight, when it ends, and when it carries a new
 //     commit index (pipeline.go).
 //   - A leader whose entries reach nobody sends nothing for a while (reach.go).
+//   - The followers of a silent leader take turns to ask for pre-votes (turns.go).
 //
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
@@ -237,9 +238,13 @@ func isConnClosed(err error) bool {
 	return errors.Is(err, io.EOF) || errors.Is(err, net.ErrClosed) || neterr.Is(err, syscall.ECONNRESET, syscall.EPIPE)
 }
 
-// RequestPreVote fails while this replica's storage hangs, instead of waiting. raft keeps holding
-// elections while a background write hangs (writebehind.go), so waiting requests would pile up.
 func (t *transport) RequestPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	return t.askInTurn(req, resp, func() error { return t.sendPreVote(id, to, req, resp) })
+}
+
+// sendPreVote fails while this replica's storage hangs, instead of waiting. raft keeps holding
+// elections while a background write hangs (writebehind.go), so waiting requests would pile up.
+func (t *transport) sendPreVote(id raft.ServerID, to raft.ServerAddress, req *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
 	if _, lost := t.lostEnd.Get(); lost {
 		return errEndLost
 	}

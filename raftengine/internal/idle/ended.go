@@ -26,12 +26,16 @@ const (
 	electionWork       = 2 * time.Millisecond
 )
 
-// Vacancy is the end of a leader's process.
+// Vacancy is the loss of a leader.
 type Vacancy struct {
 	Leader raft.ServerID
 	Term   uint64        // in which it led
-	Turn   time.Duration // enough for an election
+	Turn   time.Duration // how long a voter may campaign before the next one does
 	Spread int           // the same for all replicas of a group, and random among groups
+}
+
+func (g *Group) vacancy(leader raft.ServerID, term uint64, extraTurn time.Duration) Vacancy {
+	return Vacancy{Leader: leader, Term: term, Turn: g.patience + extraTurn, Spread: int(g.group.ID[15])}
 }
 
 type leadership struct {
@@ -57,8 +61,7 @@ func (h *hub) checkLeader(node engine.NodeID) {
 			followers := h.followersOf(node)
 			turn := electionRoundTrips*roundTrip + time.Duration(len(followers))*electionWork
 			for g, l := range followers {
-				v := Vacancy{Leader: raft.ServerID(node), Term: l.term, Turn: turn + g.patience, Spread: int(g.group.ID[15])}
-				g.replica.LeaderEnded(v)
+				g.replica.LeaderEnded(g.vacancy(raft.ServerID(node), l.term, turn))
 			}
 			return
 		case answered, errors.Is(err, context.DeadlineExceeded), !notify.Sleep(h.Context(), checkPause<<try):

@@ -138,12 +138,12 @@ func readItems(r io.Reader, size int, buf []byte) ([]byte, error) {
 
 // heartbeatHandler lets a running raft answer heartbeats.
 type heartbeatHandler struct {
-	answer func(rpc raft.RPC, mayWait bool)
+	answer func(raft.RPC)
 	run    uint64
 }
 
 // answerHeartbeat lets raft answer a heartbeat from a shared connection.
-func (g *Group) answerHeartbeat(from engine.NodeID, term uint64, mayWait bool) heartbeatAnswer {
+func (g *Group) answerHeartbeat(from engine.NodeID, term uint64) heartbeatAnswer {
 	h := g.raftHandler.Load()
 	if h == nil {
 		return heartbeatAnswer{kind: notParticipating}
@@ -152,7 +152,7 @@ func (g *Group) answerHeartbeat(from engine.NodeID, term uint64, mayWait bool) h
 	h.answer(raft.RPC{RespChan: answer, Command: &raft.AppendEntriesRequest{
 		RPCHeader: raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(from), Addr: []byte(from)},
 		Term:      term,
-	}}, mayWait)
+	}})
 	r := <-answer
 	resp, ok := r.Response.(*raft.AppendEntriesResponse)
 	if r.Error != nil || !ok {

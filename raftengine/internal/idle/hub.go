@@ -139,7 +139,7 @@ func (f *frame) ask() {
 		a := heartbeatAnswer{kind: noReplica}
 		g := f.hub.replica(b)
 		if g != nil {
-			a = g.answerHeartbeat(f.from.from, b.term, true)
+			a = g.answerHeartbeat(f.from.from, b.term)
 		}
 		a.number = b.number
 		within := answerWithin

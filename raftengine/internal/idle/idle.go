@@ -4,8 +4,8 @@
 // carries no entries and no votes.
 //
 // Read idle.go first: what a replica calls, and what it must tell. Then hub.go and link.go (the shared
-// connections), standing.go (heartbeats that need no repetition), pace.go (the timers) and
-// ended.go (a leader whose process has ended).
+// connections), standing.go (heartbeats that need no repetition), pace.go (the timers),
+// ended.go (a leader whose process has ended) and silent.go (one that is not heard).
 package idle
 
 import (
@@ -68,6 +68,10 @@ type Group struct {
 	received, endedByLeader atomic.Pointer[receivedStanding]
 	// lastLeader is the sender of the last heartbeat that raft has accepted (ended.go).
 	lastLeader atomic.Pointer[leadership]
+	// lapsedContact is LeaderContact when a standing heartbeat was last missed, and timeout is the last
+	// time that a leader was given up (silent.go).
+	lapsedContact moment
+	timeout       atomic.Pointer[Timeout]
 
 	mu   sync.Mutex
 	sent map[raft.ServerID]*standing // the newest standing heartbeat to each follower
@@ -88,7 +92,7 @@ type Group struct {
 	wasLeader   bool
 	checkedBeat *receivedStanding // the leader's standing heartbeat when the method "beat" last checked everything
 	skipped     int               // how many calls of "beat" in a row have skipped these checks, because nothing had changed
-	passedAt    time.Time         // r.LastContact() after the last call of passReceivedToRaft
+	waitUntil   time.Time         // for a leader whose standing heartbeat was missed
 }
 
 // Group.gatherFor and Group.patience are the heartbeat timeout divided by these numbers.
@@ -117,8 +121,7 @@ func (g *Group) Close() {
 }
 
 // SetHandler is called at each start of raft, with the function that answers the leader's heartbeats.
-// Unless mayWait is true, that function must not wait for storage.
-func (g *Group) SetHandler(answer func(rpc raft.RPC, mayWait bool)) {
+func (g *Group) SetHandler(answer func(raft.RPC)) {
 	if g == nil {
 		return
 	}

@@ -19,9 +19,8 @@ import (
 //     shared moments failed to come, raft would still send heartbeats, only more slowly.
 //   - raft sends heartbeats at once when the timeout becomes shorter, even by a nanosecond.
 //   - A follower with a longer timeout checks less often. So the engine gives a follower a
-//     longer timeout while heartbeats arrive. At the first shared moment after a missing
-//     heartbeat, it restores the original timeout. raft then waits for its random election
-//     timeout and campaigns as usual.
+//     longer timeout while heartbeats arrive. When they stop, it restores the original timeout,
+//     and raft checks at once (silent.go).
 
 const (
 	// beatsPerTimeout is the number of shared moments in a heartbeat timeout.
@@ -32,9 +31,9 @@ const (
 	calmFactor, idleFactor = 30, 10
 )
 
-// untilNext returns the time until the next multiple of d by the clock.
-func untilNext(d time.Duration) time.Duration {
-	return d - time.Duration(time.Now().UnixNano()%int64(d))
+// nextMultiple returns the first time after t at which the clock shows a multiple of d.
+func nextMultiple(t time.Time, d time.Duration) time.Time {
+	return t.Add(d - time.Duration(t.UnixNano()%int64(d)))
 }
 
 // pace calls the method "beat" of every replica when the clock reaches a multiple of that
@@ -74,7 +73,7 @@ func (h *hub) dueNow(list []*Group) []*Group {
 		if !g.due.IsZero() {
 			list = append(list, g)
 		}
-		g.due = now.Add(untilNext(g.beatEvery))
+		g.due = nextMultiple(now, g.beatEvery)
 	}
 	return list
 }
@@ -102,7 +101,7 @@ func (g *Group) Steer(r *raft.Raft) {
 	g.raft.Store(r)
 }
 
-// beat is called at every shared moment.
+// beat is called at every shared moment, and when the wait for a silent leader ends.
 func (g *Group) beat() {
 	r := g.raft.Load()
 	if r == nil {
@@ -151,21 +150,22 @@ func (g *Group) leaderBeat(term uint64) {
 func (g *Group) followerBeat(r *raft.Raft) {
 	missed, silence := g.missedAfter(), time.Since(r.LastContact())
 	valid := silence < StandsFor*g.heartbeat*3/2 && time.Since(g.leaderHeard(r.CurrentTerm())) <= missed
-	if r.State() != raft.Follower || g.replica.StorageHangs() || silence > missed && !valid {
-		if r.State() != raft.Follower {
-			g.endReceived()
-		} else if g.passReceivedToRaft() {
-			g.passedAt = r.LastContact()
-		}
+	switch {
+	case r.State() != raft.Follower || g.replica.StorageHangs():
+		g.endReceived()
 		g.ResetTimeouts()
-		return
-	}
-	if !valid && r.LastContact().Equal(g.passedAt) {
-		return // no heartbeat has arrived since passReceivedToRaft
-	}
-	if valid {
+	case valid:
 		g.checkedBeat = g.received.Load()
+		g.calm()
+	case silence > missed:
+		g.onMissedHeartbeat(r)
+	default:
+		g.calm()
 	}
+}
+
+// calm gives a follower the longer timeouts.
+func (g *Group) calm() {
 	g.pacing.Lock()
 	defer g.pacing.Unlock()
 	if !g.stretched {

@@ -201,18 +201,6 @@ func (g *Group) endReceived() {
 	}
 }
 
-// passReceivedToRaft passes the standing heartbeat to raft as if it had just arrived, and then ends
-// it. So raft's election timeout starts now, as after any other heartbeat. If there is no standing
-// heartbeat, passReceivedToRaft returns false.
-func (g *Group) passReceivedToRaft() bool {
-	s := g.received.Load()
-	if s != nil {
-		g.answerHeartbeat(s.conn.from, s.term, false)
-		g.endReceived()
-	}
-	return s != nil
-}
-
 // leaderHeard returns the time at which a standing heartbeat last confirmed the leader of the given
 // term. If there is no standing heartbeat of that term, leaderHeard returns the zero time.
 func (g *Group) leaderHeard(term uint64) time.Time {
@@ -231,6 +219,7 @@ func (g *Group) LeaderContact(r *raft.Raft) time.Time {
 	if g == nil {
 		return said
 	}
+	said = later(said, g.lapsedContact.time())
 	if heard := g.leaderHeard(r.CurrentTerm()); !heard.IsZero() && heard.Add(-g.beatEvery).After(said) {
 		return heard.Add(-g.beatEvery)
 	}
@@ -240,10 +229,9 @@ func (g *Group) LeaderContact(r *raft.Raft) time.Time {
 // moment is a time that many goroutines read and set.
 type moment struct{ at atomic.Pointer[time.Time] }
 
-func (m *moment) now() {
-	t := time.Now()
-	m.at.Store(&t)
-}
+func (m *moment) now() { m.set(time.Now()) }
+
+func (m *moment) set(t time.Time) { m.at.Store(&t) }
 
 func (m *moment) time() time.Time {
 	if t := m.at.Load(); t != nil {
