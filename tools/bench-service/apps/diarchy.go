@@ -128,9 +128,11 @@ func countIn(answer []byte, err error) (int, error) {
 	return stock.Count, err
 }
 
-func (g goClient) sum(ctx context.Context) (sum int, err error) {
+func (g goClient) sum(ctx context.Context) (int, error) { return sumOf(ctx, g.read) }
+
+func sumOf(ctx context.Context, read func(ctx context.Context, item int) (int, error)) (sum int, err error) {
 	for item := range items {
-		count, err := g.read(ctx, item)
+		count, err := read(ctx, item)
 		if err != nil {
 			return 0, err
 		}

@@ -22,7 +22,7 @@ import (
 // A driver lets the callers of a cell work for some time. Each waits for its answer before it calls again.
 type driver func(ctx context.Context, c cell, length time.Duration) (tally, error)
 
-//go:embed python/driver.py typescript/driver.ts typescript/package.json
+//go:embed python/driver.py typescript/*.ts typescript/package.json typescript/restate
 var sources embed.FS
 
 // unpackDriver copies a language's driver into that language's project, where it finds Diarchy's package.
@@ -72,28 +72,27 @@ func (b *bench) typescript(ctx context.Context, r row) (driver, error) {
 	if err != nil {
 		return nil, err
 	}
-	return b.startDriver(ctx, r, nil, "node", filepath.Join(dir, "driver.js"))
+	return b.startDriver(ctx, r, []string{"ROW=" + r.name}, "node", filepath.Join(dir, "driver.js"))
 }
 
 // startDriver starts a program with the arguments ITEMS and those of the row's store. Once connected, the program
 // prints a line that says what it is. It then answers each line "LOAD CALLERS SECONDS" with "DONE ELAPSED CPU".
 func (b *bench) startDriver(ctx context.Context, r row, env []string, interpreter, program string) (driver, error) {
 	s := b.stores[r.store]
-	cmd := exec.Command(interpreter, slices.Concat([]string{program, fmt.Sprint(items)}, s.args)...)
+	args := slices.Concat(s.enter, []string{interpreter, program, fmt.Sprint(items)}, s.args)
+	cmd := exec.Command(args[0], args[1:]...)
 	cmd.Env, cmd.Stderr = slices.Concat(plainEnvironment(), s.env, env), os.Stderr
-	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	in, err := cmd.StdinPipe()
 	if err != nil {
 		return nil, err
 	}
 	out, err := cmd.StdoutPipe()
 	if err == nil {
-		err = cmd.Start()
+		err = b.spawn(cmd)
 	}
 	if err != nil {
 		return nil, err
 	}
-	b.stops = append(b.stops, func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
 	lines := bufio.NewScanner(out)
 	answer := func(ctx context.Context) (string, error) {
 		defer context.AfterFunc(ctx, func() { _ = cmd.Process.Kill() })()
@@ -117,6 +116,19 @@ func (b *bench) startDriver(ctx context.Context, r row, env []string, interprete
 		}
 		return t, err
 	}, nil
+}
+
+// spawn starts a process that is killed when the benchmark ends.
+func (b *bench) spawn(cmd *exec.Cmd) error {
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = &syscall.SysProcAttr{}
+	}
+	cmd.SysProcAttr.Setpgid, cmd.SysProcAttr.Pdeathsig = true, syscall.SIGKILL
+	if err := cmd.Start(); err != nil {
+		return err
+	}
+	b.stops = append(b.stops, func() { _, _ = cmd.Process.Kill(), cmd.Wait() })
+	return nil
 }
 
 // plainEnvironment lacks the variables that would lead a client to somebody's real server.

@@ -1,10 +1,10 @@
 //go:build linux
 
-// Command apps compares Diarchy with PostgreSQL as an application in Python or TypeScript sees them: one program
+// Command apps compares Diarchy with PostgreSQL and Restate as an application in Python or TypeScript sees them: one program
 // with many callers, and one command that adds to an item. 'make bench-apps' starts it, and docs/performance/performance.md
 // has the method.
 //
-// Read rows.go first. postgres.go and diarchy.go start the stores, and driver.go the programs that use them.
+// Read rows.go first. postgres.go, restate.go and diarchy.go start the stores, and driver.go the programs that use them.
 package main
 
 import (
@@ -55,9 +55,14 @@ func main() {
 	flag.Parse()
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
-	if err := typescript.CheckSQL(ctx); err != nil && *names == all {
+	isDefault := *names == all
+	if err := typescript.CheckSQL(ctx); err != nil && isDefault {
 		fmt.Println("left out: typescript-sql, because", err)
 		*names = strings.Replace(all, ",typescript-sql", "", 1)
+	}
+	if err := checkRestate(ctx); err != nil && isDefault {
+		fmt.Println("left out: restate, because", err)
+		*names = strings.Replace(*names, ",restate", "", 1)
 	}
 	err := o.choose(*names, *loads, *callers)
 	if err == nil {
@@ -109,6 +114,8 @@ type bench struct {
 type store struct {
 	// env and args tell a driver how to reach it.
 	env, args []string
+	// enter is the command that runs a program in the store's network namespace, if it has one.
+	enter []string
 	// sum adds up the items. It does not use the drivers.
 	sum          func(context.Context) (int, error)
 	acknowledged int
@@ -150,8 +157,11 @@ func (b *bench) start(ctx context.Context) (drivers []driver, err error) {
 	for _, r := range b.rows {
 		if b.stores[r.store] == nil {
 			start := b.startDiarchy
-			if r.store == postgres {
+			switch r.store {
+			case postgres:
 				start = b.startPostgres
+			case restate:
+				start = b.startRestate
 			}
 			if b.stores[r.store], err = start(ctx, r.store); err != nil {
 				return nil, fmt.Errorf("%s: %w", r.name, err)

@@ -13,7 +13,7 @@ import (
 type row struct {
 	name   string
 	client func(*bench, context.Context, row) (driver, error)
-	store  string   // postgres, or a key of machines
+	store  string   // postgres, restate, or a key of machines
 	beside []string // the rows that it is compared with
 }
 
@@ -27,16 +27,22 @@ var rows = []row{
 	{"go-on-typescript", (*bench).golang, "typescript", []string{"node-postgres"}},
 	{"typescript-sql", (*bench).typescript, "typescript-sql", []string{"node-postgres", "typescript"}},
 	{"node-postgres", (*bench).typescript, postgres, nil},
+	{"http", (*bench).typescript, "typescript-http", nil},
+	{"http-sessions", (*bench).typescript, "typescript-http", []string{"http", "restate"}},
+	{"http-keys", (*bench).typescript, "typescript-http", []string{"http", "restate"}},
+	{"http-keys-spread", (*bench).typescript, "typescript-http", []string{"restate"}},
+	{"restate", (*bench).typescript, restate, nil},
 }
 
 // machines has the arguments of 'diarchy plugin new' for each machine. It must have the command "add" and the
 // query "stock" of the templates.
 var machines = map[string][]string{
-	"go-sql":         {"--lang", "go", "--state", "sql"},
-	"python":         {"--lang", "python"},
-	"python-sql":     {"--lang", "python", "--state", "sql"},
-	"typescript":     {"--lang", "typescript"},
-	"typescript-sql": {"--lang", "typescript", "--state", "sql"},
+	"go-sql":          {"--lang", "go", "--state", "sql"},
+	"python":          {"--lang", "python"},
+	"python-sql":      {"--lang", "python", "--state", "sql"},
+	"typescript":      {"--lang", "typescript"},
+	"typescript-http": {"--lang", "typescript"}, // apart, since http-sessions would evict the sessions of other rows
+	"typescript-sql":  {"--lang", "typescript", "--state", "sql"},
 }
 
 func rowNames() (names []string) {

@@ -4,13 +4,8 @@ import { createInterface } from "node:readline";
 
 import { Client } from "diarchy";
 
-type Operation = (item: string) => Promise<unknown>;
-
-interface Store {
-  what: string;
-  add: Operation;
-  read: Operation;
-}
+import { onDiarchyHTTP, onRestate } from "./http.js";
+import type { Operation, Store } from "./store.js";
 
 function onDiarchy([addresses = "", name = ""]: string[]): Store {
   const group = new Client(addresses).group(name);
@@ -33,6 +28,12 @@ async function onPostgres([connections]: string[]): Promise<Store> {
   };
 }
 
+async function open(row: string, kind: string | undefined, args: string[]): Promise<Store> {
+  if (kind === "postgres") return onPostgres(args);
+  if (kind === "restate") return onRestate(args);
+  return row.startsWith("http") ? onDiarchyHTTP(row, args) : onDiarchy(args);
+}
+
 const [items, kind, ...args] = process.argv.slice(2);
 let next = 0;
 
@@ -46,7 +47,7 @@ async function turn(operate: Operation, callers: number, seconds: number): Promi
   return [next - first, (performance.now() - begin) / 1000, (user + system) / 1e6];
 }
 
-const store = kind === "postgres" ? await onPostgres(args) : onDiarchy(args);
+const store = await open(process.env.ROW ?? "", kind, args);
 console.log(`${store.what} on Node ${process.versions.node}`);
 for await (const line of createInterface({ input: process.stdin })) {
   const [load, callers, seconds] = line.split(" ");
