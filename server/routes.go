@@ -268,20 +268,16 @@ func (rt *route) parse(raw string) (url.Values, error) {
 // http.ServeMux would change keys that contain "//" or "..".
 func (s *Server) find(r *http.Request) (*route, vars, error) {
 	escaped := r.URL.EscapedPath()
-	known := false
 	for i := range s.routes {
 		rt := &s.routes[i]
-		v, ok := match(rt.path, escaped)
-		if !ok {
-			continue
-		}
-		known = true
 		if rt.method == r.Method || rt.method == http.MethodGet && r.Method == http.MethodHead {
-			return rt, v, nil
+			if v, ok := match(rt.path, escaped); ok {
+				return rt, v, nil
+			}
 		}
 	}
-	if known {
-		return nil, vars{}, errMethod(r, s.allowed(r))
+	if allowed := s.allowed(r); allowed != "" {
+		return nil, vars{}, errMethod(r, allowed)
 	}
 	return nil, vars{}, &engine.Error{Code: pb.CodeNotFound, Message: "no such path: " + quote(r.URL.Path) + "; see docs/reference/http-api.md"}
 }
@@ -298,34 +294,27 @@ func (s *Server) allowed(r *http.Request) string {
 
 // match compares an escaped path with a route's path, and unescapes the values.
 func match(pattern, path string) (v vars, ok bool) {
-	for pattern != "" {
-		want, patternRest, _ := strings.Cut(strings.TrimPrefix(pattern, "/"), "/")
-		if !strings.HasPrefix(path, "/") {
+	for {
+		literal, variable, hasVar := strings.Cut(pattern, "{")
+		if !hasVar {
+			return v, path == literal
+		}
+		got, ok := strings.CutPrefix(path, literal)
+		if !ok {
 			return vars{}, false
 		}
-		got, pathRest := path[1:], ""
-		name, isVar := strings.CutPrefix(want, "{")
-		name = strings.TrimSuffix(name, "}")
-		name, rest := strings.CutSuffix(name, "...")
+		variable, pattern, _ = strings.Cut(variable, "}")
+		name, rest := strings.CutSuffix(variable, "...")
+		path = ""
 		if i := strings.IndexByte(got, '/'); i >= 0 && !rest {
-			got, pathRest = got[:i], got[i:]
+			got, path = got[:i], got[i:]
 		}
-		switch {
-		case isVar:
-			value, err := url.PathUnescape(got)
-			if err != nil || value == "" && !rest {
-				return vars{}, false
-			}
-			v.set(name, value)
-		case got != want:
+		value, err := url.PathUnescape(got)
+		if err != nil || value == "" && !rest {
 			return vars{}, false
 		}
-		path = pathRest
-		if pattern = patternRest; pattern != "" {
-			pattern = "/" + pattern
-		}
+		v.set(name, value)
 	}
-	return v, path == ""
 }
 
 // flag parses ?name, ?name=1 and ?name=true.
