@@ -22,7 +22,7 @@ import (
 // A driver lets the callers of a cell work for some time. Each waits for its answer before it calls again.
 type driver func(ctx context.Context, c cell, length time.Duration) (tally, error)
 
-//go:embed python/driver.py typescript/*.ts typescript/package.json typescript/restate
+//go:embed python/*.py typescript/*.ts typescript/package.json typescript/restate
 var sources embed.FS
 
 // unpackDriver copies a language's driver into that language's project, where it finds Diarchy's package.
