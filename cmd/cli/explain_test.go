@@ -22,7 +22,8 @@ func TestExplain(t *testing.T) {
 		{"explain quorum-lost", 0, `Severity: critical.*\n +diarchy group recover .*\] diarchy explain operating/failover\n`},
 		{"explain outcome_unknown", 0, `executed: maybe.*HTTP status 504`},
 		{"explain cut off -o json", 0, `"text": "The problem .cut-off.`},
-		{"explain failover", 1, `\n  operating/failover\n.*  taking-over\n`},
+		{"explain failover", 0, `diarchy standby take-over`},
+		{"explain slow", 1, `\n  runbooks/slow-commands\n.*  disk-slow\n`},
 		{"explain xyzzy", 1, `'diarchy explain' lists`},
 		{"__complete explain quorum", 0, `\nquorum-at-risk\n`},
 	} {

@@ -56,11 +56,11 @@ func source(page string) string {
 	return strings.ReplaceAll(string(b), "\r\n", "\n")
 }
 
-// readPage also accepts a page's path, as messages print it.
+// readPage also accepts a page's path, as messages print it. The pages for operators need no folder.
 func readPage(name string) Article {
 	name, anchor, _ := strings.Cut(name, "#")
 	name = strings.TrimSuffix(strings.TrimPrefix(name, "docs/"), ".md")
-	for _, page := range []string{name, path.Join(name, "README"), "runbooks/" + name} {
+	for _, page := range []string{name, path.Join(name, "README"), "runbooks/" + name, "operating/" + name} {
 		found := excerpt{page, source(page)}
 		if anchor != "" {
 			found = found.section(anchor)
