@@ -29,7 +29,7 @@ func accessCommand(io stdio) *cobra.Command {
 }
 
 const rulesHelp = `Each rule is a group's name, the beginning of names with a star ('orders-*'), or '*' for
-all groups and the cluster itself. In groups that run the key-value machine,
+all groups and the cluster itself. In groups that run the key-value state machine,
 'orders:users/' means only the keys that begin with 'users/'; it needs no star. --admin
 includes --write, and --write includes --read.
 

@@ -31,7 +31,7 @@ one that is halted goes on with the new build. If anything fails, the old build 
 Without --timeout, an upgrade may take as long as it makes progress. Run the command again to
 finish an interrupted one.
 
-Each node runs a program only if its deploy.signers_file allows the key for the program's name.
+Each node runs a build only if its deploy.signers_file allows the key for the program's name.
 --key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.
 
 --group 'shop-*' upgrades all groups with that prefix: one alone, and then four at a time. After
@@ -83,7 +83,7 @@ func deployCommand() *cobra.Command {
 	fs.VisitAll(func(flag *pflag.Flag) { f.forNewGroups = append(f.forNewGroups, flag.Name) })
 	upgradeFlags(cmd, &f.upgrade)
 	f.build.add(cmd)
-	fs.StringVar(&f.group, "group", "", "the group that shall run the program, or a pattern of groups such as 'shop-*'")
+	fs.StringVar(&f.group, "group", "", "the group to deploy to, or a pattern of groups such as 'shop-*'")
 	fs.StringVar(&f.key, "key", "", "the SSH key that signs: a private key's file, or a public one's if ssh-agent has the key")
 	fs.BoolVar(&f.history, "history", false, "list who has deployed which builds")
 	fs.BoolVar(&f.back, "back", false, "return to the build that ran before, or to BUILD")
@@ -318,7 +318,7 @@ func (d *deployment) switchTo(ctx context.Context, machine string) error {
 }
 
 func oldSignersFlag(cmd *cobra.Command) {
-	cmd.Flags().String("signers", "", "file with the SSH keys whose programs may be signed again with --key")
+	cmd.Flags().String("signers", "", "file with the SSH keys whose builds may be signed again with --key")
 }
 
 // resignerOf returns a function that signs only what a key of --signers has signed. Neither a node nor a backup is

@@ -30,7 +30,7 @@ type buildFlags struct {
 
 func (f *buildFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	fs.StringVar(&f.name, "name", "", "the program's name in the file of signers (default: that of the project or the file)")
+	fs.StringVar(&f.name, "name", "", "the program's name in the signers file (default: that of the project or the file)")
 	fs.StringVar(&f.version, "version", "", "the version in the build's name (default: the one in the project's source)")
 	fs.StringSliceVar(&f.systems, "system", nil, "also build a project in Go for this system, such as linux/arm64; may be repeated")
 }

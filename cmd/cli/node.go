@@ -9,7 +9,7 @@ import (
 )
 
 func nodeCommand(io stdio) *cobra.Command {
-	cmd := &cobra.Command{Use: "node", Short: "Drain a node, gate its termination, refill it, or accept a copy of it", Example: "  diarchy node drain n3"}
+	cmd := &cobra.Command{Use: "node", Short: "Decommission a node, gate its termination, refill it, or accept its clone", Example: "  diarchy node drain n3"}
 	parent(cmd, nodeDrainCommand(io), nodeCanTerminateCommand(), nodeRefillCommand(), nodeAcceptCommand())
 	return targetFlags(cmd)
 }
@@ -17,9 +17,10 @@ func nodeCommand(io stdio) *cobra.Command {
 func nodeDrainCommand(stdio) *cobra.Command {
 	var r pb.DrainNodeRequest
 	cmd := &cobra.Command{
-		Use: "drain [NODE]", Short: "Move a node's replicas to other nodes, then remove the node for good",
+		Use: "drain [NODE]", SuggestFor: []string{"decommission"},
+		Short: "Decommission a node: move its replicas away, then remove it permanently",
 		Long: "Move a node's replicas to other nodes, one by one, then remove the node from the cluster\n" +
-			"for good. Every group keeps its quorum meanwhile. After an interruption or an error, run\n" +
+			"permanently. Every group keeps its quorum meanwhile. After an interruption or an error, run\n" +
 			"the command again: it continues. The command also works for a node that has failed.\n" +
 			"It waits for as long as a move makes progress. If given, --timeout limits each move instead.",
 		Example: "  diarchy node drain n3\n  diarchy node drain n3 --cancel\n  diarchy node drain --self",

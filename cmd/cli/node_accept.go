@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 )
 
-const nodeAcceptLong = `Let an old copy of a node's data directory count as that node, with all its replicas.
+const nodeAcceptLong = `Accept a clone or an old image of a node as the real node, with all its replicas.
 
-A node whose virtual machine was cloned, or put back to an image, has forgotten what it has
+A node whose virtual machine was cloned, or reverted to an image, has forgotten what it has
 acknowledged since. The other nodes notice that, and its replicas stay closed. While its
 groups have their quorum, 'diarchy group replace GROUP NODE NODE' loses nothing.
 
@@ -22,7 +22,7 @@ func nodeAcceptCommand() *cobra.Command {
 	var dir string
 	var accept bool
 	cmd := &cobra.Command{
-		Use: "accept", Short: "Let an old copy of a node's data directory count as that node", Long: nodeAcceptLong,
+		Use: "accept", Short: "Accept a clone or an old image of a node as the real node", Long: nodeAcceptLong,
 		Example: "  diarchy node accept --data-dir data/n3 --i-accept-loss",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {

@@ -16,13 +16,13 @@ import (
 const rebalanceLong = `Move replicas so that every group survives the loss of as many zones as it can, and then so
 that the nodes have equal numbers of replicas. The group system also grows to three voters,
 and gets a replica in every zone. Votes that a group gave up for lack of nodes return. Groups
-that are tied to their nodes stay as they are, and so do those with a voter that does not work.
+that are pinned to their nodes stay as they are, and so do those with a voter that does not work.
 
 Up to four groups move at a time, and all keep serving. After an interruption or an error, run
 the command again: it continues. It waits for as long as a move makes progress. If given,
 --timeout limits each move instead.
 
-With --auto on, the cluster makes the moves that let a group survive more by itself from now
+With --auto on, the cluster automatically makes the moves that improve fault tolerance from now
 on. It evens out the nodes only on command. A cluster that was founded at feature level 6 or
 later begins with on, and an older one with off.`
 
@@ -163,10 +163,10 @@ func (r *rebalanceResult) print(w io.Writer) error {
 	return nil
 }
 
-const tieLong = `A group that is tied to its nodes is left out of automatic moves and of 'diarchy rebalance'.
+const tieLong = `A group that is pinned (tied) to its nodes is left out of automatic moves and of 'diarchy rebalance'.
 A drain and replace_after still move its replicas.
 
-A group becomes tied when it is created with --node, when you change its voters with promote,
+A group becomes pinned when it is created with --node, when you change its voters with promote,
 demote, remove or replace, and by 'diarchy group tie'. 'diarchy group untie' ends that.`
 
 func groupTieCommand(verb, short, result string) *cobra.Command {

@@ -16,7 +16,8 @@ import (
 
 func standbyCommand() *cobra.Command {
 	cmd := &cobra.Command{
-		Use: "standby", Short: "Keep a second site ready, switch to it, or let it take over",
+		Use: "standby", SuggestFor: []string{"failover", "switchover"},
+		Short:   "Manage a standby site for disaster recovery: switchover and failover",
 		Example: "  diarchy standby set west-a,west-b,west-c\n  diarchy standby switch --to west-a\n  diarchy standby take-over --dry-run",
 	}
 	parent(cmd, standbySetCommand(), standbyClearCommand(), standbySwitchCommand(), standbyTakeOverCommand())
@@ -25,12 +26,12 @@ func standbyCommand() *cobra.Command {
 
 const standbySetLong = `Make some zones the cluster's standby. They get no votes, and give up those that they have.
 Every group gets as many learners there as it has voters, as far as the nodes allow. The cluster
-does that by itself, and 'diarchy status' shows how far it is.
+does that automatically, and 'diarchy status' shows how far it is.
 
-After a take-over, this makes the old site the standby, once all its nodes answer. They get new
+After a failover, this makes the old site the standby, once all its nodes answer. They get new
 replicas, and keep their old ones for 'diarchy group export --data-dir'.`
 
-const keepTiedUsage = "go on although groups that are tied to their nodes keep their votes on the standby"
+const keepTiedUsage = "continue although groups that are pinned to their nodes keep their votes on the standby"
 
 func standbySetCommand() *cobra.Command {
 	var keepTied bool
@@ -51,7 +52,7 @@ func standbySetCommand() *cobra.Command {
 
 func standbyClearCommand() *cobra.Command {
 	return &cobra.Command{
-		Use: "clear", Short: "Do without a standby",
+		Use: "clear", Short: "Stop keeping a standby site",
 		Long:    "Make the standby's zones ordinary zones again, which may get votes. Their learners stay.",
 		Example: "  diarchy standby clear", Args: exactly(),
 		RunE: calling(func(ctx context.Context, cmd *cobra.Command, t *target, _ []string) error {
@@ -63,9 +64,9 @@ func standbyClearCommand() *cobra.Command {
 	}
 }
 
-const standbySwitchLong = `Exchange the two sides: the standby gets the votes, and the other zones become the standby.
-Nothing is lost, and all groups keep serving. Groups that are tied to their nodes are named
-first, and nothing changes until you untie them or give --keep-tied. Nor does anything change
+const standbySwitchLong = `Swap the two sites: the standby gets the votes, and the other zones become the standby.
+Nothing is lost, and all groups keep serving. Groups that are pinned to their nodes are named
+first, and nothing changes until you run 'group untie' or give --keep-tied. Nor does anything change
 if the standby cannot run a group.
 
 --to names the site that should vote, by any of its zones. The command is then idempotent, and
@@ -79,7 +80,8 @@ func standbySwitchCommand() *cobra.Command {
 	var to []string
 	var keepTied bool
 	cmd := &cobra.Command{
-		Use: "switch", Short: "Exchange the standby and the active side, without loss", Long: standbySwitchLong,
+		Use: "switch", SuggestFor: []string{"switchover"},
+		Short: "Switch over to the standby site, without data loss (planned switchover)", Long: standbySwitchLong,
 		Example: "  diarchy standby switch --to west-a", Args: exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if len(to) == 0 && cmd.Flags().Changed("to") { // most likely an unset variable
@@ -179,16 +181,16 @@ func awaitSiteSwitch(ctx context.Context, cmd *cobra.Command, t *target, zones [
 	}
 }
 
-const standbyTakeOverLong = `Let the standby go on alone, when the other side is lost. Give the command to a running node
-of the standby. It needs a majority of the standby's nodes, and no voter of the other side may
+const standbyTakeOverLong = `Fail over to the standby when the active site is lost (failover). Give the command to a running node
+of the standby. It needs a majority of the standby's nodes, and no voter of the active site may
 answer any of them.
 
 Every group is recovered from its learners, and begins a new history. Commands that only the
-other side has are lost: --dry-run shows each group's last command here. A repeat, on any node
-of the standby, finishes the same take-over and recovers nothing twice.
+active site has are lost: --dry-run shows each group's last command here. A repeat, on any node
+of the standby, finishes the same failover and recovers nothing twice.
 
 Nobody can tell a dead site from one that is cut off. If it still runs, it acknowledges writes
-until it hears of the take-over, and those are lost too. So keep all clients away from it.
+until it hears of the failover, and those are lost too. So keep all clients away from it.
 
 The exit code is 1 if a group was left without a quorum.`
 
@@ -198,7 +200,8 @@ const takeOverTimeout = 5 * time.Minute
 func standbyTakeOverCommand() *cobra.Command {
 	var accept, dryRun bool
 	cmd := &cobra.Command{
-		Use: "take-over", Short: "Let the standby go on alone, when the other side is lost", Long: standbyTakeOverLong,
+		Use: "take-over", SuggestFor: []string{"failover"},
+		Short: "Fail over to the standby when the active site is lost (failover)", Long: standbyTakeOverLong,
 		Example: "  diarchy standby take-over --dry-run --addr w1.internal:7960\n" +
 			"  diarchy standby take-over --i-accept-loss --addr w1.internal:7960",
 		Args: exactly(),
@@ -221,8 +224,8 @@ func standbyTakeOverCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().BoolVar(&accept, "i-accept-loss", false, "take over, although acknowledged writes may be lost")
-	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing: show what each group would go on with")
+	cmd.Flags().BoolVar(&accept, "i-accept-loss", false, "fail over, although acknowledged writes may be lost")
+	cmd.Flags().BoolVar(&dryRun, "dry-run", false, "change nothing: show what each group would continue from")
 	return cmd
 }
 

@@ -11,6 +11,7 @@ import (
 func TestInvalidCommandLines(t *testing.T) {
 	for line, want := range map[string]string{
 		"compare raft vsr":                "'diarchy compare' does not know what to do with \"raft\"",
+		"standby failover":                "did you mean take-over?",
 		"members n1":                      "'diarchy members' does not know what to do with \"n1\"",
 		"compare --clients x":             "invalid argument \"x\" for \"--clients\" flag: invalid syntax",
 		"compare --recovery --in-process": "leave --in-process out",
