@@ -35,12 +35,13 @@ func TestEdgesOfTheProtocol_typescript(t *testing.T) { inTypeScript.edges(t, "us
 func TestSnapshotsInMemoryAreCanonical_python(t *testing.T)        { inPython.promises(t, true) }
 func TestSnapshotsInMemoryAreNotCanonical_typescript(t *testing.T) { inTypeScript.promises(t, false) }
 
-// promises checks what a machine in memory says of its snapshots and requests. The ledger has its own format for both.
+// promises checks what a machine in memory says of its snapshots and requests. The ledger has its own format for
+// snapshots and commands, and the queue for queries.
 func (l language) promises(t *testing.T, byDefault bool) {
 	t.Parallel()
 	for project, want := range map[string]bool{l.queue: byDefault, l.ledger: false} {
 		_, o := open(t, factory(t, l.packed(t, project)))
-		if o.Capabilities.CanonicalSnapshots != want || o.CheckFile != nil || o.Capabilities.TypedCalls != (project == l.queue) {
+		if o.Capabilities.CanonicalSnapshots != want || o.CheckFile != nil || o.Capabilities.TypedCalls {
 			t.Errorf("%s has the capabilities %+v", project, o.Capabilities)
 		}
 	}
