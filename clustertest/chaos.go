@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
@@ -135,7 +136,12 @@ func (c *Cluster) inject(f fault, leader string) {
 		// The node restarts from a snapshot, if it can take one now. Otherwise it replays its log, as the others do.
 		ctx, cancel := context.WithTimeout(c.healthy, faultMax)
 		defer cancel()
-		_, _ = c.named([]string{f.node})[0].process.Load().Node.TakeSnapshot(ctx, c.config.Group)
+		host := c.named([]string{f.node})[0].process.Load().Node
+		for _, group := range host.Self().Groups {
+			if group != service.SystemGroup {
+				_, _ = host.TakeSnapshot(ctx, group)
+			}
+		}
 		c.Kill(f.node)
 	case killAll:
 		c.Kill(c.Nodes()...)

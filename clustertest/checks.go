@@ -6,45 +6,67 @@ import (
 	"fmt"
 	"io"
 	"runtime/debug"
+	"slices"
 	"sync"
 	"sync/atomic"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
-// Check ends all faults, restarts the nodes that are down, and waits until every replica has executed every command.
+// Check ends all faults, restarts the nodes that are down, and waits until every replica of every group has executed every command.
 // It fails the test unless their states are then equal. Stop your writers first.
 //
 // States are compared only with [fsm.Capabilities].CanonicalSnapshots, which packages fsm/typed and fsm/sqlite set.
 func (c *Cluster) Check() {
 	c.t.Helper()
 	c.endFaults()
-	c.await("the replicas agree", c.compareReplicas)
+	c.await("the replicas agree", c.compareGroups)
 	if c.healthy.Err() != nil { // a replica has failed while it caught up
 		c.t.FailNow()
 	}
 }
 
+func (c *Cluster) compareGroups(ctx context.Context) error {
+	groups, err := c.nodes[0].process.Load().Node.Groups(ctx)
+	if err != nil {
+		return err
+	}
+	for _, g := range groups {
+		if g.System {
+			continue
+		}
+		if err := c.compareReplicas(ctx, &g); err != nil {
+			return fmt.Errorf("group %s: %w", g.Name, err)
+		}
+	}
+	if c.leaderNow(service.SystemGroup) == "" {
+		return errors.New("the list of groups may be stale: the system group has no leader")
+	}
+	return nil
+}
+
 // compareReplicas can fail in passing, because replicas execute a command or tick at different moments.
-func (c *Cluster) compareReplicas(ctx context.Context) error {
-	if c.leaderNow() == "" {
-		return errors.New("the group has no leader")
+func (c *Cluster) compareReplicas(ctx context.Context, g *service.GroupInfo) error {
+	if c.leaderNow(g.Name) == "" {
+		return errors.New("it has no leader")
 	}
 	var first service.Checksum
-	for i, n := range c.nodes {
-		state, err := c.stateOf(ctx, n)
+	hosts := slices.DeleteFunc(slices.Clone(c.nodes), func(n *node) bool { return !slices.Contains(g.Placed, n.process.Load().Info.ID) })
+	for i, n := range hosts {
+		state, err := c.stateOf(ctx, g, n)
 		switch {
 		case err != nil:
 			return fmt.Errorf("%s: %w", n.name, err)
 		case i == 0:
 			first = state
 		case state.Number != first.Number:
-			return fmt.Errorf("%s is at command %d, and %s at %d", c.nodes[0].name, first.Number, n.name, state.Number)
+			return fmt.Errorf("%s is at command %d, and %s at %d", hosts[0].name, first.Number, n.name, state.Number)
 		case state != first:
-			return fmt.Errorf("the states of %s and %s differ after command %d; %s", c.nodes[0].name, n.name, state.Number, findCause)
+			return fmt.Errorf("the states of %s and %s differ after command %d; %s", hosts[0].name, n.name, state.Number, findCause)
 		}
 	}
 	return nil
@@ -52,9 +74,9 @@ func (c *Cluster) compareReplicas(ctx context.Context) error {
 
 const findCause = "the state machine is not deterministic, or its snapshots are incomplete: run 'diarchy plugin verify'"
 
-func (c *Cluster) stateOf(ctx context.Context, n *node) (service.Checksum, error) {
-	host, newest := n.process.Load().Node, c.results.newest()
-	status, err := host.LocalStatus(c.config.Group)
+func (c *Cluster) stateOf(ctx context.Context, g *service.GroupInfo, n *node) (service.Checksum, error) {
+	host, newest := n.process.Load().Node, c.results.newest(g.ID)
+	status, err := host.LocalStatus(g.Name)
 	switch {
 	case err != nil:
 		return service.Checksum{}, err
@@ -64,16 +86,18 @@ func (c *Cluster) stateOf(ctx context.Context, n *node) (service.Checksum, error
 		return service.Checksum{}, errors.New("it follows no leader")
 	case status.Number < newest:
 		return service.Checksum{}, fmt.Errorf("it is at command %d of %d", status.Number, newest)
-	case !c.has.CanonicalSnapshots:
+	case !c.groupOf(g.Machine).has.CanonicalSnapshots:
 		return service.Checksum{Number: status.Number}, nil
 	}
-	return host.Checksum(ctx, c.config.Group)
+	return host.Checksum(ctx, g.Name)
 }
 
 // checked is a replica's state machine. It reports crashes, broken invariants and differing results.
 type checked struct {
 	fsm.Machine
+	group   string
 	node    string
+	id      engine.UUID // of the group; zero in a temporary state machine, as for the trial of a restore
 	results *results
 	fail    func(error)
 	player  script.Player
@@ -85,6 +109,14 @@ func (m *checked) SetLimits(commandBytes, resultBytes int) {
 		limited.SetLimits(commandBytes, resultBytes)
 	}
 }
+
+func (m *checked) FreesRoom(ctx context.Context, command []byte) bool {
+	freer, ok := m.Machine.(fsm.RoomFreer)
+	return ok && freer.FreesRoom(ctx, command)
+}
+
+// WitnessHistory is called by the replica before the state machine serves.
+func (m *checked) WitnessHistory(group engine.GroupIdentity, _ engine.UUID) { m.id = group.ID }
 
 func (m *checked) Open(ctx context.Context) (fsm.Opened, error) {
 	opened, err := m.Machine.Open(ctx)
@@ -105,7 +137,7 @@ func (m *checked) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 	case 1:
 		last = fsm.Step{Entry: b.Entries[0], Result: results[0]}
 	}
-	m.report(ctx, "after "+shown(b), errors.Join(m.player.Check(ctx, last), m.results.compare(m.node, b.Entries, results)))
+	m.report(ctx, "after "+shown(b), errors.Join(m.player.Check(ctx, last), m.results.compare(m.id, m.node, b.Entries, results)))
 	return nil
 }
 
@@ -142,7 +174,7 @@ func (m *checked) report(ctx context.Context, when string, err error) {
 	if crash, ok := errors.AsType[*fsm.Crash](err); ok {
 		err = fmt.Errorf("%w\n%s", err, crash.Stack)
 	}
-	m.fail(fmt.Errorf("on %s, %s: %w", m.node, when, err))
+	m.fail(fmt.Errorf("group %s on %s, %s: %w", m.group, m.node, when, err))
 }
 
 func shown(b fsm.Batch) string {
@@ -159,8 +191,14 @@ func shown(b fsm.Batch) string {
 // results has the first result of every command of a test.
 type results struct {
 	mu    sync.Mutex
-	first map[uint64]execution
-	last  uint64
+	first map[commandID]execution
+	last  map[engine.UUID]uint64 // by group
+}
+
+// A commandID needs no history, because a restore gives no number out again.
+type commandID struct {
+	group  engine.UUID
+	number uint64
 }
 
 type execution struct {
@@ -168,16 +206,20 @@ type execution struct {
 	result fsm.Result
 }
 
-func (r *results) compare(node string, entries []fsm.Entry, got []fsm.Result) error {
+func (r *results) compare(group engine.UUID, node string, entries []fsm.Entry, got []fsm.Result) error {
+	if group == (engine.UUID{}) {
+		return nil
+	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.first == nil {
-		r.first = map[uint64]execution{}
+		r.first, r.last = map[commandID]execution{}, map[engine.UUID]uint64{}
 	}
 	for i, e := range entries {
-		first, known := r.first[e.Index]
+		id := commandID{group, e.Index}
+		first, known := r.first[id]
 		if !known {
-			r.first[e.Index], r.last = execution{node, script.Copied(got[i : i+1])[0]}, max(r.last, e.Index)
+			r.first[id], r.last[group] = execution{node, script.Copied(got[i : i+1])[0]}, max(r.last[group], e.Index)
 		} else if err := script.Same(first.node, first.result, node, got[i]); err != nil {
 			return fmt.Errorf("the results of command %d differ: %w; %s", e.Index, err, findCause)
 		}
@@ -185,9 +227,9 @@ func (r *results) compare(node string, entries []fsm.Entry, got []fsm.Result) er
 	return nil
 }
 
-// newest returns the number of the last command that any replica has executed.
-func (r *results) newest() uint64 {
+// newest returns the number of the last command that any replica of a group has executed.
+func (r *results) newest(group engine.UUID) uint64 {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.last
+	return r.last[group]
 }

@@ -30,7 +30,6 @@ package clustertest
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -48,15 +47,18 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/noderig"
 )
 
-// Config describes a cluster with one group. Only Machine is required.
+// Config describes a cluster. Only Machine is required.
 type Config struct {
 	// Machine returns a new, empty state machine. It is called for each replica, and again after a restart.
 	Machine func() fsm.Machine
 	// Group is the group's name. The default is the state machine's name.
 	Group string
+	// OtherGroups has further groups by name, each with its state machine. A test can also create groups itself, with
+	// [client.Client.CreateGroupFrom]. All are checked like the first.
+	OtherGroups map[string]func() fsm.Machine
 	// Engine is "raft" or "vsr". By default the test runs on each.
 	Engine string
-	// Nodes is the number of nodes, each with a replica. The default is 3.
+	// Nodes is the number of nodes, each with a replica of these groups. The default is 3.
 	Nodes int
 	// Loopback runs the test in real time, with TCP on 127.0.0.1.
 	Loopback bool
@@ -66,22 +68,22 @@ type Config struct {
 	Logger *slog.Logger
 }
 
-// Run runs a subtest for each engine, with a new cluster whose group has a leader. After the function has returned,
+// Run runs a subtest for each engine, with a new cluster whose groups have leaders. After the function has returned,
 // it calls [Cluster.Check] and stops the cluster. In simulated time the function must not call t.Run or t.Parallel.
 func Run(t *testing.T, config Config, test func(t *testing.T, c *Cluster)) {
 	t.Helper()
-	opened, err := describe(t, config.Machine)
+	groups, err := describeGroups(t, config)
 	if err != nil {
-		t.Fatalf("clustertest: open the state machine: %v", err)
+		t.Fatalf("clustertest: %v", err)
 	}
-	config.Group, config.Nodes = cmp.Or(config.Group, opened.Name, "test"), cmp.Or(config.Nodes, 3)
+	config.Group, config.Nodes = groups[0].name, cmp.Or(config.Nodes, 3)
 	config.Seed, config.Logger = cmp.Or(config.Seed, rand.Uint64()), cmp.Or(config.Logger, slog.New(slog.DiscardHandler))
 	engines := []string{"raft", "vsr"}
 	if config.Engine != "" {
 		engines = []string{config.Engine}
 	}
 	for _, config.Engine = range engines {
-		c := &Cluster{config: config, has: opened.Capabilities, random: rand.New(rand.NewPCG(config.Seed, 0))}
+		c := &Cluster{config: config, groups: groups, random: rand.New(rand.NewPCG(config.Seed, 0))}
 		t.Run(config.Engine, func(t *testing.T) {
 			if c.config.Loopback {
 				c.run(t, noderig.NewOnLoopback(t), test)
@@ -93,24 +95,12 @@ func Run(t *testing.T, config Config, test func(t *testing.T, c *Cluster)) {
 	}
 }
 
-func describe(t *testing.T, machine func() fsm.Machine) (fsm.Opened, error) {
-	if machine == nil {
-		return fsm.Opened{}, errors.New("Config.Machine is not set")
-	}
-	m := machine()
-	opened, err := m.Open(fsm.WithDir(t.Context(), t.TempDir()))
-	if err != nil {
-		return opened, err
-	}
-	return opened, m.Close()
-}
-
 // A Cluster is a running cluster, whose nodes are called n1, n2 and so on. A method that cannot do its work ends the
 // test, so call the methods on the test's goroutine. Group, NewClient, ClientConfig, LoseReply and LoseReplies work on any.
 type Cluster struct {
 	t      *testing.T
 	config Config
-	has    fsm.Capabilities
+	groups []group
 	rig    *noderig.Cluster
 	nodes  []*node
 	group  *client.Group
@@ -132,9 +122,13 @@ type Cluster struct {
 func (c *Cluster) run(t *testing.T, rig *noderig.Cluster, test func(*testing.T, *Cluster)) {
 	c.t, c.rig, c.began = t, rig, time.Now()
 	c.healthy, c.fail = context.WithCancelCause(context.Background())
-	spec := service.GroupSpec{Name: c.config.Group, Engine: c.config.Engine, Machine: "builtin:test", Replicas: c.config.Nodes}
-	if err := spec.WithDefaults().Validate(); err != nil {
-		t.Fatalf("clustertest: invalid Config: %v", err)
+	var specs []service.GroupSpec
+	for _, g := range c.groups {
+		spec := service.GroupSpec{Name: g.name, Engine: c.config.Engine, Machine: g.machine, Replicas: c.config.Nodes}
+		if err := spec.WithDefaults().Validate(); err != nil {
+			t.Fatalf("clustertest: invalid Config: %v", err)
+		}
+		specs = append(specs, spec)
 	}
 	for i := range c.config.Nodes {
 		c.nodes = append(c.nodes, c.newNode(fmt.Sprintf("n%d", i+1)))
@@ -153,11 +147,13 @@ func (c *Cluster) run(t *testing.T, rig *noderig.Cluster, test func(*testing.T, 
 		c.start(n)
 	}
 	rig.Form()
-	if _, err := c.nodes[0].process.Load().Node.Ensure(c.healthy, spec); err != nil {
-		t.Fatalf("clustertest: create the group: %v", err)
+	for _, spec := range specs {
+		if _, err := c.nodes[0].process.Load().Node.Ensure(c.healthy, spec); err != nil {
+			t.Fatalf("clustertest: create group %s: %v", spec.Name, err)
+		}
 	}
 	c.Check()
-	c.group = c.NewClient().Group(spec.Name)
+	c.group = c.NewClient().Group(c.config.Group)
 
 	test(t, c)
 
@@ -166,7 +162,7 @@ func (c *Cluster) run(t *testing.T, rig *noderig.Cluster, test func(*testing.T, 
 	}
 }
 
-// Group returns the group, through a client that the cluster owns.
+// Group returns the group of [Config].Machine, through a client that the cluster owns. [Cluster.NewClient] reaches all groups.
 func (c *Cluster) Group() *client.Group { return c.group }
 
 // Nodes returns the names of all nodes, running or not.

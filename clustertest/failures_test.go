@@ -55,6 +55,9 @@ var failures = map[string]struct {
 	"has crashed in command 1":          {planted(func(*account) int { panic("a bug") }), chargeOnce},
 	"Config.Machine is not set":         {nil, chargeOnce},
 	"is not one of the nodes":           {newAccount, func(_ *testing.T, c *clustertest.Cluster) { c.Kill("n4") }},
+	"group second: the states of": {planted(func(a *account) int { a.Charged = rand.Int(); return 0 }), func(t *testing.T, c *clustertest.Cluster) {
+		_, _ = charge.Call(t.Context(), createFrom(t, c, "account", "second", 3), 1)
+	}},
 	"has had no leader": {newAccount, func(t *testing.T, c *clustertest.Cluster) {
 		c.Kill(c.Nodes()...)
 		chargeOnce(t, c)

@@ -28,15 +28,17 @@ type node struct {
 }
 
 func (c *Cluster) newNode(name string) *node {
-	machine := func(context.Context) (fsm.Machine, error) {
-		return &checked{Machine: c.config.Machine(), node: name, results: &c.results, fail: c.fail}, nil
+	machines := func(group, machine string) (fsm.Factory, error) {
+		return func(context.Context) (fsm.Machine, error) {
+			return &checked{Machine: c.groupOf(machine).newMachine(), group: group, node: name, results: &c.results, fail: c.fail}, nil
+		}, nil
 	}
 	n := &node{name: name, links: streamnet.NewFaults(), config: framework.NodeConfig{
 		Name: name, Logger: c.config.Logger.With("node", name),
 		Engines:  map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
-		Machines: func(string, string) (fsm.Factory, error) { return machine, nil },
+		Machines: machines,
 	}}
-	if !c.has.Durable { // a durable state machine needs a real directory
+	if !slices.ContainsFunc(c.groups, func(g group) bool { return g.has.Durable }) { // a durable state machine needs a real directory
 		n.config.FS = memfs.New()
 	}
 	return n
@@ -78,21 +80,27 @@ func (c *Cluster) named(names []string) (nodes []*node) {
 // Leader waits until a majority follows a leader that it can reach, and returns that node's name.
 func (c *Cluster) Leader() (name string) {
 	c.t.Helper()
-	c.await("the group has a leader", func(context.Context) error {
-		if name = c.leaderNow(); name == "" {
-			return errors.New("it needs a majority of the nodes to be running and connected")
+	return c.LeaderOf(c.config.Group)
+}
+
+// LeaderOf is [Cluster.Leader] for any group.
+func (c *Cluster) LeaderOf(group string) (name string) {
+	c.t.Helper()
+	c.await("group "+group+" has a leader", func(context.Context) error {
+		if name = c.leaderNow(group); name == "" {
+			return errors.New("it must exist, and a majority of its nodes must be running and connected")
 		}
 		return nil
 	})
 	return name
 }
 
-// leaderNow is Leader without waiting. It returns "" if there is none.
-func (c *Cluster) leaderNow() string {
+// leaderNow is LeaderOf without waiting. It returns "" if there is none.
+func (c *Cluster) leaderNow(group string) string {
 	follows := map[*node]engine.NodeID{}
 	for _, n := range c.nodes {
 		if n.running.Load() {
-			status, _ := n.process.Load().Node.LocalStatus(c.config.Group) // a replica that has not started follows nobody
+			status, _ := n.process.Load().Node.LocalStatus(group) // a replica that has not started follows nobody
 			follows[n] = status.Leader
 		}
 	}
@@ -103,9 +111,15 @@ func (c *Cluster) leaderNow() string {
 				votes++
 			}
 		}
-		if id == leader.process.Load().Info.ID && votes > len(c.nodes)/2 {
+		if id == leader.process.Load().Info.ID && leader.isMajority(group, votes) {
 			return leader.name
 		}
 	}
 	return ""
+}
+
+// isMajority reports whether so many votes are a majority in a group of which the node has a replica.
+func (n *node) isMajority(group string, votes int) bool {
+	members, _, err := n.process.Load().Node.Membership(context.Background(), group)
+	return err == nil && votes > members.Voters()/2
 }

@@ -22,7 +22,7 @@ const (
 // clients, so that the test's calls return.
 func (c *Cluster) supervise() {
 	for fine := time.Now(); notify.Sleep(c.healthy, superviseEvery); c.rounds.Add(1) {
-		if c.advancing.Load() || c.leaderNow() != "" {
+		if c.advancing.Load() || c.leaderNow(c.config.Group) != "" {
 			fine = time.Now()
 		} else if time.Since(fine) > leaderlessMax {
 			c.fail(fmt.Errorf("the group has had no leader for %s: give your calls a deadline, or call Restart or Heal before them", leaderlessMax))

@@ -77,7 +77,7 @@ class Machine:
 
     def frees_room(self, data):
         """Returns whether a command may be executed while a node is short of memory or
-        disk: only if it cannot make the state larger. It must not change the state."""
+        disk: only if it helps to delete data. It must not change the state."""
         return False
 
     def snapshot(self):

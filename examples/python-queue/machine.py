@@ -1,5 +1,6 @@
 """The queue of examples/queue in Python, with the same commands, answers and events. docs/developing/queue.md explains it."""
 
+import json
 from collections import Counter, deque
 from dataclasses import dataclass, field, replace
 from datetime import timedelta
@@ -134,6 +135,14 @@ class Queue(Machine):
 
     def state_bytes(self) -> int:
         return self.size
+
+    def frees_room(self, data: bytes) -> bool:
+        """Workers can drain the queue while its group is low on memory or disk."""
+        try:
+            sent = json.loads(data)
+        except ValueError:
+            return False
+        return isinstance(sent, dict) and list(sent) in (["take"], ["done"], ["fail"], ["drop"])
 
     def invariant(self, last: Step | None) -> None:
         def having(*states: State) -> Counter[int]:

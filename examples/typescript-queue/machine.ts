@@ -151,6 +151,15 @@ export default class Queue extends Machine {
     return this.size;
   }
 
+  /** Workers can drain the queue while its group is low on memory or disk. */
+  override freesRoom(data: Buffer): boolean {
+    try {
+      return ["take", "done", "fail", "drop"].includes(Object.keys(JSON.parse(data.toString()) as object).join());
+    } catch {
+      return false;
+    }
+  }
+
   override invariant(): void {
     const jobs = [...this.jobs.values()];
     const having = (...states: State[]): number[] => jobs.filter((job) => states.includes(job.state)).map((job) => job.id);

@@ -92,6 +92,16 @@ func (l language) queuesAgree(t *testing.T) {
 	if said := opened.Process.Interpreter; !regexp.MustCompile(`^(CPython 3|Node \d+)\.\d+\.\d+`).MatchString(said) {
 		t.Errorf("the interpreter is %q", said)
 	}
+	for command, want := range map[string]bool{
+		`{"take":{}}`: true, ` { "done": {"id":1,"attempt":1}}`: true, `{"fail":{"id":1,"attempt":1}}`: true, `{"drop":1}`: true,
+		`{"put":{"body":"take"}}`: false, `{"take":{},"put":{"body":""}}`: false, `["take"]`: false, `{}`: false, `null`: false, "\xff": false,
+	} {
+		for name, m := range map[string]fsm.Machine{"go": inGo, l.name: other} {
+			if got := m.(fsm.RoomFreer).FreesRoom(t.Context(), []byte(command)); got != want {
+				t.Errorf("%s: FreesRoom(%q) is %v", name, command, got)
+			}
+		}
+	}
 	r, now := rand.New(rand.NewPCG(1, 1)), int64(1e18)
 	for index := uint64(1); index < 2000; index++ {
 		now += r.Int64N(int64(2 * time.Second))

@@ -75,6 +75,13 @@ func (q *Queue) handle(e fsm.Entry, c Command) (Job, error) {
 	return Job{}, errors.New("expected one of put, take, done, fail and drop")
 }
 
+// FreesRoom lets workers drain the queue while its group is low on memory or disk. Each job has a limited
+// number of attempts, so these commands cannot add much.
+func (*Queue) FreesRoom(_ context.Context, command []byte) bool {
+	c, err := fsm.StrictJSON[Command](command)
+	return err == nil && c.Put == nil && (c.Take != nil || c.Done != nil || c.Fail != nil || c.Drop != 0)
+}
+
 func (q *Queue) put(e fsm.Entry, p Put) (Job, error) {
 	p.TimeoutMillis, p.Tries = cmp.Or(p.TimeoutMillis, 30_000), cmp.Or(p.Tries, 3)
 	j := &Job{ID: e.Index, Put: p}

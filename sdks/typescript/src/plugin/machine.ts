@@ -86,7 +86,10 @@ export abstract class Machine {
   /** The size for the group's quota. It must be cheap, and commands must call Entry.checkQuota. */
   stateBytes?(): number;
 
-  /** Whether a command cannot grow the state, and so may run while a node is short of memory or disk. */
+  /**
+   * Whether a command helps to delete data, and so may run while memory, disk or the consumers' backlog is full.
+   * It may add a little state and emit events, if the existing data bounds their total.
+   */
   freesRoom?(data: Buffer): boolean;
 
   /** A cheap hash of the state, by which replicas find out that they differ before their answers do. */

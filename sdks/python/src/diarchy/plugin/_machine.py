@@ -119,7 +119,10 @@ class Machine:
         return 0
 
     def frees_room(self, data: bytes) -> bool:
-        """Whether a command cannot grow the state, and so may run while a node is short of memory or disk."""
+        """Whether a command helps to delete data, and so may run while memory, disk or the consumers' backlog is full.
+
+        It may add a little state and emit events, if the existing data bounds their total.
+        """
         return False
 
     def digest(self) -> bytes:
