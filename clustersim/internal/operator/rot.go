@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
@@ -67,6 +68,13 @@ func (o *Operator) Rot() {
 	if own.Level < level.StateChecks || rotten == nil {
 		return
 	}
+	// A replica that has got another's state is no witness until the hashes have matched. Without it, no majority may decide.
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	_ = o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Group(group).CheckStates(ctx)
+		return err
+	}, "group check %s", group))
 	o.w.Say("fault", "the %s of %s rots on %s", rot, group, on.Name)
 	o.w.ExpectRot(group, on.Name)
 	end := o.w.Steps.Begin()
