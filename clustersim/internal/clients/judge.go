@@ -267,7 +267,7 @@ func (j *judge) failed(c *call, sent client.Token, err error) {
 		j.w.Count(countError + code)
 	}
 	switch {
-	case slices.Contains(impossible, code), code == pb.CodeNoRoom && !j.w.WasShort():
+	case slices.Contains(impossible, code), code == pb.CodeNoRoom && !j.w.WasShort() && !j.l.Expected(c.group, ledger.LimitBacklog):
 		j.fail(c, checkError, "got %s without a reason: %v", code, err)
 	case errors.Is(err, client.ErrNoSuchGroup) && j.surelyExists(c):
 		j.fail(c, checkError, "got %s, but nobody has destroyed the group: %v", code, err)

@@ -19,6 +19,7 @@ const (
 var excuses = map[string]string{
 	"it comes back":                                                   slow,
 	"the cluster forms":                                               slow,
+	"a backlog drains":                                                slow,
 	"every operation ends":                                            slow,
 	"a replica finds the node that can run it":                        slow,
 	"a vote returns with its node":                                    slow,

@@ -15,8 +15,9 @@ const (
 	Destroy
 	Restore
 	Recover
-	Replay      // an upgrade lets the new version execute what the old one has executed
-	ShortenKeys // the retention of idempotency keys becomes ShortRetention
+	Replay       // an upgrade lets the new version execute what the old one has executed
+	ShortenKeys  // the retention of idempotency keys becomes ShortRetention
+	LimitBacklog // so that consumers which lag get commands rejected
 	events
 )
 
@@ -43,6 +44,14 @@ func (l *Ledger) Expected(name string, oneOf ...Event) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return slices.ContainsFunc(oneOf, func(e Event) bool { return l.group(name).expected[e] > 0 })
+}
+
+// Losses returns how many events were announced by which a group can lose commands.
+func (l *Ledger) Losses(name string) int {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	own := l.group(name).expected
+	return own[Destroy] + own[Restore] + own[Recover]
 }
 
 // Groups returns the groups whose creation was announced, in that order.

@@ -15,6 +15,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/clustersim/internal/feed"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
@@ -77,6 +78,9 @@ type history struct {
 
 // Ledger is safe for concurrent use.
 type Ledger struct {
+	// Feed has the events for consumers.
+	Feed feed.Book
+
 	trace *trace.Writer
 	fail  func(check, format string, args ...any)
 

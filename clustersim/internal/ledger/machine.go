@@ -9,6 +9,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/clustersim/internal/feed"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm"
@@ -69,7 +70,7 @@ func (l *Ledger) Factory(node string, alive func() bool, group, name string) (fs
 		defer l.mu.Unlock()
 		root, main, installed := l.entries[0], kv.New(), l.installedOn(node, group)
 		installed.rewrote = false
-		return &Machine{Machine: main, sides: newSides(main), l: l, node: node, group: group, version: VersionOf(name), alive: alive, installed: installed, at: root, traced: root}, nil
+		return &Machine{Machine: main, sides: newSides(main, feed.New(&l.Feed, group)), l: l, node: node, group: group, version: VersionOf(name), alive: alive, installed: installed, at: root, traced: root}, nil
 	}, nil
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"strings"
 
+	"github.com/diarchy/diarchy/clustersim/internal/feed"
 	"github.com/diarchy/diarchy/examples/queue/jobs"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -16,20 +17,23 @@ import (
 // LockPrefix begins the keys of locks.
 const LockPrefix = "lock/"
 
-// sides are the machines that share a group with the main one: a second key-value machine for locks, and
-// a queue of jobs. So they meet every fault and every task of the operator, but no quota counts them, and
+// sides are the machines that share a group with the main one: a second key-value machine for locks,
+// a queue of jobs, and a feed of events. So they meet every fault and every task of the operator, but no quota counts them, and
 // the clients' model of the main machine need not know of sessions.
 type sides struct {
-	machines [3]fsm.Machine // the main one, locks, jobs
-	due      [3]int64
+	machines [4]fsm.Machine // the main one, locks, jobs, feed
+	due      [4]int64
 }
 
-func newSides(main *kv.Machine) sides {
-	return sides{machines: [...]fsm.Machine{main, kv.New(), jobs.New()}}
+func newSides(main *kv.Machine, events *feed.Machine) sides {
+	return sides{machines: [...]fsm.Machine{main, kv.New(), jobs.New(), events}}
 }
 
 // sideOf returns the machine for a command or query.
 func sideOf(data []byte) int {
+	if bytes.HasPrefix(data, []byte(feed.Mark)) {
+		return 3
+	}
 	if len(data) == 0 || data[0] >= '0' { // JSON, or the number of a job
 		return 2
 	}
@@ -79,8 +83,8 @@ func (s *sides) apply(ctx context.Context, b fsm.Batch, results []fsm.Result) (e
 
 // savedSides is what a snapshot has before the main machine's state.
 type savedSides struct {
-	States [2][]byte
-	Due    [3]int64
+	States [3][]byte
+	Due    [4]int64
 	Rotten bool // it only changes the bytes
 }
 

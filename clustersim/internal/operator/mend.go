@@ -89,7 +89,7 @@ func (m *mending) look() error {
 	for _, s := range m.seen {
 		m.checkVoters(s)
 		m.checkRestartWaits(ctx, cl, s)
-		wrong = append(wrong, m.isWell(s), m.makeRoom(s), m.makeRoomForKeys(s), m.hasSwitched(s))
+		wrong = append(wrong, m.isWell(s), m.makeRoom(s), m.makeRoomForKeys(s), m.makeRoomForEvents(s), m.hasSwitched(s))
 		if time.Since(m.began) > outage && strings.Contains(strings.Join(s.GetProblems(), " "), "have not been compared") {
 			_ = write(ctx, cl, s.GetInfo(), pause) // after a rebuild, an idle group may have no point that all its replicas know
 		}
@@ -152,7 +152,7 @@ func (m *mending) isWell(s *pb.GroupStatusResponse) error {
 // choice, and a group's time stays ahead after a leader's clock was.
 func problems(s *pb.GroupStatusResponse) []string {
 	return slices.DeleteFunc(slices.Clone(s.GetProblems()), func(p string) bool {
-		return isPlacementNote(s, p) || strings.Contains(p, "an even number") || strings.Contains(p, " was rebuilt at ") ||
+		return isPlacementNote(s, p) || isUpToConsumer(s, p) || strings.Contains(p, "an even number") || strings.Contains(p, " was rebuilt at ") ||
 			strings.Contains(p, "behind the group's time") && !strings.Contains(p, "at risk")
 	})
 }

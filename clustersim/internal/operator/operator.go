@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/sinks"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -24,7 +25,8 @@ import (
 
 // Operator is the operator of one run.
 type Operator struct {
-	w *world.World
+	w    *world.World
+	crew func() *sinks.Crew // of the clients' groups
 
 	cameBack   time.Time  // when Mend has last found all well
 	restarting sync.Mutex // the manual restarts one node at a time
@@ -45,7 +47,7 @@ type Operator struct {
 // New returns an operator. The world is nil if only the names of the kinds are needed.
 func New(w *world.World) *Operator {
 	return &Operator{
-		w: w, asked: map[[2]string]int{},
+		w: w, crew: sync.OnceValue(func() *sinks.Crew { return sinks.NewCrew(w) }), asked: map[[2]string]int{},
 		moves: moves{given: map[vote]time.Time{}, open: map[*command]bool{}, moving: map[string]bool{}, drained: map[string]bool{}},
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -40,7 +41,8 @@ func (o *Operator) crowdOne(ctx context.Context, r *rand.Rand) {
 	defer cl.Close()
 	all := slices.DeleteFunc(soundGroups(ctx, cl), func(s *pb.GroupStatusResponse) bool {
 		own := replicaOn(s, c.Name)
-		return own == nil || s.GetInfo().GetSpec().GetDurability() == "memory" || own.GetSuffrage() == "voter" && s.GetHealth().GetVoters() < 3
+		return own == nil || o.w.Ledger.Expected(nameOf(s), ledger.LimitBacklog) ||
+			s.GetInfo().GetSpec().GetDurability() == "memory" || own.GetSuffrage() == "voter" && s.GetHealth().GetVoters() < 3
 	})
 	defer o.useUpMemory(c)()
 	if len(all) > 0 && world.Sleep(ctx, noticing) {

@@ -30,41 +30,20 @@ const (
 // SellTickets takes the plan's steps of that kind, in a cluster that has come back. Buyers crash and retry by key
 // in a group of its own, whose nodes and machines crash too, and whose quota, limits and version change.
 func (o *Operator) SellTickets() {
-	for _, s := range o.w.Plan.Steps {
-		if s.Kind != TicketKind || len(o.nodes()) < 3 {
-			continue
-		}
-		t := &sale{Operator: o, r: s.Rand(), version: 1}
-		t.cl = o.client(t.r)
-		t.computers = o.createOwn(t.r, t.cl, world.TicketGroup, world.TicketMachine(1))
+	o.onDurableGroup(TicketKind, world.TicketGroup, world.TicketMachine, func(g *durableGroup) {
 		// No key may expire, whatever the clocks have done. This fails below the feature level of keys.
-		if t.computers != nil && t.try(setLimits(world.TicketGroup, &pb.Limits{KeySeconds: 366 * 86_400})) {
-			t.play()
+		if g.try(setLimits(g.name, &pb.Limits{KeySeconds: 366 * 86_400})) {
+			(&sale{durableGroup: g}).play()
 		}
-		ctx, cancel := context.WithTimeout(context.Background(), commandTime)
-		_ = o.finish(ctx, t.r, destroy(world.TicketGroup))
-		cancel()
-		t.cl.Close()
-		o.Mend()
-	}
+	})
 }
 
 // sale is one such step.
 type sale struct {
-	*Operator
-	r         *rand.Rand
-	cl        *client.Client
-	computers []*world.Computer // of the voters
-	version   int
+	*durableGroup
 
 	mu      sync.Mutex
 	tickets []uint64 // by key; 0 until a buyer has heard of it
-}
-
-func (t *sale) try(c command) bool {
-	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
-	defer cancel()
-	return t.run(ctx, t.r, c) == nil
 }
 
 func (t *sale) play() {
@@ -136,27 +115,6 @@ func (t *sale) note(key int, ticket uint64) {
 	t.tickets[key] = ticket
 }
 
-func (t *sale) crash() {
-	for _, i := range t.r.Perm(len(t.computers))[:plan.Between(t.r, 1, len(t.computers))] {
-		c := t.computers[i]
-		defer c.Hold()()
-		if t.r.IntN(2) == 0 {
-			t.w.Say("fault", "%s is killed", c.Name)
-			c.Kill()
-		} else {
-			t.w.Say("fault", "%s loses its power", c.Name)
-			c.PowerCut()
-		}
-	}
-	time.Sleep(plan.Spread(t.r, time.Millisecond, time.Second))
-}
-
-func (t *sale) loseMachine() {
-	c := plan.OneOf(t.r, t.computers...)
-	t.w.Say("fault", "the machine of group %s on %s dies after its next commit", world.TicketGroup, c.Name)
-	c.TicketsDie.Store(true)
-}
-
 // limitTickets sets a quota that is soon reached, or removes it.
 func (t *sale) limitTickets() {
 	t.mu.Lock()
@@ -167,15 +125,6 @@ func (t *sale) limitTickets() {
 
 func (t *sale) raiseLimit() {
 	t.try(setLimits(world.TicketGroup, &pb.Limits{ResultBytes: t.higherResultLimit()}))
-}
-
-func (t *sale) upgrade() {
-	t.version++
-	machine := world.TicketMachine(t.version)
-	t.try(commandf(func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Group(world.TicketGroup).Upgrade(ctx, machine)
-		return err
-	}, "group upgrade %s --machine %s", world.TicketGroup, machine))
 }
 
 // compare repeats every key. Then each replica must have issued one ticket for each.

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/faults"
 	"github.com/diarchy/diarchy/clustersim/internal/operator"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/sinks"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -37,7 +38,8 @@ func Kinds(planted ...world.Kind) []plan.Kind {
 func kinds(o *operator.Operator, planted []world.Kind) []world.Kind {
 	return slices.Concat(faults.Kinds(), o.Kinds(), operator.DivergeKinds(), operator.SpoilKinds(), operator.CaptureKinds(o), operator.ThrowKinds(), clients.Kinds(), operator.BuildKinds(), operator.WaitKinds(), operator.RewindKinds(o),
 		operator.OverlapKinds(o), operator.RevertKinds(o), operator.HalfwayKinds(o), operator.ZoneKinds(o), operator.ForkKinds(), operator.ThrottleKinds(o),
-		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), operator.UnfitKinds(o), operator.LargeKinds(o), planted)
+		operator.TakeoverKinds(), operator.SiteKinds(o), operator.RotKinds(), operator.AgeKinds(), operator.UnfitKinds(o), operator.LargeKinds(o),
+		operator.ConsumerKinds(o), planted)
 }
 
 // Counters returns the names of all that a run may count.
@@ -54,7 +56,8 @@ func Counters() []string {
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
-	names = append(names, operator.Reverted, operator.SuspensionTried)
+	names = append(names, operator.Reverted, operator.SuspensionTried, operator.BacklogFilled)
+	names = append(names, sinks.Counters()...)
 	names = append(names, operator.HalfwayCounters()...)
 	names = append(names, operator.ZoneCounters()...)
 	names = append(names, operator.UnfitCounters()...)
@@ -123,10 +126,12 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.Wait,
 		op.TakeOver,
 		op.SellTickets,
+		op.Feed,
 		op.LoseZones,
 		op.Displace,
 		op.Rehearse,
 		op.ChangeBuilds,
+		op.Drain,
 		users.Stop,
 		op.Age,
 		op.Throttle,

@@ -81,6 +81,9 @@ func (w *World) machine(p *Process, group, name string) (fsm.Factory, error) {
 	if version, ok := versionIn(name, ticketName); ok {
 		return w.tickets(p, version), nil
 	}
+	if version, ok := versionIn(name, feedName); ok {
+		return w.feeds(p, group, version), nil
+	}
 	if name == PatientMachine {
 		return func(context.Context) (fsm.Machine, error) { return newPatient(p), nil }, nil
 	}

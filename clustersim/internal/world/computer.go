@@ -32,8 +32,8 @@ type Computer struct {
 	WasShort atomic.Bool
 	// BrittleLacksDisk makes every command crash its machines of BrittleGroup, as a full disk does.
 	BrittleLacksDisk atomic.Bool
-	// TicketsDie lets a machine of TicketGroup store its next commands, and die before it returns the results.
-	TicketsDie atomic.Bool
+	// DiesAfterCommit lets a machine of TicketGroup or FeedGroup store its next commands, and die before it returns the results.
+	DiesAfterCommit atomic.Bool
 	// PluginLag is the time.Duration that steps add to each batch of its plugins.
 	PluginLag atomic.Int64
 	Patient   PatientFile

@@ -59,7 +59,7 @@ func (m *tickets) Open(ctx context.Context) (fsm.Opened, error) {
 	return o, err
 }
 
-// Apply implements fsm.Machine. It waits between its commit and its results, so that crashes often come then.
+// Apply implements fsm.Machine.
 func (m *tickets) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
 	n, err := m.issued()
 	if err != nil {
@@ -79,9 +79,14 @@ func (m *tickets) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 	for i, refusal := range refusals {
 		results[i] = fsm.Result{Err: refusal.Error()}
 	}
+	return errors.Join(err, m.on.afterCommit(ctx))
+}
+
+// afterCommit waits between a durable machine's commit and its results, so that crashes often come then.
+func (c *Computer) afterCommit(ctx context.Context) error {
 	Sleep(ctx, rand.N(30*time.Millisecond))
-	if m.on.TicketsDie.Swap(false) {
+	if c.DiesAfterCommit.Swap(false) {
 		return errors.New("the machine dies after its commit")
 	}
-	return err
+	return nil
 }

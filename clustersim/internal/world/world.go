@@ -22,6 +22,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/testkit/heirloom"
@@ -54,6 +55,8 @@ type World struct {
 	SpoilWaiting func([]uint64) []uint64
 	// SpoilLate is nil, or one that changes what they are told of late timers.
 	SpoilLate func(*Computer, fsm.Late) fsm.Late
+	// SpoilConsumers is nil, or one that stands between a node and the consumers' processes.
+	SpoilConsumers func(service.Consumers) service.Consumers
 	// Machines makes the machines of all other groups. A planted fault may wrap it before a node starts.
 	Machines func(p *Process, group, machine string) (fsm.Factory, error)
 	// Checks is given to those machines. It is set before a node starts.

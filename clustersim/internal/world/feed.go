@@ -1,0 +1,25 @@
+package world
+
+import (
+	"context"
+	"fmt"
+
+	"github.com/diarchy/diarchy/clustersim/internal/feed"
+	"github.com/diarchy/diarchy/fsm"
+)
+
+const (
+	// FeedGroup is the group whose durable machine has consumers.
+	FeedGroup = "feed"
+
+	feedName = "builtin:feed%d"
+)
+
+// FeedMachine returns the name of a version of that group's machine.
+func FeedMachine(version int) string { return fmt.Sprintf(feedName, version) }
+
+func (w *World) feeds(p *Process, group string, version int) fsm.Factory {
+	return func(context.Context) (fsm.Machine, error) {
+		return &feed.Durable{Machine: feed.New(&w.Ledger.Feed, group), Version: fmt.Sprint(version), AfterCommit: p.Computer.afterCommit}, nil
+	}
+}
