@@ -163,6 +163,9 @@ applications: $(NPM_TOOLS) ## the recipes of docs/developing/applications.md in 
 proxies: $(NPM_TOOLS) ## the configurations of docs/operating/load-balancers.md, on Linux; needs haproxy, nginx, caddy, curl and ssh-keygen
 	DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test ./sdks/suite -vet=off -count=1 -v -timeout 30m -run '^TestProxies$$' -proxies
 
+postgres: ## the sink of docs/developing/consumers.md, on Linux; needs postgresql, python3-psycopg and ssh-keygen
+	DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test ./sdks/suite -vet=off -count=1 -v -timeout 30m -run '^TestPostgresSink$$' -postgres
+
 BUILD_WITH_PLUGIN = CGO_ENABLED=0 $(GO) build -ldflags='-s -w' -o bin/$@/ ./cmd/diarchy ./internal/testkit/kubernetes/orders
 systemd: ## the unit and its drop-in under a real systemd, as root
 	$(BUILD_WITH_PLUGIN)

@@ -8,6 +8,7 @@ import (
 	"os/exec"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
@@ -19,7 +20,11 @@ import (
 )
 
 func TestTenantsPage_long_python(t *testing.T) {
-	newReader(t, "python").follow(manualPage(t, "developing/tenants"))
+	before, after, found := strings.Cut(manualPage(t, "developing/tenants"), "limit 1000")
+	if !found {
+		t.Fatal("the query of transfers has no limit")
+	}
+	newReader(t, "python").follow(before + "limit 2" + after) // so that --reconcile needs several pages
 }
 
 // BenchmarkTenants has the figures of docs/performance/state-machines.md. It creates groups of the projects of 'plugin new' on three

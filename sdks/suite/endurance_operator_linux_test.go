@@ -7,13 +7,10 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"syscall"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
-	"github.com/diarchy/diarchy/internal/testkit/footprint"
 )
 
 // This file has the operator's steps, of which the events consist.
@@ -77,18 +74,7 @@ func (y *year) awaitExit(s *instance) {
 
 // reboot kills the servers' nodes and plugins at once. Unlike a real power loss, this keeps the page cache.
 func (y *year) reboot(servers ...*instance) {
-	var victims []*os.Process
-	for _, s := range servers {
-		y.log.Print("kill ", s.name)
-		for _, pid := range footprint.Family(s.PID()) {
-			if p, err := offspring.Find(pid); err == nil {
-				victims = append(victims, p)
-			}
-		}
-	}
-	for _, p := range victims {
-		_ = p.Signal(syscall.SIGKILL) // a plugin may have ended with its node
-	}
+	y.cutPower(servers...)
 	time.Sleep(downtime)
 	for _, s := range servers {
 		y.start(s, y.cli)

@@ -14,12 +14,15 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
+	"github.com/diarchy/diarchy/internal/base/system/offspring"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/footprint"
 )
 
 // A fleet is an autoscaling group. Its servers share the directory of 'diarchy init', and find each other through a stub of a
@@ -221,6 +224,25 @@ func (f *fleet) start(s *instance, binary string, flags ...string) {
 	}, s.config, flags)
 	s.Process, err = f.tree.Start(dev.Spec{Name: s.name, Path: binary, Args: args, Dir: f.dir, Env: dev.PlainEnvironment(), Log: log})
 	check(f.t, err)
+}
+
+// cutPower kills servers with their plugins.
+func (f *fleet) cutPower(servers ...*instance) {
+	var victims []*os.Process
+	for _, s := range servers {
+		f.log.Print("kill ", s.name)
+		for _, pid := range footprint.Family(s.PID()) {
+			if p, err := offspring.Find(pid); err == nil {
+				victims = append(victims, p)
+			}
+		}
+	}
+	for _, p := range victims {
+		_ = p.Signal(syscall.SIGKILL) // a plugin may have ended with its node
+	}
+	for _, s := range servers {
+		<-s.Done()
+	}
 }
 
 // retire kills a server, and takes it out of the fleet.
