@@ -219,16 +219,10 @@ func (s *sink) rejected(position service.EventID, code string, err error) {
 		if position == s.last().id && !s.isDeleted && s.w.Ledger.Losses(s.group) == 0 {
 			s.fail(ErrorIsTrue, "is at %s, and has got: %v", position, err)
 		}
-		s.rebuild(position)
-	}
-}
-
-// rebuild empties the store, if it is still at a position. The caller holds mu.
-func (s *sink) rebuild(position service.EventID) {
-	if len(s.rows) > 0 && position == s.last().id {
-		s.note("is rebuilt")
-		s.w.Count(countRebuilt)
-		s.rows = nil
+		if len(s.rows) > 0 && position == s.last().id {
+			s.w.Count(countRebuilt)
+			s.rows = nil
+		}
 	}
 }
 
