@@ -45,6 +45,12 @@ func (l language) promises(t *testing.T, byDefault bool) {
 			t.Errorf("%s has the capabilities %+v", project, o.Capabilities)
 		}
 	}
+	typed := t.TempDir()
+	check(t, os.CopyFS(typed, os.DirFS(l.queue)))
+	l.edit(t, typed, strings.NewReplacer("def on_query", "def unused", "override onQuery", "unused").Replace)
+	if _, o := open(t, factory(t, l.packed(t, typed))); !o.Capabilities.TypedCalls {
+		t.Error("a machine without a format of its own does not declare typed calls")
+	}
 }
 
 func (l language) packed(t testing.TB, project string) string {
