@@ -33,11 +33,19 @@ func (s *Server) getConsumers(w http.ResponseWriter, r *request) error {
 	})
 }
 
+// checkNoArguments refuses a body that would be ignored. Many HTTP libraries send {} for none.
+func checkNoArguments(r *request) error {
+	if r.ContentLength > int64(len("{}\n")) {
+		return engine.ErrInvalid.Because("this route takes its arguments as query parameters, not in the body; nothing was done")
+	}
+	return nil
+}
+
 // onConsumer returns the handler of a route that changes a consumer. The route admits only the parameters of its change.
 func (s *Server) onConsumer(op service.ConsumerOp) func(http.ResponseWriter, *request) error {
 	return func(w http.ResponseWriter, r *request) error {
-		turn, _, err := r.number("turn")
-		if err != nil {
+		turn, _, badTurn := r.number("turn")
+		if err := cmp.Or(badTurn, checkNoArguments(r)); err != nil {
 			return err
 		}
 		c, event := service.ConsumerChange{Op: op, Consumer: r.consumer, Turn: turn}, r.query.Get("through")
@@ -96,7 +104,7 @@ func (s *Server) postFetch(w http.ResponseWriter, r *request) error {
 	wait, badWait := r.duration("wait")
 	lease, badLease := r.duration("lease")
 	leaseOnly, badLeaseOnly := r.flag("lease_only")
-	if err := cmp.Or(badAfter, badTurn, badEvents, badBytes, badWait, badLease, badLeaseOnly); err != nil {
+	if err := cmp.Or(badAfter, badTurn, badEvents, badBytes, badWait, badLease, badLeaseOnly, checkNoArguments(r)); err != nil {
 		return err
 	}
 	d, err := s.fetchEvents(r.Context(), r.group, service.Fetch{

@@ -180,3 +180,16 @@ func TestWaitingFetchIsSentElsewhereByAStoppingNode(t *testing.T) {
 		}
 	})
 }
+
+func TestConsumerWithAMisplacedTopicIsRefused(t *testing.T) {
+	withConsumer(t, func(t *testing.T, c *tenants, _ *client.Group) {
+		c.must(c.admin.AddAccess(c.ctx, &pb.Access{Name: "boss", Rules: []*pb.AccessRule{{Right: "admin", Groups: "kv"}}}, "boss"))
+		time.Sleep(time.Second) // until all nodes know the token
+		d, header := door{tenants: c, addr: c.addrs[1], token: "boss"}, http.Header{"Content-Type": {"application/json"}}
+		for _, try := range [][3]string{{"?topic=paid/*", "", "invalid"}, {"", `{"topic":"paid"}`, "invalid"}, {"?prefix=paid/", "{}", "done"}} {
+			if got := fmt.Sprint(d.plain("PUT", "consumers/new"+try[0], try[1], header)); got != try[2] {
+				t.Errorf("%v: %s", try, got)
+			}
+		}
+	})
+}

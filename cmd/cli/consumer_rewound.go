@@ -14,6 +14,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/base/text/rewind"
 )
 
 // warnOfRewind names the consumers that a restore or revert would stop, if the group answers soon.
@@ -56,8 +57,7 @@ func (t *target) reportRewound(ctx context.Context, cmd *cobra.Command, groups .
 func writeRewound(w io.Writer, group string, list []*pb.Consumer) {
 	for _, c := range list {
 		if c.Rewound {
-			fmt.Fprintf(w, "warning: consumer %s of group %s has stopped. Its last event that has survived is %s: "+
-				"undo the effects of later ones, then run 'diarchy consumer resume %[2]s %[1]s'\n", c.Name, group, c.Survived)
+			fmt.Fprintf(w, "warning: consumer %s of group %s has stopped. %s\n", c.Name, group, rewind.Advice(group, c.Name, c.Survived, c.Position))
 		}
 	}
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/rewind"
 )
 
 const (
@@ -29,9 +30,8 @@ func (e *examination) checkConsumers() {
 		bytes += int64(c.Bytes)
 		switch {
 		case c.Rewound:
-			p := e.add(service.Warning, "consumer-rewound", "", "a restore, revert or recovery has stopped consumer %s. Its last event that has survived is %s", c.Name, c.Survived)
-			mention(p, "; undo the effects of later ones, then run '%s'", "diarchy consumer resume "+e.Name+" "+c.Name)
-			p.Command = list
+			e.add(service.Warning, "consumer-rewound", "", "a restore, revert or recovery has stopped consumer %s. %s", c.Name,
+				rewind.Advice(e.Name, c.Name, c.Survived.String(), c.Position.String())).Command = list
 		case c.Age > consumerLagMax:
 			e.add(service.Warning, "consumer-lags", "", "consumer %s has a backlog of %s, whose oldest event has waited for %s; %s",
 				c.Name, sizeText(int64(c.Bytes)), c.Age.Round(time.Second), describeProcess(&c)).Command = list

@@ -3,6 +3,7 @@ package service
 import (
 	"cmp"
 	"context"
+	"strings"
 	"time"
 	"unicode/utf8"
 
@@ -80,6 +81,8 @@ func (c *ConsumerChange) Validate() error {
 		return engine.ErrInvalid.Because("unknown change %d of a consumer", c.Op)
 	case len(c.Topic) > fsm.TopicBytesMax || !utf8.ValidString(c.Topic):
 		return engine.ErrInvalid.Because("a consumer's topic must be UTF-8, with at most %d bytes", fsm.TopicBytesMax)
+	case strings.HasSuffix(c.Topic, "*"): // it would silently select nothing
+		return engine.ErrInvalid.Because("topics have no wildcards: leave the star out of %q, and select by prefix", c.Topic)
 	case (c.Op == ConsumerAck || c.Op == ConsumerSkip) && c.Event.IsZero():
 		return engine.ErrInvalid.Because("the id of the last event to acknowledge or skip is missing")
 	case c.Op == ConsumerRelease && c.Turn == 0:

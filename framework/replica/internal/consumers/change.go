@@ -48,6 +48,9 @@ func (t *Table) CheckEvent(change *service.ConsumerChange) error {
 	}
 	c, err := t.Find(change.Consumer)
 	if id := change.Event; err == nil && id != c.position && id.Compare(c.position) >= 0 && !c.backlog.has(id) {
+		if c.isRewound && id.Compare(c.survived) > 0 {
+			return c.Check(0)
+		}
 		return c.unknownEvent(id)
 	}
 	return err
@@ -76,8 +79,8 @@ func (t *Table) Apply(change *Change, at Moment) error {
 	case service.ConsumerSkip:
 		t.advance(c, change.Event)
 	case service.ConsumerResume:
-		if change.Event.IsZero() || change.Event == c.survived {
-			c.isRewound = false
+		if c.isRewound && (change.Event.IsZero() || change.Event == c.survived) {
+			c.isRewound, c.forks = false, append(slices.Clip(c.forks), fork{c.survived, at.Time})
 		}
 		return c.Check(0)
 	case service.ConsumerRelease:

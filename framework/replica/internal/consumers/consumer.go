@@ -23,8 +23,33 @@ type Consumer struct {
 
 	isRewound bool
 	survived  service.EventID
+	forks     []fork // oldest first; only appended to
 
 	Turn Turn
+}
+
+// A fork is where a resumed consumer has left a history. Its sink has undone that history's later events.
+type fork struct {
+	after service.EventID
+	time  int64 // of the resumption, which tells forks apart
+}
+
+// lastCommon returns the last event of a rewound backup's consumer that the present one's sink can have too. That is
+// an earlier one if the backup is of a history that the sink has left, as when a restore is corrected.
+func (c *Consumer) lastCommon(present *Consumer) service.EventID {
+	last, same := c.survived, 0
+	for same < min(len(c.forks), len(present.forks)) && c.forks[same] == present.forks[same] {
+		same++
+	}
+	if same == len(present.forks) {
+		return last
+	}
+	for _, f := range slices.Concat(c.forks[same:], present.forks[same:]) {
+		if f.after.Compare(last) < 0 {
+			last = f.after
+		}
+	}
+	return last
 }
 
 // A Turn is the time for which one process is active. The zero value stands for no process.
@@ -46,6 +71,10 @@ func (c *Consumer) startAt(id service.EventID) {
 // Check returns an error unless a process may work in the given turn. The turn 0 stands for any.
 func (c *Consumer) Check(turn uint64) error {
 	switch {
+	case c.isRewound && c.survived.Compare(c.acked) < 0:
+		return withEvent(c.survived, engine.ErrConsumerRewound.Because(
+			"a restore has stopped consumer %q, and brought back commands that an earlier one had undone. Their events, after %s and through %s, cannot be delivered again: "+
+				"rebuild the store from the group's state, then run 'diarchy consumer resume'", c.name, c.survived, c.acked))
 	case c.isRewound:
 		return withEvent(c.survived, engine.ErrConsumerRewound.Because(
 			"a restore, revert or recovery has stopped consumer %q. Its last event that has survived is %s: undo the effects of later ones, then run 'diarchy consumer resume'",

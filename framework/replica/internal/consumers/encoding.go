@@ -19,7 +19,11 @@ func (t *Table) Capture() [][]byte {
 		b = codec.AppendBytes(codec.AppendBytes(b, []byte(c.name)), []byte(c.topic))
 		b = append(b, codec.BoolByte(c.isPrefix), codec.BoolByte(c.isRewound))
 		b = appendID(appendID(appendID(b, c.acked), c.position), c.survived)
-		b = binary.AppendUvarint(appendTurn(b, c.Turn), uint64(c.backlog.blocks()))
+		b = binary.AppendUvarint(appendTurn(b, c.Turn), uint64(len(c.forks)))
+		for _, f := range c.forks {
+			b = binary.LittleEndian.AppendUint64(appendID(b, f.after), uint64(f.time))
+		}
+		b = binary.AppendUvarint(b, uint64(c.backlog.blocks()))
 		for i := range c.backlog.blocks() {
 			pieces = append(pieces, c.backlog.block(i))
 		}
@@ -41,6 +45,9 @@ func (t *Table) Load(pieces [][]byte) error {
 		c := Consumer{
 			name: string(d.Bytes()), topic: string(d.Bytes()), isPrefix: d.Byte() != 0, isRewound: d.Byte() != 0,
 			acked: readID(d), position: readID(d), survived: readID(d), Turn: readTurn(d),
+		}
+		for range d.Count(1) {
+			c.forks = append(c.forks, fork{readID(d), int64(d.Uint64())})
 		}
 		n := d.Uvarint()
 		if i, _ := t.search(c.name); i < len(t.list) || service.ValidName(c.name) != nil || n > uint64(len(blocks)) || !c.load(blocks[:n]) {

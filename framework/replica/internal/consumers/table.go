@@ -124,9 +124,11 @@ func (t *Table) Rewind() {
 // Replace is called on the table of a backup, which was taken at the given moment. The consumers that the group has
 // got since then remain, and all keep their present topics. Otherwise they would miss events until somebody noticed.
 func (t *Table) Replace(present *Table, taken Moment) {
+	t.Rewind()
 	for _, c := range present.list {
 		if i, found := t.search(c.name); found {
 			t.list[i].topic, t.list[i].isPrefix = c.topic, c.isPrefix
+			t.list[i].survived = t.list[i].lastCommon(&c)
 		} else {
 			c.isRewound = false
 			c.startAt(t.nextID(taken))
@@ -134,7 +136,7 @@ func (t *Table) Replace(present *Table, taken Moment) {
 		}
 	}
 	t.lastTurn = max(t.lastTurn, present.lastTurn)
-	t.Rewind()
+	t.Rewind() // those that were added
 }
 
 // Backlog returns the size of all backlogs together, and the consumer with the largest.

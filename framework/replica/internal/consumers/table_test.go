@@ -188,6 +188,36 @@ func TestAcknowledgementHoldsInAReplayWithFewerEvents(t *testing.T) {
 	expectBacklog(t, &replay, "a", nil)
 }
 
+func TestCorrectedRestoreNamesWhatBothHistoriesHave(t *testing.T) {
+	g := &group{t: t}
+	restore := func(backup [][]byte, want service.EventID) {
+		t.Helper()
+		present := loaded(t, g.Capture())
+		g.Table = loaded(t, slices.Clone(backup))
+		g.Replace(&present, g.now)
+		g.now.Number += 100
+		if got := engine.AsError(g.list[0].Check(0)).LastEvent; got != want.String() {
+			t.Fatalf("%s has survived, want %s", got, want)
+		}
+	}
+	g.do(service.ConsumerCreate, "a", service.EventID{})
+	first, early := g.emit("a", nil), g.Capture()
+	second := g.emit("a", nil)
+	g.do(service.ConsumerAck, "a", second)
+	late := g.Capture()
+	restore(early, first)
+	restore(late, second) // the sink has not gone on in between
+	restore(early, first)
+	g.do(service.ConsumerResume, "a", first)
+	other := g.emit("a", nil)
+	restore(g.Capture(), other)
+	restore(late, first)
+	g.do(service.ConsumerResume, "a", first)
+	if _, err := next(&g.Table, service.Fetch{Consumer: "a", After: first}); !errors.Is(err, engine.ErrCompacted) {
+		t.Errorf("a sink that lacks the second event: %v", err)
+	}
+}
+
 func TestCreateRefusesConflictsAndTooMany(t *testing.T) {
 	g := &group{t: t}
 	for i := range 2 * service.ConsumersMax {
