@@ -91,7 +91,7 @@ func (f *followers) judge(led map[engine.UUID]engine.Status) {
 			}
 			// Match is 0 until the follower has confirmed an entry to this leader. Its own Last could
 			// count entries that the leader does not have.
-			now := standing{at: f.cfg.Now(), stored: cmp.Or(p.Match, report.Applied), first: s.First, commit: s.Commit}
+			now := standing{at: f.cfg.Now(), stored: cmp.Or(p.Match, report.Applied), first: s.First, commit: s.Commit, transferred: p.Transferred}
 			if now.needsSnapshot() {
 				now.snapshotBytes = f.room.Use().Replicas[id].LargestSnapshot
 			}

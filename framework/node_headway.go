@@ -13,6 +13,8 @@ type standing struct {
 	stored, first, commit engine.Position
 	// snapshotBytes is the size of the leader's snapshot, if the follower needs one.
 	snapshotBytes int64
+	// transferred is engine.PeerProgress.Transferred.
+	transferred int64
 }
 
 func (s standing) needsSnapshot() bool { return s.stored+1 < s.first && s.stored < s.commit }
@@ -25,15 +27,20 @@ type headway struct {
 	// transfer is the time that it gets for a snapshot, and snapshots is how many it has loaded.
 	transfer  time.Duration
 	snapshots int
+	// furthest is how far a transfer has come, and furthestAt when. One that keeps starting over makes no progress.
+	furthest   int64
+	furthestAt time.Time
 }
 
-// A follower may make no progress for stuckAfter. A leader cannot see how far a snapshot has come, so
-// it waits as long again as the transfer would take at transferRateMin, in bytes a second. But a
+// A follower may make no progress for stuckAfter. Not every engine tells how far a snapshot has come, so
+// the leader waits as long again as the transfer would take at transferRateMin, in bytes a second. But a
 // follower that has loaded snapshotsMax snapshots and needs another one is stuck however large they are.
 const (
 	stuckAfter      = 30 * time.Second
 	transferRateMin = 1 << 20
 	snapshotsMax    = 2
+	// transferStepMin is how many more bytes of a transfer count as progress.
+	transferStepMin = 64 << 10
 )
 
 // next takes a follower's new standing, some seconds after the last one. It returns why the follower
@@ -47,6 +54,12 @@ func (h headway) next(now standing) (_ headway, stuck string) {
 		h, was = headway{since: now.at}, now
 	}
 	h.last = now
+	if was.needsSnapshot() && now.stored > was.stored {
+		h.furthest = 0
+	}
+	if now.transferred >= h.furthest+transferStepMin {
+		h.furthest, h.furthestAt = now.transferred, now.at
+	}
 	if now.needsSnapshot() {
 		h.transfer = max(h.transfer, time.Duration(now.snapshotBytes/transferRateMin)*time.Second)
 		if was.needsSnapshot() && now.stored > was.stored {
@@ -57,7 +70,7 @@ func (h headway) next(now standing) (_ headway, stuck string) {
 	case waited < stuckAfter:
 	case h.snapshots >= snapshotsMax:
 		stuck = "it loads snapshot after snapshot, and the leader's log moves on meanwhile"
-	case waited < stuckAfter+h.transfer:
+	case waited < stuckAfter+h.transfer, now.at.Sub(h.furthestAt) < stuckAfter:
 	case now.needsSnapshot():
 		stuck = "it needs a snapshot, and refuses it or receives it very slowly"
 	case now.stored <= was.stored:

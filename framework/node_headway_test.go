@@ -41,7 +41,7 @@ func TestHeadway(t *testing.T) {
 		for s := 0; s <= 600; s += 10 {
 			stored, first, commit := row.at(s)
 			var why string
-			h, why = h.next(standing{time.Unix(int64(s), 0), engine.Position(stored), engine.Position(first), engine.Position(commit), row.megabytes << 20})
+			h, why = h.next(standing{time.Unix(int64(s), 0), engine.Position(stored), engine.Position(first), engine.Position(commit), row.megabytes << 20, 0})
 			if why == "" {
 				continue
 			}
@@ -54,6 +54,28 @@ func TestHeadway(t *testing.T) {
 		}
 		if from != row.from || to != row.to {
 			t.Errorf("%s: stuck from second %d to %d, want %d to %d", row.name, from, to, row.from, row.to)
+		}
+	}
+}
+
+func TestSlowTransferIsProgressUnlessItStartsOver(t *testing.T) {
+	for name, row := range map[string]struct {
+		kilobytes func(s int64) int64
+		stuck     bool
+	}{
+		"advances":    {func(s int64) int64 { return 20 * s }, false},
+		"stops":       {func(s int64) int64 { return 20 * min(s, 100) }, true},
+		"starts over": {func(s int64) int64 { return 20 * (s % 70) }, true},
+	} {
+		for _, first := range []engine.Position{1, 40} { // from the log, and as a snapshot
+			var h headway
+			var why string
+			for s := int64(0); s <= 300; s += 10 {
+				h, why = h.next(standing{at: time.Unix(s, 0), first: first, commit: 50, transferred: row.kilobytes(s) << 10})
+			}
+			if (why != "") != row.stuck {
+				t.Errorf("%s, with a log from %d: %q", name, first, why)
+			}
 		}
 	}
 }

@@ -91,9 +91,9 @@ func (e *replica) warning(m engine.Membership) string {
 	_, in := m.Find(engine.NodeID(e.id))
 	switch {
 	case len(m.Members) == 0:
-		return "this replica knows no member of the group: it was not added yet, or has lost what it kept on disk"
+		return engine.WarningNoMembers + ": it was not added yet, or has lost what it kept on disk"
 	case !in && m.Committed:
-		return "this replica is not a member of the group: it was removed, or not added yet"
+		return engine.WarningNotMember + ": it was removed, or not added yet"
 	}
 	return ""
 }
@@ -101,7 +101,9 @@ func (e *replica) warning(m engine.Membership) string {
 func (e *replica) addPeers(s *engine.Status) {
 	for _, m := range s.Membership.Members {
 		if m.ID != engine.NodeID(e.id) {
-			s.Peers = append(s.Peers, e.trans.peers.progress(m.ID, uint64(s.Term), e.set.numbering))
+			p := e.trans.peers.progress(m.ID, uint64(s.Term), e.set.numbering)
+			p.Transferred = e.trans.layer.transferred(raft.ServerID(m.ID))
+			s.Peers = append(s.Peers, p)
 		}
 	}
 }

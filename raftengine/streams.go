@@ -8,6 +8,7 @@ import (
 	"net"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -111,6 +112,15 @@ func (s *streamLayer) isStuck(id raft.ServerID) bool {
 	return false
 }
 
+// transferred returns engine.PeerProgress.Transferred.
+func (s *streamLayer) transferred(id raft.ServerID) int64 {
+	latest, _ := s.latest.Load(id)
+	if c, ok := latest.(*layerConn); ok {
+		return c.unanswered.Load()
+	}
+	return 0
+}
+
 func (s *streamLayer) track(c net.Conn, to raft.ServerID) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -141,6 +151,15 @@ type layerConn struct {
 	layer *streamLayer
 	to    raft.ServerID // "" if the connection was accepted
 	until time.Time     // the argument of SetDeadline; used only by the goroutine that sends a request
+	// unanswered is the number of bytes written since the last read.
+	unanswered atomic.Int64
+}
+
+// Read implements net.Conn.
+func (c *layerConn) Read(b []byte) (int, error) {
+	n, err := c.Conn.Read(b)
+	c.unanswered.Store(0)
+	return n, err
 }
 
 // SetDeadline implements net.Conn.
@@ -162,12 +181,14 @@ func (c *layerConn) Write(b []byte) (int, error) {
 		}
 	}
 	if len(b) <= progressBytes {
+		c.unanswered.Add(int64(len(b)))
 		return c.Conn.Write(b)
 	}
 	written := 0
 	for part := range slices.Chunk(b, progressBytes) {
 		n, err := c.Conn.Write(part)
 		written += n
+		c.unanswered.Add(int64(n))
 		if next := time.Now().Add(transportTimeout); err == nil && next.After(c.until) {
 			err = c.SetDeadline(next)
 		}

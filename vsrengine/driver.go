@@ -107,6 +107,7 @@ func (e *replica) step(a *arrival) {
 	if a.message == nil || !e.accepts(a.from, a.message.From) {
 		return
 	}
+	e.peers[a.message.From].noteFetch(a.message)
 	if !e.admits(a) {
 		return
 	}

@@ -27,6 +27,16 @@ type peer struct {
 	boot        uint64    // the peer's start number
 	heard       time.Time // when the peer's last message came; not in ticks, because a busy computer loses ticks
 	helloTick   uint64    // tick at which the peer was last asked for its hello
+	fetched     int64     // how many bytes it has of the snapshot that it is fetching from this replica
+}
+
+func (k *peer) noteFetch(m *vsr.Message) {
+	switch m.Kind {
+	case vsr.GetChunk:
+		k.fetched = int64(m.Seq)
+	case vsr.GetSnapshot, vsr.PrepareOK:
+		k.fetched = 0
+	}
 }
 
 // peerOn returns what is known of the replica on a node. For a new node, it adds an

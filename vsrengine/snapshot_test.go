@@ -67,6 +67,31 @@ func TestSnapshotSentInPieces(t *testing.T) {
 	})
 }
 
+func TestLeaderSeesHowFarASnapshotHasCome(t *testing.T) {
+	withLedger(t, 3, 1, func(t *testing.T, l *ledger) {
+		n := l.startLeftBehind()
+		transferred := func() (bytes int64) {
+			for _, other := range l.Others(n) {
+				for _, p := range other.E.Status().Peers {
+					bytes += p.Transferred
+				}
+			}
+			return bytes
+		}
+		new(receiving).count(n, func(pieces int) {
+			if pieces == 4 {
+				n.Cut()
+			}
+		})
+		l.restart(n)
+		l.Until("the leader reports the transfer", func() bool { return transferred() > 0 })
+		n.Heal()
+		l.checkAgreement()
+		l.commit(1)
+		l.Until("the transfer has ended", func() bool { return transferred() == 0 })
+	})
+}
+
 // TestSnapshotTransferResumes: a transfer resumes after a short interruption of the
 // network.
 func TestSnapshotTransferResumes(t *testing.T) {

@@ -137,7 +137,7 @@ func (e *replica) warning(st *vsr.Status) string {
 	case e.refused > e.appliedThrough:
 		return engine.WarningNoRoomForSnapshot
 	case st.Phase == vsr.Retired:
-		return "this replica is not a member of the group: it was removed, was not added yet, or has lost what it kept on disk"
+		return engine.WarningNotMember + ": it was removed, was not added yet, or has lost what it kept on disk"
 	case st.Trouble == "" && st.Damaged && len(st.Members.Members) == 1:
 		return "entries of the log are damaged on this disk, and no other replica has a copy"
 	case st.Trouble == "" && st.Damaged && st.Phase != vsr.Normal && e.silence() >= e.set.leaderGoneAfter():
@@ -187,7 +187,7 @@ func (e *replica) progress() []engine.PeerProgress {
 	for _, p := range e.peerStates {
 		x := engine.PeerProgress{Node: e.nodes[p.ID], Match: engine.Position(p.Match)}
 		if k := e.peers[p.ID]; k != nil {
-			x.Contact = k.heard
+			x.Contact, x.Transferred = k.heard, k.fetched
 		}
 		out = append(out, x)
 	}

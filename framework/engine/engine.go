@@ -271,6 +271,12 @@ type Change struct {
 	Node NodeID
 }
 
+// The beginnings of Status.Warning for a replica whose own log does not list it as a member.
+const (
+	WarningNoMembers = "this replica knows no member of the group"
+	WarningNotMember = "this replica is not a member of the group"
+)
+
 // PeerProgress is a leader's knowledge of another replica.
 type PeerProgress struct {
 	Node NodeID `json:"node"`
@@ -278,6 +284,9 @@ type PeerProgress struct {
 	Match Position `json:"match"`
 	// Contact is when the replica last answered; zero if it never has.
 	Contact time.Time `json:"contact"`
+	// Transferred is how many bytes have been sent of the snapshot or the batch of entries that is
+	// under way; 0 if unknown. It shows progress over a slow link, while Match stands still.
+	Transferred int64 `json:"-"`
 }
 
 // Status is the state of a replica and its view of the group.
