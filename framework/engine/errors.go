@@ -3,6 +3,7 @@ package engine
 import (
 	"errors"
 	"fmt"
+	"strings"
 	"time"
 )
 
@@ -153,7 +154,8 @@ var (
 // Because returns a copy of the error with another message.
 func (e *Error) Because(format string, args ...any) *Error {
 	c := *e
-	c.Message = fmt.Sprintf(format, args...)
+	const unchanged = "; nothing was changed" // a quoted error may have said so already
+	c.Message = strings.ReplaceAll(fmt.Sprintf(format, args...), unchanged+unchanged, unchanged)
 	return &c
 }
 

@@ -174,9 +174,9 @@ var ofOneMachine = []string{"overloaded", "skipped", "snapshots-fail", "timers-f
 func merge(all []service.Problem) []service.Problem {
 	type kind struct{ name, node, text string }
 	out, index, covered, risks := []service.Problem{}, map[kind]int{}, map[kind]bool{}, map[int]int{}
-	for _, p := range all {
+	for _, p := range limitDetails(all) {
 		k := kind{name: p.Name, node: p.Node}
-		if slices.Contains(ofOneMachine, p.Name) || slices.Contains(ofPlacement, p.Name) {
+		if slices.Contains(ofOneMachine, p.Name) || slices.Contains(ofPlacement, p.Name) || hasDetails(&p) {
 			k.text = p.Text // it names the group, or its zones
 		}
 		for _, s := range p.Covers {
@@ -193,7 +193,7 @@ func merge(all []service.Problem) []service.Problem {
 		if slices.Contains(p.Covers, atRisk) && seen && (risks[i] > 0 || !slices.Contains(out[i].Covers, atRisk)) {
 			risks[i]++
 		}
-		if !seen || p.Name != keyRemoved || !slices.Contains(out[i].Groups, p.Groups[0]) { // each node of the group reports that
+		if len(p.Groups) != 1 || !slices.Contains(out[i].Groups, p.Groups[0]) { // a group may have it for several nodes or consumers
 			out[i].Groups = append(out[i].Groups, p.Groups...)
 		}
 		for _, s := range p.Covers {

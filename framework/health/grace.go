@@ -21,11 +21,11 @@ func (e *examination) excuseStragglers(reports Reports, leader *Report) {
 	for i := range e.Replicas {
 		switch r := &e.Replicas[i]; {
 		case r.Warning != "":
-		case reports[r.Node].New && isStartingUp(r, leader.Followers[r.Node]):
-			e.add(service.Note, Forming, r.Name, "the group is new: replica %s is still starting", r.Name)
-			e.excused = append(e.excused, r.Node)
 		case isSwitching && awaitsSeal(r, leader):
 			e.add(service.Note, "switching", r.Name, "the group is switching engines: replica %s is still on the old one", r.Name)
+			e.excused = append(e.excused, r.Node)
+		case reports[r.Node].New && isStartingUp(r, leader.Followers[r.Node]):
+			e.add(service.Note, Forming, r.Name, "the group is new: replica %s is still starting", r.Name)
 			e.excused = append(e.excused, r.Node)
 		}
 	}

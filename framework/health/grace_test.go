@@ -53,3 +53,15 @@ func TestStragglersGetAGracePeriod(t *testing.T) {
 		}
 	}
 }
+
+func TestNewGroupThatSwitchesIsNotCalledNew(t *testing.T) {
+	s, rs := state(3), reports("fff")
+	s.Groups[0].Switch = &service.Switch{}
+	for id, r := range rs {
+		r.New, r.Status.Number = true, 0
+		rs[id] = r
+	}
+	if got := Group(s, &s.Groups[0], rs).Health.Problems; len(got) != 1 || got[0].Name != "switching" {
+		t.Errorf("%+v", got)
+	}
+}

@@ -82,15 +82,18 @@ func (e *examination) checkHalted() {
 	deployed, deploy := service.IsDeployed(e.group.Machine), "diarchy deploy PATH --group "+e.Name
 	resolve := e.command("resolve", "--at", fmt.Sprint(at.Number))
 	upgrade := resolve + " --upgrade NAME@VERSION"
-	mend := upgrade
+	mend, limit := upgrade, "the plugin's batch_deadline"
 	if deployed {
-		mend = deploy
+		mend, limit = deploy, "deploy.batch_deadline"
 	}
 	risk, mayPass := SkipRisk(at, e.Replicas)
 	blame := "the crash blames " + strings.Join(faults, " and ") + ". Fix that, and the state machine resumes automatically"
 	switch passed := slices.ContainsFunc(e.Replicas, at.PassedBy); {
 	case passed && len(faults) > 0:
 		e.add(service.Warning, "halted-on-some", "", "some replicas are halted at %s: %s", at.What(), blame)
+	case passed && at.TimedOut:
+		e.add(service.Warning, "halted-on-some", "", "%s exceeds the state machine's time limit on %s: raise %s there, and restart one node at a time",
+			at.What(), series(nodes, "and"), limit)
 	case passed:
 		e.add(service.Warning, "halted-on-some", "", "%s crashes the state machine on some replicas but not on others: "+
 			"look for a difference between their nodes (memory, versions), not at the command", at.What())
@@ -113,6 +116,13 @@ func (e *examination) checkHalted() {
 			"which was in the log before it. Put the former build back and restart the node, which loses nothing. "+
 			"A skip may undo what clients were told", at.What()),
 			". If the former build is gone, '%s' continues with a fixed one", upgrade)
+	case at.TimedOut:
+		p := e.addInstead(isSymptom, "halted", "the group executes nothing: %s exceeds the state machine's time limit. "+
+			"Raise %s and restart the nodes one at a time", at.What(), limit)
+		mention(p, ", or run '%s' with a fixed version", mend)
+		if !at.Tick && risk == "" {
+			mention(p, ". As a last resort, '%s' drops it permanently", resolve+" --skip")
+		}
 	case at.Tick:
 		mention(e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine crashes on %s, a time update", at.What()),
 			"; '%s' switches to another version", mend)

@@ -86,3 +86,16 @@ func TestSkipIsAdvisedForMemoryOnlyIfItIsSafe(t *testing.T) {
 		}
 	}
 }
+
+func TestTimeLimitIsAdvisedBeforeASkip(t *testing.T) {
+	s, rs := state(3), reports("Lff")
+	for id, r := range rs {
+		r.Status.Machine, r.Status.Applied = haltedMember("hp").Machine, 8
+		r.Status.Machine.Halted.TimedOut = true
+		rs[id] = r
+	}
+	text := strings.Join(Group(s, &s.Groups[0], rs).Problems, "\n")
+	if before, _, skips := strings.Cut(text, "--skip"); !skips || !strings.Contains(before, "batch_deadline") || strings.Contains(text, "crashes") {
+		t.Error(text)
+	}
+}

@@ -1,6 +1,7 @@
 package health
 
 import (
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -29,6 +30,19 @@ func TestMoveAdvances(t *testing.T) {
 		fresh := service.ReplicaStatus{Node: "new", Lag: 9, Condition: c.condition, Machine: service.MachineStatus{State: c.state, Err: c.loading}}
 		if got := moveAdvances(&catalogue.Move{To: "new"}, &service.GroupStatus{Replicas: []service.ReplicaStatus{fresh}}, leader); got != c.want {
 			t.Errorf("%+v: got %v", c, got)
+		}
+	}
+}
+
+func TestJoiningLearnerIsCatchingUp(t *testing.T) {
+	for _, c := range []struct{ suffrage, warning, want string }{
+		{"learner", engine.WarningNoMembers, "is catching up"},
+		{"learner", engine.WarningNotMember, "is catching up"},
+		{"learner", "it makes no progress; " + engine.WarningNotMember, "no progress"},
+		{"voter", engine.WarningNoMembers, "takes no part"},
+	} {
+		if got := Describe(&service.ReplicaStatus{Condition: service.Impaired, Suffrage: c.suffrage, Warning: c.warning}); !strings.Contains(got, c.want) {
+			t.Errorf("%+v: %s", c, got)
 		}
 	}
 }

@@ -35,7 +35,11 @@ type examination struct {
 func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, reports Reports, leader *Report, away []engine.NodeID) []service.Problem {
 	e := &examination{s, g, gs, away, []service.Problem{}, nil}
 	if e.isForming(reports) {
-		e.add(service.Note, Forming, "", "the group is new: its replicas are starting and electing a leader")
+		if e.Switch != nil {
+			e.add(service.Note, "switching", "", "the group is switching engines: its replicas are starting the new one")
+		} else {
+			e.add(service.Note, Forming, "", "the group is new: its replicas are starting and electing a leader")
+		}
 		return e.found
 	}
 	e.excuseStragglers(reports, leader)
@@ -158,7 +162,9 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 	case service.Starting, service.CutOff, service.Behind, service.DiskSlow:
 		e.add(service.Warning, nameOf(c), r.Name, "replica %s %s", r.Name, describe(r))
 	}
-	if r.Warning != "" {
+	if isJoining(r) {
+		e.add(service.Warning, nameOf(service.Behind), r.Name, "%s", Describe(r))
+	} else if r.Warning != "" {
 		name := "warning"
 		if c := r.Condition; c == service.DiskHangs || c == service.DiskFull || c == service.Impaired {
 			name = nameOf(c)
@@ -186,8 +192,18 @@ func (e *examination) checkReplica(r *service.ReplicaStatus) {
 	}
 }
 
+// isJoining reports whether a learner's only trouble is that its log has yet to reach the entry that has added it.
+// The warning of a stuck replica begins differently.
+func isJoining(r *service.ReplicaStatus) bool {
+	return r.Condition == service.Impaired && r.Suffrage == engine.Learner.String() &&
+		(strings.HasPrefix(r.Warning, engine.WarningNoMembers) || strings.HasPrefix(r.Warning, engine.WarningNotMember))
+}
+
 // describe continues a sentence about a judged replica with its condition.
 func describe(r *service.ReplicaStatus) string {
+	if isJoining(r) {
+		return "is catching up: it is receiving the group's data"
+	}
 	switch r.Condition {
 	case service.Unreachable:
 		return "cannot be reached"

@@ -175,7 +175,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 		h.Newcomer = new(buildOf(&a.opened))
 		h.ByNewBuild = h.Tried == 0 && a.audit.Holds() && at <= a.audit.endAtOpen
 	}
-	h.Restore = isLoadFailure(cause)
+	h.Restore, h.TimedOut = isLoadFailure(cause), errors.Is(cause, fsm.ErrHung)
 	var err error
 	if entries := a.batch.entries; len(entries) > 0 {
 		h.Number, h.Tick, h.Bytes, h.Caller = entries[0].Index, false, int64(len(entries[0].Data)), entries[0].Caller

@@ -49,6 +49,9 @@ func (o *office) checkHalted() error {
 	if h.ByNewBuild {
 		return engine.ErrHalted.Because("group %q executes nothing: a new build of its machine dies on %s of its past; see 'diarchy group status %s'", name, h.What(), name)
 	}
+	if h.TimedOut {
+		return engine.ErrHalted.Because("group %q executes nothing: %s exceeds the state machine's time limit, batch_deadline; see 'diarchy group status %[1]s'", name, h.What())
+	}
 	if risk, mayPass := health.SkipRisk(&h.HaltedCommand, o.cfg.named(v.members())); risk != "" && !mayPass {
 		return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s. "+
 			"A skip could lose an acknowledged write, because %s; see 'diarchy group status %[1]s'", name, h.What(), risk)

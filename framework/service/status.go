@@ -179,6 +179,8 @@ type HaltedCommand struct {
 	NodeFault string `json:"node_fault,omitempty"`
 	// Unexplained is true if the crash has named no cause, as when the process was killed. It may not happen every time.
 	Unexplained bool `json:"unexplained,omitempty"`
+	// TimedOut is true if the plugin was killed because it had not answered within its time limit.
+	TimedOut bool `json:"timed_out,omitempty"`
 	// Unanswered is true if this replica has proposed the command, and has told nobody of its effect.
 	Unanswered bool `json:"unanswered,omitempty"`
 	// InReplay is true if the command was in the replica's log when the replica started, and the halt came after that.
