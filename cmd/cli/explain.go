@@ -65,7 +65,7 @@ func textWidth() int {
 
 // runbookHint returns the command that shows an error's runbook, to append to its message.
 func runbookHint(err error) string {
-	if code := client.CodeOf(err); code != "" && manual.HasRunbook(code) {
+	if code := client.CodeOf(err); code != "" && manual.HasRunbook(code) && !strings.Contains(err.Error(), "diarchy explain ") {
 		return " (see 'diarchy explain " + code + "')"
 	}
 	return ""

@@ -24,6 +24,13 @@ func TestExplain(t *testing.T) {
 		{"explain cut off -o json", 0, `"text": "The problem .cut-off.`},
 		{"explain failover", 0, `diarchy standby take-over`},
 		{"explain slow", 1, `\n  runbooks/slow-commands\n.*  disk-slow\n`},
+		{"explain trace", 0, `OTEL_EXPORTER`},
+		{"explain traces", 0, `OTEL_EXPORTER`},
+		{"explain tracing", 0, `OTEL_EXPORTER`},
+		{"explain waited_for", 0, `waited_for=deploy`},
+		{"explain batch_deadline", 1, `\n  runbooks/group-halted\n`},
+		{"explain unreachable", 0, `diarchy debug`},
+		{"explain backups-fail", 0, `diarchy debug`},
 		{"explain xyzzy", 1, `'diarchy explain' lists`},
 		{"__complete explain quorum", 0, `\nquorum-at-risk\n`},
 	} {
@@ -42,6 +49,12 @@ func TestErrorNamesItsRunbook(t *testing.T) {
 		if out.String() != "Error: "+err.Error()+want+"\n" {
 			t.Errorf("%s: %s", code, &out)
 		}
+	}
+}
+
+func TestErrorGetsNoSecondHint(t *testing.T) {
+	if hint := runbookHint(&client.Error{Code: pb.CodeNoRoom, Message: "see 'diarchy explain backlog-full'"}); hint != "" {
+		t.Error(hint)
 	}
 }
 

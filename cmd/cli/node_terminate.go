@@ -48,15 +48,17 @@ func nodeCanTerminateCommand() *cobra.Command {
 					return err
 				}
 				if release {
-					if err := t.ReleaseTermination(ctx, node); err != nil {
-						return err
-					}
-					return done(cmd, map[string]string{"released": name}, "%s has no reservation", name)
+					return t.releaseTermination(ctx, cmd, node, name)
 				}
-				if err := t.approveTermination(ctx, node, reserve, wait); err != nil {
+				earlier, err := t.approveTermination(ctx, node, reserve, wait)
+				if err != nil {
 					return fmt.Errorf("do not terminate %s: %s", name, err)
 				}
 				t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node)
+				if left := time.Until(earlier).Truncate(time.Second); reserve > 0 && left > reserve {
+					return done(cmd, map[string]string{"can_terminate": name, "reserved": left.String()},
+						"%s may be terminated within %s: its earlier reservation stays, unless you end it with --release", name, left)
+				}
 				if reserve > 0 {
 					return done(cmd, map[string]string{"can_terminate": name, "reserved": reserve.String()}, "%s may be terminated within %s", name, reserve)
 				}
@@ -70,13 +72,39 @@ func nodeCanTerminateCommand() *cobra.Command {
 	return nodeOrSelf(cmd)
 }
 
-// approveTermination returns why a server must not be terminated, or nil.
-func (t *target) approveTermination(ctx context.Context, node string, reserve time.Duration, wait bool) error {
-	return pollError(ctx, surveyPause, func() (again bool, _ error) {
+func (t *target) releaseTermination(ctx context.Context, cmd *cobra.Command, node, name string) error {
+	before, err := t.clusterHealth(ctx)
+	if err != nil {
+		return err
+	}
+	if err := t.ReleaseTermination(ctx, node); err != nil {
+		return err
+	}
+	result := map[string]string{"released": name}
+	if reservedFor(before, node) == 0 {
+		return done(cmd, result, "%s had no reservation", name)
+	}
+	return done(cmd, result, "released the reservation of %s", name)
+}
+
+func reservedFor(h service.ClusterHealth, node string) time.Duration {
+	for _, n := range h.Nodes {
+		if n.Name == node || string(n.ID) == node {
+			return n.ReservedFor
+		}
+	}
+	return 0
+}
+
+// approveTermination fails if a server must not be terminated. It returns when the node's earlier reservation ends, if it has one.
+func (t *target) approveTermination(ctx context.Context, node string, reserve time.Duration, wait bool) (earlier time.Time, err error) {
+	err = pollError(ctx, surveyPause, func() (again bool, _ error) {
+		asked := time.Now()
 		h, err := t.clusterHealth(ctx)
 		if err != nil {
 			return wait, err
 		}
+		earlier = asked.Add(reservedFor(h, node))
 		obstacles := termination.Obstacles(h, node)
 		if len(obstacles) == 0 && reserve > 0 { // only now, because each attempt is a line in the audit log
 			obstacles, err = t.ReserveTermination(ctx, node, reserve)
@@ -87,6 +115,7 @@ func (t *target) approveTermination(ctx context.Context, node string, reserve ti
 		code := client.CodeOf(err)
 		return wait && code != pb.CodeDenied && code != pb.CodeUnsupported, err
 	})
+	return earlier, err
 }
 
 // nodeOrSelf makes a command take either the argument NODE or the flag --self. See chosenNode.

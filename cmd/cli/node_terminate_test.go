@@ -3,9 +3,11 @@
 package cli
 
 import (
+	"context"
 	"fmt"
 	"strings"
 	"testing"
+	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
@@ -34,6 +36,27 @@ func TestCommandsOfARollout(t *testing.T) {
 		{"refill n9 --addr WELL", 1, "no such node"},
 	} {
 		expectExit(t, c.code, c.text, append(strings.Fields("node "+addresses.Replace(c.line)), "--token-file", token)...)
+	}
+}
+
+func (judged) ReserveTermination(context.Context, string, time.Duration) ([]string, error) {
+	return nil, nil
+}
+
+func (judged) ReleaseTermination(context.Context, string) error { return nil }
+
+func TestReservationsAreReportedAsTheyAre(t *testing.T) {
+	h := clusterOf(2, 0)
+	h.Nodes[0].ReservedFor = 10 * time.Minute
+	addr, token := judged{health: h}.serve(t), write(t, t.TempDir()+"/token", "right")
+	for line, want := range map[string]string{
+		"status":                              "termination reserved for 10m0s",
+		"node can-terminate n1 --reserve 3s":  "its earlier reservation stays",
+		"node can-terminate n1 --reserve 20m": "within 20m0s",
+		"node can-terminate n1 --release":     "released the reservation of n1",
+		"node can-terminate n2 --release":     "n2 had no reservation",
+	} {
+		expectExit(t, 0, want, append(strings.Fields(line), "--addr", addr, "--token-file", token)...)
 	}
 }
 

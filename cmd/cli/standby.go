@@ -88,14 +88,18 @@ func standbySwitchCommand() *cobra.Command {
 				return usagef("--to is empty: name a zone of the site that should vote")
 			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				zones, err := beginSiteSwitch(ctx, t, to, keepTied)
-				if err == nil {
+				zones, underWay, err := beginSiteSwitch(ctx, t, to, keepTied)
+				if err == nil && underWay {
 					err = awaitSiteSwitch(ctx, cmd, t, zones)
 				}
 				if err != nil {
 					return err
 				}
-				return done(cmd, map[string]any{"standby": zones}, "switched: the standby is %s", strings.Join(zones, ","))
+				outcome := "switched"
+				if !underWay {
+					outcome = "that site is already active"
+				}
+				return done(cmd, map[string]any{"standby": zones}, "%s: the standby is %s", outcome, strings.Join(zones, ","))
 			})
 		},
 	}
@@ -105,18 +109,18 @@ func standbySwitchCommand() *cobra.Command {
 }
 
 // beginSiteSwitch returns the new standby. It names the zones, so two operators at once make one switch.
-func beginSiteSwitch(ctx context.Context, t *target, to []string, keepTied bool) (zones []string, err error) {
+func beginSiteSwitch(ctx context.Context, t *target, to []string, keepTied bool) (zones []string, underWay bool, err error) {
 	ctx, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	h, err := t.clusterHealth(ctx)
 	switch {
 	case err != nil:
-		return nil, err
+		return nil, false, err
 	case h.Standby == nil:
-		return nil, fmt.Errorf("the cluster has no standby: see 'diarchy standby set --help'")
+		return nil, false, fmt.Errorf("the cluster has no standby: see 'diarchy standby set --help'")
 	}
 	if needed, err := needsSiteSwitch(h, to); !needed {
-		return h.Standby.Zones, err
+		return h.Standby.Zones, h.Standby.Moving > 0, err
 	}
 	for _, z := range h.Zones {
 		if z.Site == "" && z.Name != service.NoZone {
@@ -124,9 +128,9 @@ func beginSiteSwitch(ctx context.Context, t *target, to []string, keepTied bool)
 		}
 	}
 	if len(zones) == 0 {
-		return nil, fmt.Errorf("the nodes that vote have no zone: set 'zone', and restart them")
+		return nil, false, fmt.Errorf("the nodes that vote have no zone: set 'zone', and restart them")
 	}
-	return zones, t.SetStandby(ctx, zones, keepTied)
+	return zones, true, t.SetStandby(ctx, zones, keepTied)
 }
 
 // needsSiteSwitch reports whether the sites must exchange their roles, for the zones "to" to vote. Without zones they
@@ -154,7 +158,7 @@ func needsSiteSwitch(h service.ClusterHealth, to []string) (bool, error) {
 
 func awaitSiteSwitch(ctx context.Context, cmd *cobra.Command, t *target, zones []string) error {
 	const goesOn = "the cluster goes on with the switch by itself: see 'diarchy status'"
-	left := -1
+	left, isOther := -1, false
 	var failure error
 	// Each group's votes move one by one, so a move may also be progress that the count does not show.
 	w := wait{patience: max(t.timeout, time.Minute), out: stagesTo(cmd), look: func(ctx context.Context) sight {
@@ -163,7 +167,8 @@ func awaitSiteSwitch(ctx context.Context, cmd *cobra.Command, t *target, zones [
 		var h service.ClusterHealth
 		h, failure = t.clusterHealth(ctx)
 		// With other zones, this node has yet to hear of the switch, or somebody has turned back.
-		if s := h.Standby; s == nil || !slices.Equal(s.Zones, zones) || s.Moving == left {
+		isOther = failure == nil && (h.Standby == nil || !slices.Equal(h.Standby.Zones, zones))
+		if failure != nil || isOther || h.Standby.Moving == left {
 			return sight{lacks: "no group has finished its switch", stage: problemsNamed(h, "move-waits")}
 		}
 		if left = h.Standby.Moving; left > 0 && !jsonOutput(cmd) {
@@ -171,11 +176,13 @@ func awaitSiteSwitch(ctx context.Context, cmd *cobra.Command, t *target, zones [
 		}
 		return sight{}
 	}}
-	switch err := w.until(ctx, func() bool { return left == 0 || failure != nil }); {
+	switch err := w.until(ctx, func() bool { return left == 0 || failure != nil || isOther && left > 0 }); {
 	case left == 0:
 		return nil
 	case ctx.Err() != nil:
 		return fmt.Errorf("interrupted; %s", goesOn)
+	case isOther:
+		return fmt.Errorf("another command has changed the standby meanwhile, so this switch will not finish: see 'diarchy status'")
 	default:
 		return fmt.Errorf("%w; %s", cmp.Or(failure, err), goesOn)
 	}

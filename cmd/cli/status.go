@@ -9,6 +9,7 @@ import (
 	"io"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -155,6 +156,9 @@ func printNodes(w io.Writer, nodes []service.NodeHealth) error {
 		}
 		if n.Draining {
 			state += ", draining"
+		}
+		if n.ReservedFor > 0 {
+			state += ", termination reserved for " + n.ReservedFor.Round(time.Second).String()
 		}
 		rows = append(rows, []string{n.Name, state, orDash(n.Zone), orDash(n.Version), fmt.Sprint(n.Replicas), fmt.Sprint(n.Leads), stop})
 	}

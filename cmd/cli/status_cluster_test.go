@@ -23,11 +23,20 @@ type judged struct {
 	health  service.ClusterHealth
 	unready map[service.Question][]string
 	earlier bool // it lacks the routes that earlier releases lack
+	// first has judgements that it gives once each, before the fixed one.
+	first chan service.ClusterHealth
 }
 
 func (j judged) Unready(_ context.Context, q service.Question) []string { return j.unready[q] }
 
-func (j judged) ClusterHealth(context.Context) (service.ClusterHealth, error) { return j.health, nil }
+func (j judged) ClusterHealth(context.Context) (service.ClusterHealth, error) {
+	select {
+	case h := <-j.first:
+		return h, nil
+	default:
+		return j.health, nil
+	}
+}
 
 func (j judged) Self() service.NodeInfo {
 	self := j.Service.Self()
@@ -163,4 +172,19 @@ func TestStatusAndSeveralAddresses(t *testing.T) {
 	t.Setenv("DIARCHY_TOKEN", "") // a probe needs none
 	check("ready --for clients --addr WELL,ILL", 0, "ready")
 	check("ready --for restart --addr WELL,ILL", 1, "ILL: not ready: it is behind")
+}
+
+func TestSiteSwitchSaysWhatHasHappened(t *testing.T) {
+	sites := func(active, standby string, moving int) service.ClusterHealth {
+		h := clusterOf(2, 0)
+		h.Zones, h.Standby = []service.ZoneHealth{{Name: active}}, &service.StandbyHealth{Zones: []string{standby}, Moving: moving}
+		return h
+	}
+	j := judged{health: sites("east", "west", 0), first: make(chan service.ClusterHealth, 2)}
+	addr, token := j.serve(t), write(t, t.TempDir()+"/token", "right")
+	expectExit(t, 0, "already active", "standby", "switch", "--to", "east", "--addr", addr, "--token-file", token)
+	for range cap(j.first) {
+		j.first <- sites("west", "east", 2)
+	}
+	expectExit(t, 1, "will not finish", "standby", "switch", "--to", "west", "--addr", addr, "--token-file", token)
 }

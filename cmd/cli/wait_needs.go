@@ -176,7 +176,7 @@ func problemsNamed(h service.ClusterHealth, names ...string) string {
 	var texts []string
 	for _, p := range h.Problems {
 		if slices.Contains(names, p.Name) && len(p.Groups) > 0 {
-			texts = append(texts, p.Groups[0]+": "+p.Text)
+			texts = append(texts, someOf(p.Groups)+": "+p.Text)
 		}
 	}
 	return strings.Join(texts, "; ")

@@ -124,6 +124,7 @@ func entriesNamed(name string) []Entry {
 }
 
 // Search returns the names of the entries and pages that have all words of the query in their name, meaning or title.
+// If there are none, it returns the pages whose text contains the query.
 func Search(query string) (names []string) {
 	words := separators.Split(strings.ToLower(query), -1)
 	consider := func(name, summary string) {
@@ -141,5 +142,10 @@ func Search(query string) (names []string) {
 	for _, e := range Entries() {
 		consider(e.Name, e.Meaning)
 	}
-	return names
+	if len(names) > 0 {
+		return names
+	}
+	return slices.DeleteFunc(Pages(), func(page string) bool {
+		return !strings.Contains(page, "/") || !strings.Contains(strings.ToLower(source(page)), strings.ToLower(query))
+	})
 }

@@ -4,6 +4,7 @@
 package manual
 
 import (
+	"cmp"
 	"io/fs"
 	"path"
 	"regexp"
@@ -36,7 +37,15 @@ func Lookup(name string) Article {
 	if article != nil {
 		return article
 	}
-	return readPage(name)
+	return readPage(cmp.Or(topics[strings.ToLower(name)], name))
+}
+
+// topics are common words for which no page is named.
+var topics = map[string]string{
+	"trace":      "operating/diagnostics",
+	"traces":     "operating/diagnostics",
+	"tracing":    "operating/diagnostics",
+	"waited_for": "runbooks/slow-commands",
 }
 
 // Pages returns the names of all pages.
