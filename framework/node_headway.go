@@ -30,6 +30,7 @@ type headway struct {
 	// furthest is how far a transfer has come, and furthestAt when. One that keeps starting over makes no progress.
 	furthest   int64
 	furthestAt time.Time
+	restarts   int
 }
 
 // A follower may make no progress for stuckAfter. Not every engine tells how far a snapshot has come, so
@@ -41,6 +42,8 @@ const (
 	snapshotsMax    = 2
 	// transferStepMin is how many more bytes of a transfer count as progress.
 	transferStepMin = 64 << 10
+	// restartsMax is how often it may start over, as it does after a timeout on a congested link.
+	restartsMax = 2
 )
 
 // next takes a follower's new standing, some seconds after the last one. It returns why the follower
@@ -56,6 +59,8 @@ func (h headway) next(now standing) (_ headway, stuck string) {
 	h.last = now
 	if was.needsSnapshot() && now.stored > was.stored {
 		h.furthest = 0
+	} else if now.transferred+transferStepMin <= was.transferred && h.restarts < restartsMax {
+		h.furthest, h.restarts = 0, h.restarts+1
 	}
 	if now.transferred >= h.furthest+transferStepMin {
 		h.furthest, h.furthestAt = now.transferred, now.at

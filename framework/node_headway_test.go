@@ -63,9 +63,10 @@ func TestSlowTransferIsProgressUnlessItStartsOver(t *testing.T) {
 		kilobytes func(s int64) int64
 		stuck     bool
 	}{
-		"advances":    {func(s int64) int64 { return 20 * s }, false},
-		"stops":       {func(s int64) int64 { return 20 * min(s, 100) }, true},
-		"starts over": {func(s int64) int64 { return 20 * (s % 70) }, true},
+		"advances":         {func(s int64) int64 { return 20 * s }, false},
+		"stops":            {func(s int64) int64 { return 20 * min(s, 100) }, true},
+		"starts over once": {func(s int64) int64 { return 20 * (s % 200) }, false},
+		"starts over":      {func(s int64) int64 { return 20 * (s % 70) }, true},
 	} {
 		for _, first := range []engine.Position{1, 40} { // from the log, and as a snapshot
 			var h headway
