@@ -234,6 +234,12 @@ bench-apps: ## clients in Python and TypeScript beside PostgreSQL's, on Linux: 5
 	$(GO) build -trimpath -o bin/diarchy ./cmd/diarchy
 	cd tools/bench-service && $(GO) run ./apps -diarchy $(CURDIR)/bin/diarchy $(APPS)
 
+bench-workers: ## 1 and 16 processes with Python's blocking client, beside http.client and psycopg; takes APPS too
+	$(MAKE) bench-apps APPS='-rows python-blocking,http.client,psycopg -callers 1,16 $(APPS)'
+
+bench-first-call: $(NPM_TOOLS) ## the round trips of a new client's first write, in each language
+	$(BENCH) '^BenchmarkFirstWrite' ./sdks/suite
+
 bench-timers: ## the longest write while 100,000 late timers are due, in each language; TIMERS='-late-timers 5000 -late-nodes 1' is smaller
 	$(BENCH) '^BenchmarkLateTimers' ./sdks/pluginsuite $(TIMERS)
 

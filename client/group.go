@@ -90,6 +90,7 @@ type Group struct {
 	// forwardUntil (Unix ns): until then the client lets other nodes forward commands
 	// to the leader, because it could not reach the leader itself.
 	forwardUntil atomic.Int64
+	hadSession   atomic.Bool // see Session.prepare
 	// near is how the reads in the client's zone have fared. A node that is cut off from its peers
 	// answers only stale reads, so each consistency has its own.
 	near [len(levelPB)]nearReads

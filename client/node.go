@@ -25,6 +25,7 @@ type node struct {
 	addr      string
 	rpc       pb.DiarchyClient
 	transport *http.Transport
+	dialer    earlyDialer
 	base      string // of its URLs
 	watches   watchCalls
 
@@ -56,17 +57,17 @@ const idleFor = time.Minute
 func newNode(c *Client, addr string) *node {
 	n := &node{c: c, addr: addr, configured: slices.Contains(c.cfg.Addresses, addr)}
 	p := new(http.Protocols)
-	n.base = "http://" + addr
+	n.base, n.dialer.dial = "http://"+addr, c.dial
 	if c.cfg.TLS != nil {
-		n.base = "https://" + addr
+		n.base, n.dialer.dial = "https://"+addr, c.dialTLS
 		p.SetHTTP2(true)
 	} else {
 		p.SetUnencryptedHTTP2(true)
 	}
 	n.transport = &http.Transport{
 		Protocols:       p,
-		DialContext:     c.dial,
-		DialTLSContext:  c.dialTLS,
+		DialContext:     n.dialer.take,
+		DialTLSContext:  n.dialer.take,
 		IdleConnTimeout: idleFor,
 		HTTP2:           &http.HTTP2Config{SendPingTimeout: c.cfg.DeadAfter / 2, PingTimeout: 2 * c.cfg.DeadAfter},
 	}

@@ -36,6 +36,8 @@ type try struct {
 	quick bool
 	// prefer is the address for the first attempt, unless that is silent or unproven; may be empty.
 	prefer string
+	// answeredBy is the address at which the call has succeeded.
+	answeredBy string
 
 	nodeIndex uint32
 	tries     int
@@ -108,6 +110,7 @@ func (t *try) reach(ctx context.Context, c *Client) (*node, *Error) {
 }
 
 func (t *try) succeeded(c *Client, n *node, noForward bool) {
+	t.answeredBy = n.addr
 	switch {
 	case t.firstNodeOnly:
 	case !t.toLeader:
@@ -440,6 +443,10 @@ func unaryWith[Req, Res any](ctx context.Context, c *Client, t *try, req *Req,
 			return nil, t.finalError(e)
 		}
 		var res *Res
+		stopDialing := func() {}
+		if t.quick {
+			stopDialing = n.dialer.start(ctx, n.addr)
+		}
 		e = n.callUnary(ctx, t.firstNodeOnly || !c.hasOthers(), func(ctx context.Context) (err error) {
 			if limit := t.attemptMax(n); limit > 0 {
 				var end context.CancelCauseFunc
@@ -450,6 +457,7 @@ func unaryWith[Req, Res any](ctx context.Context, c *Client, t *try, req *Req,
 			res, err = call(n.rpc, ctx, req)
 			return err
 		})
+		stopDialing()
 		if e == nil {
 			t.succeeded(c, n, false)
 			return res, nil

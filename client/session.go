@@ -41,6 +41,7 @@ type Session struct {
 	turn       chan struct{} // a lock with a timeout: held while the session is being registered
 	registered atomic.Bool
 	opened     time.Time // when the first request to register it was sent; under "turn"
+	openedBy   string    // the address of the node that has answered; set before "registered"
 
 	mu        sync.Mutex
 	abandoned uint64 // the first command of an ordered session that its caller has given up; 0 for none
@@ -132,13 +133,9 @@ func (s *Session) propose(ctx context.Context, r request) (Result, *proposeError
 
 // send returns a command's receipt. r needs only its data and key.
 func (s *Session) send(ctx context.Context, r request) (answer, *proposeError) {
-	if err := s.register(ctx); err != nil {
+	forwarder, err := s.prepare(ctx, r.key != "")
+	if err != nil {
 		return answer{}, &proposeError{err: err}
-	}
-	if r.key != "" { // before it takes a number, which would leave a gap in an ordered session
-		if err := s.g.c.keys.require(ctx, s.g.c); err != nil {
-			return answer{}, &proposeError{err: err}
-		}
 	}
 	seq, acked, err := s.enter(ctx)
 	if err != nil {
@@ -154,7 +151,7 @@ func (s *Session) send(ctx context.Context, r request) (answer, *proposeError) {
 		return answer{}, &proposeError{err: e}
 	}
 	t := s.g.c.newTry(s.g, true, true)
-	t.session = s
+	t.session, t.prefer = s, forwarder
 	r.session, r.seq, r.acked = s.id, seq, acked
 	ans, e := s.g.callStream(ctx, t, r)
 	// A duplicate is this command only if an earlier attempt may have arrived. It must not be sent again either way.
@@ -218,6 +215,7 @@ func (s *Session) register(ctx context.Context) *Error {
 			return errorOf(f, No)
 		}
 	}
+	s.openedBy = t.answeredBy
 	s.registered.Store(true)
 	return nil
 }

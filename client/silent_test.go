@@ -86,8 +86,10 @@ func TestInFlightWhenTheLeaderGoesSilent(t *testing.T) {
 	inBubble(t, 3, func(t *testing.T, c *cluster) {
 		g := c.group(func(cfg *client.Config) { cfg.DeadAfter = 2 * time.Second })
 		ctx := within(t, 20*time.Second)
-		if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
-			t.Fatal(err)
+		for range 2 { // the second finds the leader
+			if _, err := g.Propose(ctx, kv.Put("warm", nil, 0)); err != nil {
+				t.Fatal(err)
+			}
 		}
 		before := c.ports[0].relay.dialled()
 		c.ports[0].relay.freeze(true) // the leader receives the command, but its answer is held back

@@ -36,6 +36,7 @@ type gateway struct {
 
 	queryTime time.Duration
 	queries   atomic.Int32 // that it has forwarded
+	redirects atomic.Int32 // of commands
 }
 
 func startGateway(t *testing.T, nodes int, queryTime time.Duration) *gateway {
@@ -59,6 +60,20 @@ func (g *gateway) Query(ctx context.Context, group string, q service.ReadQuery) 
 		notify.Sleep(ctx, g.queryTime)
 	}
 	return g.Service.Query(ctx, group, q)
+}
+
+func (g *gateway) Propose(ctx context.Context, group string, c service.Command) (service.Receipt, error) {
+	if c.NoForward {
+		g.redirects.Add(1)
+	}
+	return g.Service.Propose(ctx, group, c)
+}
+
+func (g *gateway) ProposeAsync(ctx context.Context, group string, cs []service.Command, done func(int, service.Receipt, error)) {
+	if cs[0].NoForward {
+		g.redirects.Add(1)
+	}
+	g.Service.ProposeAsync(ctx, group, cs, done)
 }
 
 // The timeout does not suffice to wait for each hidden node.

@@ -44,7 +44,7 @@ var lanes = [][]struct {
 	},
 	{
 		{"frozen behind a proxy", frozenBehindProxy}, {"hidden nodes", hiddenNodes}, {"slow forwarded query", slowForwardedQuery},
-		{"cut off behind a balancer", cutOffBehindBalancer},
+		{"cut off behind a balancer", cutOffBehindBalancer}, {"first command", firstCommand}, {"greeting", overlappedGreeting},
 	},
 }
 
@@ -138,7 +138,9 @@ func otherCluster(t *testing.T, c *cluster) {
 	leader, follower := c.roles(t, "kv")
 	c.relays[leader].lead(theirs.Nodes[0].ClientAddr())
 	d := c.connect(t, follower)
-	d.do(request{Op: "put", Key: "home", Value: "ours"})
+	for range 2 { // the first is forwarded
+		d.do(request{Op: "put", Key: "home", Value: "ours"})
+	}
 	equal(t, mark.Unsafe+"the key in the other cluster", theirs.value(t, "home"), "")
 	equal(t, mark.Unsafe+"the key", c.value(t, "home"), "ours")
 	eventually.True(t, "the client has tried the leader's address", c.relays[leader].used)
@@ -188,6 +190,12 @@ func security(t *testing.T, c *cluster) {
 	}
 	d := with(settings{CA: ca.Cert, Cert: own.Cert, Key: own.Key})
 	equal(t, "the caller", d.do(toDesk("who")).Value, `"shop"`)
+	admin := with(settings{CA: ca.Cert, Token: token})
+	for _, each := range []*driver{admin, d} {
+		caller := each.do(toDesk("who")).Value
+		each.do(request{Op: "warm", Group: "desk", Value: toDesk("who").Value})
+		equal(t, "the caller on the fastest transport", each.do(toDesk("who")).Value, caller)
+	}
 	d.fails(put, "denied", "no")
 
 	grant = exec.Command(c.binary, "access", "add", "mail", "--consume", "desk:mail", "--addr", n.ClientAddr(), "--ca-file", ca.Cert, "--token-file", tokens)

@@ -12,6 +12,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"testing"
@@ -39,8 +40,8 @@ type cluster struct {
 	witness *client.Client
 }
 
-// start adds "more" to each node's configuration. If that turns TLS on, it needs the settings of a client.
-func (s subject) start(t *testing.T, nodes int, more string, secure *tls.Config) *cluster {
+// start adds "more" to each node's configuration, with its name for $NODE. If that turns TLS on, it needs the settings of a client.
+func (s subject) start(t testing.TB, nodes int, more string, secure *tls.Config) *cluster {
 	dir, err := shorttemp.Mkdir("suite")
 	check(t, err)
 	t.Cleanup(func() { os.RemoveAll(dir) })
@@ -68,7 +69,7 @@ func (s subject) start(t *testing.T, nodes int, more string, secure *tls.Config)
 	for _, n := range c.Nodes {
 		r := startRelay(t, n.ClientAddr())
 		c.relays[n], behind[r.addr], cfg.Addresses = r, n.ClientAddr(), append(cfg.Addresses, r.addr)
-		for i, text := range []string{fmt.Sprintf("client { advertise = %q }", r.addr), more} {
+		for i, text := range []string{fmt.Sprintf("client { advertise = %q }", r.addr), strings.ReplaceAll(more, "$NODE", n.Name)} {
 			file := filepath.Join(n.Dir, fmt.Sprintf("more%d.hcl", i))
 			check(t, os.WriteFile(file, []byte(text+"\n"), 0o600))
 			n.AddConfig(file)
@@ -96,7 +97,7 @@ func (c *cluster) connect(t *testing.T, nodes ...*dev.Node) *driver {
 }
 
 // roles waits until all replicas of a group work.
-func (c *cluster) roles(t *testing.T, group string) (leader, follower *dev.Node) {
+func (c *cluster) roles(t testing.TB, group string) (leader, follower *dev.Node) {
 	status, err := c.AwaitGroup(eventually.Context(t), group, dev.AllRunning(len(c.Nodes)))
 	check(t, err)
 	leader, err = c.Leader(status)
@@ -162,7 +163,7 @@ type relay struct {
 	conns  []net.Conn // since the last call of lead
 }
 
-func startRelay(t *testing.T, target string) *relay {
+func startRelay(t testing.TB, target string) *relay {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	check(t, err)
 	r := &relay{addr: l.Addr().String(), target: target}

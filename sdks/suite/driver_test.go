@@ -41,6 +41,7 @@ type settings struct {
 //	list      key (a prefix)           value: all keys, joined by spaces
 //	create    key (a group) number     it has created the request's group from that one. "number" is its replicas, unless 0
 //	propose   value wait               value. A later answer is given up after "wait" seconds, unless that is 0
+//	warm      value                    when the client uses its fastest transport. Until then it repeats that command
 //	query     value                    value
 //	lock      name key ttl wait        number: the token. "wait" is as above
 //	trylock   name key ttl             the same, without waiting
@@ -95,7 +96,7 @@ type reply struct {
 
 // A driver is a running process with one client.
 type driver struct {
-	t     *testing.T
+	t     testing.TB
 	cmd   *exec.Cmd
 	close func() error
 	ended chan struct{}
@@ -107,7 +108,7 @@ type driver struct {
 	replies sync.Map // of chan reply, by id
 }
 
-func startDriver(t *testing.T, command []string, s settings) *driver {
+func startDriver(t testing.TB, command []string, s settings) *driver {
 	d := &driver{t: t, cmd: exec.Command(command[0], command[1:]...), ended: make(chan struct{})}
 	d.cmd.Stderr = writer(func(b []byte) (int, error) {
 		d.log.Store(new(*cmp.Or(d.log.Load(), new("")) + string(b)))
@@ -194,7 +195,7 @@ func (d *driver) next(name string) reply {
 	}
 }
 
-func succeeded(t *testing.T, a reply) reply {
+func succeeded(t testing.TB, a reply) reply {
 	t.Helper()
 	if a.Code != "" {
 		t.Fatalf("%s, happened: %s: %s", a.Code, a.Happened, a.Message)
@@ -202,14 +203,14 @@ func succeeded(t *testing.T, a reply) reply {
 	return a
 }
 
-func check(t *testing.T, err error) {
+func check(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-func equal[T comparable](t *testing.T, what string, got, want T) {
+func equal[T comparable](t testing.TB, what string, got, want T) {
 	t.Helper()
 	if got != want {
 		t.Fatalf("%s: got %.200v, want %.200v", what, fmt.Sprint(got), fmt.Sprint(want))

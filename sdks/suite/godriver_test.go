@@ -135,6 +135,7 @@ func (d *goDriver) serve(r request) (reply, error) {
 		} else if ctx.Err() == nil {
 			return reply{}, err
 		}
+	case "warm":
 	case "lost":
 		<-named.(*client.Lock).Context().Done()
 	case "unlock":

@@ -37,10 +37,10 @@ func TestMain(m *testing.M) {
 func goCommand() []string { return []string{os.Args[0], "driver"} }
 
 // The blocking client runs the one for asyncio, so its driver tests both.
-func pythonCommand(t *testing.T) []string { return pythonCommandIn(t, "../python") }
+func pythonCommand(t testing.TB) []string { return pythonCommandIn(t, "../python") }
 
 // pythonCommandIn runs the driver of the package in a directory.
-func pythonCommandIn(t *testing.T, dir string) []string {
+func pythonCommandIn(t testing.TB, dir string) []string {
 	interpreter, err := python.Interpreter(t.Context())
 	if err != nil && os.Getenv("DIARCHY_PYTHON") == "" {
 		t.Skip(err)

@@ -14,7 +14,7 @@ import (
 const typescript = "../typescript"
 
 // inTypeScript returns a command that runs in the TypeScript package, with its tools.
-func inTypeScript(t *testing.T, name string, args ...string) *exec.Cmd {
+func inTypeScript(t testing.TB, name string, args ...string) *exec.Cmd {
 	if _, err := os.Stat(typescript + "/node_modules"); err != nil {
 		t.Skip("needs the tools that 'make test-typescript' installs")
 	}
@@ -23,11 +23,11 @@ func inTypeScript(t *testing.T, name string, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func typescriptCommand(t *testing.T) []string { return typescriptCommandIn(t, ".") }
+func typescriptCommand(t testing.TB) []string { return typescriptCommandIn(t, ".") }
 
 // typescriptCommandIn runs the driver of the package in a directory. It is bundled once, because the suite starts it
 // dozens of times.
-func typescriptCommandIn(t *testing.T, dir string) []string {
+func typescriptCommandIn(t testing.TB, dir string) []string {
 	driver := filepath.Join(t.TempDir(), "driver.mjs")
 	check(t, inTypeScript(t, "node_modules/.bin/esbuild", dir+"/test/driver.ts", "--bundle", "--platform=node", "--format=esm",
 		"--target=node20", "--log-level=warning", "--outfile="+driver).Run())

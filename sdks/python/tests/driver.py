@@ -8,6 +8,9 @@ import traceback
 from types import SimpleNamespace
 
 import diarchy
+from diarchy.aio import _direct
+
+_direct._CONNECT_AFTER = 1  # so that short cases use direct connections too
 
 named = {}
 printing = threading.Lock()
@@ -41,6 +44,9 @@ def serve(client, r):
             return {"ok": kv.transact([diarchy.If.value(r.key, r.expect)], [diarchy.Op.put(r.key, r.value)], **write).ok}
         case "list":
             return {"value": " ".join(item.key for item in kv.items(r.key))}
+        case "warm":
+            while not any(link.takes_direct_request for link in list(client._aio._scopes.background().cluster._open)):
+                group.propose(r.value, **write)
         case "create":
             client.create_group_from(r.key, r.group, replicas=r.number, timeout=r.timeout)
         case "propose":

@@ -182,13 +182,13 @@ class LiveTest(unittest.IsolatedAsyncioTestCase):
 
         with diarchy.Client(NODE, timeout=60) as client:
             lock = client.kv("kv").lock("late", ttl=3600)
-            with mock.patch("diarchy._blocking.SimpleQueue", Late):
+            with mock.patch("diarchy._job.SimpleQueue", Late):
                 self.assertRaises(KeyboardInterrupt, lock.acquire)
             lock = client.kv("kv").lock("late", ttl=3600, wait=60)
             lock.acquire()
             self.assertRaises(RuntimeError, lock.acquire)
             self.assertTrue(lock.held)
-            with mock.patch("diarchy._blocking.SimpleQueue", Late), mock.patch.object(aio.Lock, "release", mock.AsyncMock()):
+            with mock.patch("diarchy._job.SimpleQueue", Late), mock.patch.object(aio.Lock, "release", mock.AsyncMock()):
                 self.assertRaises(KeyboardInterrupt, lock.__exit__, None, None, None)
             await self.kv.lock("late", wait=60).acquire()
 

@@ -22,7 +22,7 @@ class Node:
         self.refuses = False
         self.failures = []  # for the next calls on a stream; the last one stays
 
-    async def start(self):
+    async def start(self, **replaced):
         def empty(answer):
             async def serve(*_):
                 return answer.SerializeToString()
@@ -32,6 +32,7 @@ class Node:
         methods = {
             name: empty(getattr(pb, name + "Response")()) for name in ("Version", "ListNodes", "OpenSession", "CloseSession")
         }
+        methods.update({name: grpc.unary_unary_rpc_method_handler(serve) for name, serve in replaced.items()})
         for name in ("Propose", "Query"):
             methods[name] = grpc.unary_unary_rpc_method_handler(self.single, getattr(pb, name + "Request").FromString)
         methods["Stream"] = grpc.stream_stream_rpc_method_handler(self.stream, pb.StreamRequest.FromString)
@@ -83,6 +84,26 @@ async def until(holds):
     async with asyncio.timeout(60):
         while not holds():
             await asyncio.sleep(0.005)
+
+
+class GreetingTest(unittest.IsolatedAsyncioTestCase):
+    async def test_session_opens_during_the_greeting_but_no_command_is_sent(self):
+        node, opened = Node(), asyncio.Event()
+
+        async def open_session(*_):
+            opened.set()
+            return b""
+
+        async def refuse(_, context):
+            await opened.wait()
+            await context.abort(grpc.StatusCode.PERMISSION_DENIED, "a stranger")
+
+        address = await node.start(OpenSession=open_session, Version=refuse)
+        self.addAsyncCleanup(node.server.stop, None)
+        async with aio.Client(address, timeout=60, dead_after=60) as client:
+            with self.assertRaisesRegex(diarchy.Error, "a stranger.*happened: no"):
+                await client.group("g").propose("first")
+        self.assertEqual(node.alone, [])
 
 
 class StreamTest(unittest.IsolatedAsyncioTestCase):

@@ -42,6 +42,8 @@ async function serve(client: Client, r: Request): Promise<object | void> {
       for await (const item of kv.items(r.key, limit)) keys.push(item.key);
       return { value: keys.join(" ") };
     }
+    case "warm":
+      return;
     case "create":
       return client.createGroupFrom(r.key, r.group, { ...limit, replicas: r.number });
     case "propose":

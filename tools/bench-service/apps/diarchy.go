@@ -9,6 +9,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync/atomic"
 	"time"
@@ -83,10 +84,16 @@ func (b *bench) startDiarchy(ctx context.Context, machine string) (*store, error
 	if err := cl.Start(ctx); err != nil {
 		return nil, err
 	}
-	if _, err := cl.AwaitGroup(ctx, group, dev.AllRunning(3)); err != nil {
+	status, err := cl.AwaitGroup(ctx, group, dev.AllRunning(3))
+	if err != nil {
 		return nil, err
 	}
-	addresses := strings.Join(cl.ClientAddrs(), ",")
+	leader, err := cl.Leader(status)
+	if err != nil {
+		return nil, err
+	}
+	followers := slices.DeleteFunc(cl.ClientAddrs(), func(addr string) bool { return addr == leader.ClientAddr() })
+	addresses := leader.ClientAddr() + "," + strings.Join(followers, ",")
 	g, err := b.connect(addresses)
 	return &store{args: []string{"diarchy", addresses, group}, sum: g.sum}, err
 }

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/sdks/python"
+	"golang.org/x/sync/errgroup"
 )
 
 // A driver lets the callers of a cell work for some time. Each waits for its answer before it calls again.
@@ -41,6 +42,45 @@ func (b *bench) unpackDriver(ctx context.Context, language string, r row) (proje
 }
 
 func (b *bench) python(ctx context.Context, r row) (driver, error) {
+	start, err := b.preparePython(ctx, r, "driver.py", "asyncpg")
+	if err != nil {
+		return nil, err
+	}
+	return start()
+}
+
+// workers returns a driver with a process for each caller.
+func (b *bench) workers(ctx context.Context, r row) (driver, error) {
+	start, err := b.preparePython(ctx, r, "worker.py", "psycopg2")
+	if err != nil {
+		return nil, err
+	}
+	workers := make([]driver, slices.MaxFunc(b.cells, func(a, b cell) int { return a.callers - b.callers }).callers)
+	for i := range workers {
+		if workers[i], err = start(); err != nil {
+			return nil, err
+		}
+	}
+	return func(ctx context.Context, c cell, length time.Duration) (sum tally, _ error) {
+		var all errgroup.Group
+		tallies, begin := make([]tally, c.callers), time.Now()
+		for i := range tallies {
+			all.Go(func() (err error) {
+				tallies[i], err = workers[i](ctx, c, length)
+				return err
+			})
+		}
+		err := all.Wait()
+		sum.elapsed = time.Since(begin).Seconds()
+		for _, t := range tallies {
+			sum.done, sum.cpu = sum.done+t.done, sum.cpu+t.cpu
+		}
+		return sum, err
+	}, nil
+}
+
+// preparePython returns a function that starts the program. On PostgreSQL, that needs the given module.
+func (b *bench) preparePython(ctx context.Context, r row, program, module string) (func() (driver, error), error) {
 	interpreter, err := python.Interpreter(ctx)
 	if err != nil {
 		return nil, err
@@ -49,15 +89,19 @@ func (b *bench) python(ctx context.Context, r row) (driver, error) {
 	if err != nil {
 		return nil, err
 	}
+	env := []string{"ROW=" + r.name}
 	if r.store == postgres {
-		if _, err := command(ctx, dir, interpreter, "-c", "import asyncpg"); err != nil {
-			if err := unpackDebian(ctx, dir, "python3-asyncpg"); err != nil {
-				return nil, fmt.Errorf("%s lacks asyncpg: install it, or leave this row out of -rows. Debian's package did not help: %w", interpreter, err)
+		if _, err := command(ctx, dir, interpreter, "-c", "import "+module); err != nil {
+			if err := unpackDebian(ctx, dir, "python3-"+module); err != nil {
+				return nil, fmt.Errorf("%s lacks %s: install it, or leave this row out of -rows. Debian's package did not help: %w", interpreter, module, err)
 			}
 			path += ":" + filepath.Join(dir, "usr/lib/python3/dist-packages")
+			libraries, _ := filepath.Glob(dir + "/usr/lib/*-linux-gnu*")
+			env = append(env, "LD_LIBRARY_PATH="+strings.Join(libraries, ":"))
 		}
 	}
-	return b.startDriver(ctx, r, []string{"PYTHONPATH=" + path}, interpreter, filepath.Join(dir, "driver.py"))
+	env = append(env, "PYTHONPATH="+path)
+	return func() (driver, error) { return b.startDriver(ctx, r, env, interpreter, filepath.Join(dir, program)) }, nil
 }
 
 func (b *bench) typescript(ctx context.Context, r row) (driver, error) {
@@ -107,7 +151,10 @@ func (b *bench) startDriver(ctx context.Context, r row, env []string, interprete
 	if err != nil {
 		return nil, err
 	}
-	fmt.Printf("%s: %s\n", r.name, what)
+	if b.announced != r.name {
+		b.announced = r.name
+		fmt.Printf("%s: %s\n", r.name, what)
+	}
 	return func(ctx context.Context, c cell, length time.Duration) (t tally, err error) {
 		_, _ = fmt.Fprintln(in, c.load, c.callers, length.Seconds()) // if it has ended, the answer says so
 		line, err := answer(ctx)

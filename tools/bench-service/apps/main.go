@@ -44,8 +44,8 @@ func main() {
 	var o options
 	flag.StringVar(&o.diarchy, "diarchy", "", "path of the program diarchy; it also supplies the packages for Python and TypeScript")
 	flag.StringVar(&o.engine, "engine", "vsr", "Diarchy's engine")
-	all := strings.Join(rowNames(), ",")
-	names := flag.String("rows", all, "the rows to measure")
+	all := strings.Join(rowNames(rows), ",")
+	names := flag.String("rows", all, "the rows to measure; with a process for each caller: "+strings.Join(rowNames(workerRows), ","))
 	loads := flag.String("loads", "add,read", "loads: add (commands) and read (linearizable reads)")
 	callers := flag.String("callers", "1,64", "numbers of callers")
 	flag.IntVar(&o.pool, "pool", 64, "connections in the pool of a client of PostgreSQL")
@@ -76,12 +76,13 @@ func main() {
 
 // choose sets the rows and cells, or returns an error if a flag is wrong.
 func (o *options) choose(names, loads, callers string) (err error) {
+	known := slices.Concat(rows, workerRows)
 	for name := range strings.SplitSeq(names, ",") {
-		i := slices.Index(rowNames(), name)
+		i := slices.Index(rowNames(known), name)
 		if i < 0 {
-			return fmt.Errorf("-rows: %q is none of %s", name, strings.Join(rowNames(), ", "))
+			return fmt.Errorf("-rows: %q is none of %s", name, strings.Join(rowNames(known), ", "))
 		}
-		o.rows = append(o.rows, rows[i])
+		o.rows = append(o.rows, known[i])
 	}
 	for load := range strings.SplitSeq(loads, ",") {
 		if load != "add" && load != "read" {
@@ -105,9 +106,10 @@ func (o *options) choose(names, loads, callers string) (err error) {
 // A bench owns what a run has started.
 type bench struct {
 	options
-	projects map[string]string // the directories, by the name of the machine
-	stores   map[string]*store
-	stops    []func()
+	projects  map[string]string // the directories, by the name of the machine
+	stores    map[string]*store
+	stops     []func()
+	announced string // the last row whose driver has said what it is
 }
 
 // A store keeps the items. Several rows may share it.

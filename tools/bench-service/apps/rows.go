@@ -34,6 +34,13 @@ var rows = []row{
 	{"restate", (*bench).typescript, restate, nil},
 }
 
+// workerRows have a process for each caller, as a web application does. 'make bench-workers' measures them.
+var workerRows = []row{
+	{"python-blocking", (*bench).workers, "python", []string{"http.client", "psycopg"}},
+	{"http.client", (*bench).workers, "python", nil},
+	{"psycopg", (*bench).workers, postgres, nil},
+}
+
 // machines has the arguments of 'diarchy plugin new' for each machine. It must have the command "add" and the
 // query "stock" of the templates.
 var machines = map[string][]string{
@@ -45,7 +52,7 @@ var machines = map[string][]string{
 	"typescript-sql":  {"--lang", "typescript", "--state", "sql"},
 }
 
-func rowNames() (names []string) {
+func rowNames(rows []row) (names []string) {
 	for _, r := range rows {
 		names = append(names, r.name)
 	}

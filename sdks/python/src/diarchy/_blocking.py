@@ -1,16 +1,14 @@
 """The client without asyncio. It runs `diarchy.aio` in one thread, which keeps sessions alive while the program works."""
 
-import asyncio
 import functools
 import sys
-from _queue import SimpleQueue  # gevent replaces that of "queue", even if it leaves threads alone
 from collections.abc import AsyncGenerator, Callable, Coroutine, Generator, Iterable
-from typing import Any, Concatenate, Generic, ParamSpec, Self, TypeVar
+from typing import Any, Concatenate, ParamSpec, Self, TypeVar
 
-from . import _background, _forks, aio
+from . import _forks, _lone, aio
 from ._consumed import Events
 from ._environment import read_environment
-from ._errors import Error
+from ._job import Job
 from ._kv import If, Outcome
 from ._values import TLS, Consistency, Token
 from .aio._consuming import Run
@@ -19,64 +17,20 @@ P = ParamSpec("P")
 T = TypeVar("T")
 
 
-class _Job(Generic[T]):
-    """Work for the loop's thread, for which another thread waits.
-
-    A signal's handler may raise in that one at any moment, as after Ctrl-C. The work is then cancelled. It may have
-    ended already, or not have begun, so `undo` follows it in the loop's thread. A concurrent.futures.Future would not do:
-    such an exception can leave its lock held.
-    """
-
-    def __init__(self, work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[], object] = lambda: None) -> None:
-        self._work, self._undo = work, undo
-        self._task: asyncio.Task[None] | None = None  # only for the loop's thread
-        self._outcome: SimpleQueue[tuple[T] | BaseException] = SimpleQueue()
-
-    def result(self) -> T:
-        if sys.is_finalizing():  # the loop's thread has been stopped
-            raise Error("the interpreter is exiting: send the request earlier, for example with atexit", "closed")
-        if _background.is_current():
-            raise RuntimeError("nothing was sent: a destructor or a log handler has called the client in the client's own thread")
-        loop = _background.loop()
-        try:
-            loop.call_soon_threadsafe(self._begin)
-            outcome = self._outcome.get()
-            if not isinstance(outcome, BaseException):
-                return outcome[0]
-        except BaseException:
-            loop.call_soon_threadsafe(self._interrupt)
-            raise
-        raise outcome
-
-    def clean_up(self) -> None:
-        """Like result, for closing. Destructors do that, which run at exit, or in any thread that collects garbage."""
-        if sys.is_finalizing():
-            return
-        if _background.is_current():
-            _background.loop().call_soon_threadsafe(self._begin)
-        else:
-            self.result()
-
-    def _begin(self) -> None:
-        self._task = asyncio.create_task(self._do())
-
-    async def _do(self) -> None:
-        try:
-            self._outcome.put((await self._work(),))
-        except BaseException as error:
-            self._outcome.put(error)
-        self._task = None  # if the caller's thread freed it, that would run code in which Python ignores a Ctrl-C
-
-    def _interrupt(self) -> None:
-        if self._task:
-            self._task.cancel()
-        self._undo()
-
-
 def _blocking(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
     @functools.wraps(method)
     def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
-        return _Job(lambda: method(self._aio, *args, **kwargs)).result()
+        return Job(lambda: method(self._aio, *args, **kwargs)).result()
+
+    return call
+
+
+def _request(method: Callable[Concatenate[Any, P], Coroutine[Any, Any, T]]) -> Callable[Concatenate[Any, P], T]:
+    """For a method that awaits nothing but commands and queries: see _lone."""
+
+    @functools.wraps(method)
+    def call(self: Any, /, *args: P.args, **kwargs: P.kwargs) -> T:
+        return _lone.run(method, self._aio, *args, **kwargs)
 
     return call
 
@@ -86,7 +40,7 @@ def _closing(method: Callable[[Any], Coroutine[Any, Any, None]]) -> Callable[[An
 
     @functools.wraps(method)
     def call(self: Any, /) -> None:
-        _Job(lambda: method(self._aio), self._aio._abandon).clean_up()
+        Job(lambda: method(self._aio), self._aio._abandon).clean_up()
 
     return call
 
@@ -101,7 +55,7 @@ def _iterating(
         async def step() -> T | None:
             return await anext(values, None)
 
-        while (value := _Job(step).result()) is not None:
+        while (value := Job(step).result()) is not None:
             yield value
 
     return iterate
@@ -121,11 +75,11 @@ class _Context:
     _aio: Any
 
     def __enter__(self) -> Self:
-        _Job(self._aio.__aenter__, self._aio._abandon).result()
+        Job(self._aio.__aenter__, self._aio._abandon).result()
         return self
 
     def __exit__(self, *exception: object) -> None:
-        _Job(lambda: self._aio.__aexit__(*exception), self._aio._abandon).clean_up()
+        Job(lambda: self._aio.__aexit__(*exception), self._aio._abandon).clean_up()
 
 
 class Session(_Context):
@@ -139,7 +93,7 @@ class Session(_Context):
         """False once the session has ended, or may have."""
         return self._aio.alive
 
-    propose = _blocking(aio.Session.propose)
+    propose = _request(aio.Session.propose)
     wait_ended = _blocking(aio.Session.wait_ended)
     close = _closing(aio.Session.close)
 
@@ -165,8 +119,8 @@ class Group:
     def __init__(self, group: aio.Group) -> None:
         self._aio = group
 
-    propose = _blocking(aio.Group.propose)
-    query = _blocking(aio.Group.query)
+    propose = _request(aio.Group.propose)
+    query = _request(aio.Group.query)
     events = _iterating(aio.Group.events)
     session = _wrapping(aio.Group.session, Session)
     create_consumer = _blocking(aio.Group.create_consumer)
@@ -188,13 +142,13 @@ class Group:
         run = Run(self._aio._scopes, self._aio._name, consumer, max_events, max_bytes, lease)
         try:
             while True:
-                if batch := _Job(run.next).result():
+                if batch := Job(run.next).result():
                     yield Batch(batch)
                 else:
-                    _Job(functools.partial(run.start_after, position() if position else None)).result()
+                    Job(functools.partial(run.start_after, position() if position else None)).result()
         finally:
             if not run.is_inherited:
-                _Job(run.close, run.abandon).clean_up()
+                Job(run.close, run.abandon).clean_up()
 
     def typed(
         self,
@@ -218,7 +172,7 @@ class Group:
             after=after,
             idempotency_key=idempotency_key,
         )
-        return lambda *args, **kwargs: _Job(lambda: call(*args, **kwargs)).result()
+        return lambda *args, **kwargs: _lone.run(call, *args, **kwargs)
 
 
 class Lock(_Context):
@@ -256,19 +210,19 @@ class KV:
     def __init__(self, kv: aio.KV) -> None:
         self._aio = kv
 
-    get = _blocking(aio.KV.get)
+    get = _request(aio.KV.get)
     items = _iterating(aio.KV.items)
-    put = _blocking(aio.KV.put)
-    delete = _blocking(aio.KV.delete)
-    add = _blocking(aio.KV.add)
-    append = _blocking(aio.KV.append)
-    transact = _blocking(aio.KV.transact)
+    put = _request(aio.KV.put)
+    delete = _request(aio.KV.delete)
+    add = _request(aio.KV.add)
+    append = _request(aio.KV.append)
+    transact = _request(aio.KV.transact)
     watch = _iterating(aio.KV.watch)
     lock = _wrapping(aio.KV.lock, Lock)
 
     def put_in_session(self, session: Session, key: str, value: str | bytes, *, timeout: float | None = None) -> Outcome:
         """Sets a key that is deleted when the session ends."""
-        return _Job(lambda: self._aio.put_in_session(session._aio, key, value, timeout=timeout)).result()
+        return _lone.run(self._aio.put_in_session, session._aio, key, value, timeout=timeout)
 
 
 class Client:
@@ -282,7 +236,7 @@ class Client:
         timeout: float = 10,
         dead_after: float = 1,
     ) -> None:
-        self._aio = aio.Client(*addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
+        self._aio = _lone.Client(*addresses, token=token, tls=tls, timeout=timeout, dead_after=dead_after)
 
     @classmethod
     def from_env(cls, *, token: str | None = None, tls: TLS | None = None, timeout: float = 10, dead_after: float = 1) -> Self:
@@ -302,6 +256,6 @@ class Client:
 
     def close(self) -> None:
         """Closes all sessions, and so releases all locks. Requests that are under way fail."""
-        _Job(self._aio.close).clean_up()
+        Job(self._aio.close).clean_up()
         if not sys.is_finalizing():
             _forks.prepare_unannounced_fork()

@@ -15,6 +15,8 @@ from pathlib import Path
 
 Process = tuple[int, int]
 
+CONNECTING_THREAD = "diarchy-connect"
+
 _POLLER_NAME = "_poll_wrapper"
 _NATIVE_NAMES = (b"grpc_", b"event_engine", b"lifeguard")
 _THREADS = Path("/proc/self/task")
@@ -86,6 +88,9 @@ def _await_shutdown() -> None:
 
     Its threads end in the background, and a child could inherit their locks. If another library uses gRPC, they stay.
     """
+    for thread in threading.enumerate():
+        if thread.name == CONNECTING_THREAD and thread.is_alive():  # it may hold locks of the resolver, or of OpenSSL
+            thread.join(sum(_SHUTDOWN_PAUSES))
     for attempt, pause in enumerate(_SHUTDOWN_PAUSES):
         if _usage.is_polling():
             _collect(frozen_too=attempt >= 2)

@@ -5,6 +5,7 @@ import { setTimeout as delay } from "node:timers/promises";
 import { inspect } from "node:util";
 
 import { DiarchyError } from "../errors.js";
+import type { ListNodesResponse } from "../gen/diarchy_pb.js";
 import { CLUSTER_HEADER, Link } from "./link.js";
 import { Credentials } from "./tls.js";
 import type { ClientOptions, RequestOptions } from "./values.js";
@@ -136,7 +137,7 @@ export class Cluster {
     if (this.#learned.push(address) > LEARNED_MAX) this.#forget(this.#learned[0]!);
   }
 
-  /** Returns a link that has worked or knows its failure. Nothing is sent to a node before it has answered. */
+  /** Returns a link that has worked or knows its failure. No command is sent to a node before it has answered. */
   async connect(address: string, limit: Limit): Promise<Link> {
     this.throwIfClosed();
     this.noteActivity();
@@ -179,9 +180,12 @@ export class Cluster {
     return this.#configured.includes(address) || this.#learned.includes(address);
   }
 
+  #listNodes(link: Link): Promise<ListNodesResponse | undefined> {
+    return link.ask((rpc, call) => rpc.listNodes({}, call), this.deadAfterMs).catch(() => undefined);
+  }
+
   /** Forgets the learned nodes that are missing from this node's list, unless they are still connected. False without an answer. */
-  async #listNodes(link: Link): Promise<boolean> {
-    const answer = await link.ask((rpc, call) => rpc.listNodes({}, call), this.deadAfterMs).catch(() => undefined);
+  #adopt(link: Link, answer: ListNodesResponse | undefined): boolean {
     const own = (answer?.nodes ?? []).filter(({ cluster }) => !this.#id || !cluster || cluster === this.#id);
     const listed = own.map((node) => node.clientAddr).filter(isAddress);
     // A node that has just started knows only its own address.
@@ -217,10 +221,10 @@ export class Cluster {
   /** Returns whether the node has answered. It never makes the client change its cluster. */
   async #refreshAt(address: string): Promise<boolean> {
     const existing = this.#links.get(address);
-    if (existing?.isWorking) return this.#listNodes(existing);
+    if (existing?.isWorking) return this.#adopt(existing, await this.#listNodes(existing));
     const link = this.#newLink(address, true);
     link.onIncarnation = () => this.#noteIncarnation(link);
-    const hasAnswered = await this.#listNodes(link);
+    const hasAnswered = this.#adopt(link, await this.#listNodes(link));
     link.fail(new DiarchyError(`the connection to ${address} was closed`, "unavailable"));
     this.#open.delete(link);
     return hasAnswered;
@@ -256,12 +260,14 @@ export class Cluster {
   /** The whole life of a link. */
   async #run(link: Link): Promise<void> {
     const { address } = link;
+    // The list counts only after the greeting. Probes do not ask ahead, because there may be many, and most of them fail.
+    const listing = this.works(address) ? this.#listNodes(link) : undefined;
     try {
       this.#noteId(address, await link.greet(Math.max(CONNECT_TIMEOUT_MS, this.deadAfterMs)));
       for (const feature of link.features) this.features.add(feature);
       link.onIncarnation = () => this.#noteIncarnation(link);
       this.#noteIncarnation(link);
-      await this.#listNodes(link);
+      this.#adopt(link, (await listing) ?? (await this.#listNodes(link))); // connecting may have used up its time
       this.#down.delete(address);
       this.#unproven.delete(address);
       link.settle();

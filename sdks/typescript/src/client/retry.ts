@@ -61,6 +61,11 @@ interface Traits {
   upkeep?: boolean;
   /** It passes `noForward` on, and so goes to the leader itself where it can. */
   direct?: boolean;
+  /**
+   * It is the group's first command, so the node that has just opened its session may forward it.
+   * A redirect would cost a round trip or a new connection.
+   */
+  first?: boolean;
   /** Each attempt runs it again, so none is cut short. A node that forwards it repeats it when another node leads. */
   query?: boolean;
   /** The node may wait so long before it answers. */
@@ -103,7 +108,10 @@ export class Attempts {
     const { signal } = this.#limit;
     const { forwarding } = this.#route;
     this.#forward = !!forwarding && performance.now() < forwarding.until && !this.#cluster.works(forwarding.leader);
-    const answer = await this.#repeat((link, timeoutMs) => link.send(request(!this.#forward), timeoutMs, signal), before);
+    const answer = await this.#repeat((link, timeoutMs) => {
+      const mayForward = this.#forward || (this.#traits.first && this.#failures === 0);
+      return link.send(request(!mayForward), timeoutMs, signal);
+    }, before);
     if (answer.duplicate) this.#checkDuplicate();
     return answer;
   }

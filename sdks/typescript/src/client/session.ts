@@ -101,9 +101,10 @@ export class Session implements AsyncDisposable {
     this.throwIfEnded();
     this.#commands++;
     try {
+      const first = this.route.address === "";
       if (!this.#opened) await this.open(limit);
       if (key) await requireKeys(this.route, limit); // only now, because opening may have led to another cluster
-      const receipt = await this.#send(data, key, limit);
+      const receipt = await this.#send(data, key, limit, first);
       const call = receipt.token;
       const answer = receipt.error === LATER ? await this.#calls.answer(call, waitMs, limit.signal) : receipt;
       if (answer.error) throw new Refused(answer.error, call.number, answer.value, receipt.duplicate);
@@ -197,9 +198,9 @@ export class Session implements AsyncDisposable {
     this.#unclosed.delete(this);
   }
 
-  async #send(data: Uint8Array, key: string, limit: Limit): Promise<Answer> {
+  async #send(data: Uint8Array, key: string, limit: Limit, first: boolean): Promise<Answer> {
     const seq = await this.#window.enter(limit);
-    const attempts = new Attempts(this.route, limit, { writes: true, keyed: !!key, direct: true });
+    const attempts = new Attempts(this.route, limit, { writes: true, keyed: !!key, direct: true, first });
     try {
       const receipt = await this.#deliver(seq, data, key, attempts);
       this.#window.leave(seq);

@@ -20,6 +20,8 @@ class Client:
     `timeout` is for requests without their own. A node that leaves a ping unanswered for `dead_after` is left.
     """
 
+    _group_class = Group
+
     def __init__(
         self,
         *addresses: str | Iterable[str],
@@ -45,7 +47,7 @@ class Client:
 
     def group(self, name: str) -> Group:
         """The group with this name. Nothing is sent yet."""
-        return self._groups.get(name) or self._groups.setdefault(name, Group(name, self._scopes))
+        return self._groups.get(name) or self._groups.setdefault(name, self._group_class(name, self._scopes))
 
     def kv(self, name: str) -> KV:
         """The group with this name, as a key-value store."""

@@ -1,7 +1,7 @@
 """The nodes that a client knows, and its links to them."""
 
 import asyncio
-import contextlib
+import functools
 import itertools
 import logging
 import math
@@ -11,7 +11,9 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from .._errors import Error, Happened
+from .._frames import Connection, are_sockets_native
 from .._pb import diarchy_pb2 as pb
+from ._direct import Direct
 from ._link import CLUSTER_HEADER, Link
 from ._settings import ADDRESS, Settings
 
@@ -58,6 +60,7 @@ class Cluster:
         self._unproven: set[str] = set()  # learned, and no link has worked yet
         self._tasks: set[asyncio.Task[Any]] = set()
         self._headers, self._credentials = settings.headers, settings.credentials
+        self._is_blocking = settings.is_blocking
         self._on_silence = on_silence
         self._active_at = time.monotonic(), time.time()
         self._is_dropped = False
@@ -67,11 +70,33 @@ class Cluster:
 
         The process may have been frozen meanwhile, and even cloned. A frozen host's monotonic clock may stand still.
         """
-        before, now = self._active_at, (time.monotonic(), time.time())
-        self._active_at = now
-        if now[0] - before[0] >= _SILENCE or now[1] - before[1] >= _SILENCE:
+        if not self._stay_active():
             self._retire_links()
             self._on_silence()
+            self._active_at = time.monotonic(), time.time()  # only now may other threads go on
+
+    def _stay_active(self) -> bool:
+        """Returns False after a silence."""
+        before, now = self._active_at, (time.monotonic(), time.time())
+        if now[0] - before[0] >= _SILENCE or now[1] - before[1] >= _SILENCE:
+            return False
+        self._active_at = now
+        return True
+
+    def direct_link(self, address: str) -> Link | None:
+        """Like connect, for any thread. Returns None unless the link takes a direct request, and the loop has nothing to do."""
+        if self.closed or not self._refreshing or not self._stay_active():
+            return None
+        self._used_at = self._active_at[0]
+        link = self._links.get(address)
+        return link if link and link.takes_direct_request else None
+
+    def first_link(self) -> Link | None:
+        """Starts to connect to a configured address, unless the client has done so before."""
+        if self.closed or self._open or self._used_at > -math.inf:
+            return None
+        self.note_activity()
+        return self._link(self._configured[0])
 
     def disconnect(self) -> None:
         """For a client that the program has dropped. Its connections close as soon as they have no requests."""
@@ -142,9 +167,16 @@ class Cluster:
             if link.address == address:
                 link.fail(Error(f"the client no longer uses {address}", "unavailable"))
 
-    async def _list_nodes(self, link: Link) -> None:
+    async def _list_nodes(self, link: Link) -> Any:
+        """Returns None without an answer."""
+        try:
+            return await link.ask("ListNodes", pb.ListNodesRequest(), self.dead_after)
+        except Error:
+            return None
+
+    def _adopt(self, link: Link, listing: Any) -> None:
         """Forgets the learned nodes that are missing from this node's list, unless they are still connected."""
-        nodes = (await link.ask("ListNodes", pb.ListNodesRequest(), self.dead_after)).nodes
+        nodes = listing.nodes if listing else ()
         listed = [node.client_addr for node in nodes if node.client_addr and (not self._id or node.cluster in ("", self._id))]
         if len(listed) > 1:  # a node that has just started knows only its own address
             for address in set(self._learned) - {*listed, link.address, *(each.address for each in self._working())}:
@@ -180,14 +212,13 @@ class Cluster:
         link = working or self._new_link(address, names_cluster=True)
         link.on_incarnation = self._note_incarnation
         try:
-            await self._list_nodes(link)
-        except Error:
-            return False
+            listing = await self._list_nodes(link)
+            self._adopt(link, listing)
         finally:
             if not working:
                 self._open.discard(link)
                 await link.close()
-        return True
+        return listing is not None
 
     def report_outage(self, cause: Error) -> None:
         """For the calls that keep trying, whose callers cannot tell an outage from a quiet group."""
@@ -196,7 +227,7 @@ class Cluster:
             _log.warning("a watch reaches no node of the cluster, and keeps trying: %s", cause.message)
 
     async def connect(self, address: str, within: float) -> Link:
-        """Returns a link that works or knows its failure. Nothing is sent to a node before it has answered."""
+        """Returns a link that works or knows its failure. No command is sent to a node before it has answered."""
         self.check_open()
         self.note_activity()
         self._used_at = self._active_at[0]
@@ -236,13 +267,18 @@ class Cluster:
         return link
 
     async def _run(self, link: Link) -> None:
+        # The list counts only after the greeting. Probes do not ask ahead, because there may be many, and most of them fail.
+        ahead = self.spawn(self._list_nodes(link)) if self.works(link.address) else None
         try:
             self._note_id(link.address, await link.greet(self._connect_timeout))
             self.features.update(link.features)
             link.on_incarnation = self._note_incarnation
             self._note_incarnation(link)
-            with contextlib.suppress(Error):
-                await self._list_nodes(link)
+            listing = await ahead if ahead else None
+            self._adopt(link, listing or await self._list_nodes(link))  # connecting may have used up its time
+            if self._is_blocking and are_sockets_native():
+                connect = functools.partial(self._connect_directly, link.address, dict(link.headers), self._id)
+                link.direct = Direct(connect, self.dead_after)
             self._down.discard(link.address)
             self._unproven.discard(link.address)
             link.settled.set()
@@ -258,6 +294,13 @@ class Cluster:
             self._open.discard(link)
             await link.close()
             await asyncio.sleep(_LINGER)
+
+    def _connect_directly(self, address: str, headers: dict[str, str], cluster: str) -> Connection:
+        """Blocks. Even a configured address must lead to the cluster that has answered the link's greeting."""
+        connection = Connection(address, self._credentials and self._credentials.context(), self._connect_timeout)
+        if connection.upgrade({**headers, CLUSTER_HEADER: cluster}.items()).get(CLUSTER_HEADER, "") != cluster:
+            raise ConnectionError(f"{address} leads to another cluster")
+        return connection
 
     def _note_id(self, address: str, named: str) -> None:
         if named == _NO_CLUSTER:

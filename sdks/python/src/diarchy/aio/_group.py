@@ -11,7 +11,7 @@ from ._idempotency import check_key
 from ._link import Link
 from ._retry import Attempts
 from ._scope import Scope, Scopes
-from ._session import Session
+from ._session import LoneCommand, Session
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -20,12 +20,14 @@ T = TypeVar("T")
 class Group(Consumers):
     """One replicated machine. Commands and queries are bytes, text, or anything else as JSON. Times are in seconds."""
 
+    _session_class = Session
+
     def __init__(self, name: str, scopes: Scopes) -> None:
         self._name, self._scopes = name, scopes
 
     def session(self, ttl: float | None = None) -> Session:
         """A caller of its own. With `ttl` the client keeps it alive, and the group ends it that long after the client's death."""
-        return Session(self._name, ttl, self._scopes)
+        return self._session_class(self._name, ttl, self._scopes)
 
     def _owns(self, session: Session) -> bool:
         return session._group == self._name and session._scopes is self._scopes
@@ -41,16 +43,22 @@ class Group(Consumers):
         `timeout` limits the time until it is executed. If the machine answers later, the call is given up after `wait`.
         With `idempotency_key`, any process can repeat the same command, and gets the first result or refusal.
         """
-        data, key = to_bytes(command), check_key(idempotency_key)
-        return await self._scopes.run(lambda scope: self._propose(scope, data, key, timeout, wait))
+        return await self._command(to_bytes(command), check_key(idempotency_key), timeout, wait)
 
-    async def _propose(self, scope: Scope, command: bytes, key: str, timeout: float | None, wait: float | None) -> Result:
-        limit = Attempts(scope.route(self._name), timeout)
+    def _command(self, data: bytes, key: str, timeout: float | None, wait: float | None) -> Coroutine[Any, Any, Result]:
+        return self._scopes.run(lambda scope: self._propose(scope, data, key, timeout, wait))
+
+    async def _propose(
+        self, scope: Scope, command: bytes, key: str, timeout: float | None, wait: float | None, begun: LoneCommand | None = None
+    ) -> Result:
+        limit = begun.attempts if begun else Attempts(scope.route(self._name), timeout)
         in_doubt = False  # an attempt in an earlier session may have executed the command
         while True:
             try:
-                return await scope.implicit_session(self._name)._propose(command, key, limit.left, wait)
+                session = begun.session if begun else scope.implicit_session(self._name)
+                return await session._propose(command, key, limit.left, wait, begun)
             except Error as error:
+                begun = None
                 is_safe = error.happened is Happened.NO or (key and error.happened is Happened.MAYBE)
                 if error.code == "session_expired" and is_safe:
                     in_doubt |= error.happened is Happened.MAYBE
@@ -71,12 +79,15 @@ class Group(Consumers):
         level = pb.Consistency.Value(f"CONSISTENCY_{consistency.upper()}")
         request = pb.QueryRequest(group=self._name, data=to_bytes(query), consistency=level, after=_token(after))
         try:
-            answer = await self._scopes.run(lambda scope: Attempts(scope.route(self._name), timeout).ask("Query", request))
+            answer = await self._query(request, timeout)
         except Error as error:
             if refusal := query_refusal(error):
                 raise refusal from None
             raise
         return Result(answer.value, Token(answer.token.history, answer.token.number))
+
+    def _query(self, request: Any, timeout: float | None) -> Coroutine[Any, Any, Any]:
+        return self._scopes.run(lambda scope: Attempts(scope.route(self._name), timeout).ask("Query", request))
 
     def typed(
         self,

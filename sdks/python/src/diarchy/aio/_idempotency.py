@@ -8,7 +8,7 @@ from .._errors import Error
 from .._pb import diarchy_pb2 as pb
 from ._retry import Attempts, Route
 
-_FEATURE = "idempotency_keys"
+KEYS_FEATURE = "idempotency_keys"
 _KEY_BYTES_MAX = 255
 _ASK_FOR = 2.0
 _ASK_AGAIN_AFTER = 0.2
@@ -37,7 +37,7 @@ async def require_keys(route: Route, timeout: float) -> None:
     Usually a link's greeting has. But the cluster may have been upgraded since, or that node had just started.
     """
     cluster, address, until = route.cluster, route.address, time.monotonic() + min(timeout, _ASK_FOR)
-    while _FEATURE not in cluster.features:
+    while KEYS_FEATURE not in cluster.features:
         cluster.check_open()
         if (left := until - time.monotonic()) <= 0:
             message = "an idempotency key needs feature level 8, which no node has confirmed: see 'diarchy upgrade status'"
@@ -45,6 +45,6 @@ async def require_keys(route: Route, timeout: float) -> None:
         with contextlib.suppress(Error):  # the response to the greeting then stands
             version = await Attempts(Route(cluster, route.group, address), left).ask("Version", pb.VersionRequest())
             cluster.features.update(version.features)
-        if _FEATURE not in cluster.features:
+        if KEYS_FEATURE not in cluster.features:
             address = cluster.after(address)
             await asyncio.sleep(min(_ASK_AGAIN_AFTER, until - time.monotonic()))

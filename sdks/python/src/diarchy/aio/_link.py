@@ -13,6 +13,7 @@ from .. import _forks
 from .._errors import Error, Happened
 from .._pb import diarchy_pb2 as pb
 from .._tracing import current_traceparent
+from ._direct import Direct
 
 CLUSTER_HEADER = "diarchy-cluster"
 INCARNATION_HEADER = "diarchy-incarnation"
@@ -22,6 +23,7 @@ _KINDS = {"Events": "unary_stream", "Stream": "stream_stream", "WatchKeys": "str
 _TRACED = {"OpenSession", "Propose", "Query"}  # other calls outlive the span in which they begin, or serve many
 _REQUESTS_MAX = 1000  # a node takes 1,024 on a connection, and a ping must never wait for a place
 _ADDRESSES_MAX = 8  # of one name, that a link tries in turn
+_KEEP_OPEN_EVERY = 20.0  # while a direct connection has all requests, since a node closes idle connections
 _PING = b"\x0a\x07clients"  # a HealthCheckRequest for the probe that asks no other node
 _OPTIONS = (
     ("grpc.max_receive_message_length", -1),  # the group has the limit; gRPC's error would look like "did not happen"
@@ -76,10 +78,11 @@ class Link:
         self.settled = asyncio.Event()  # the node has answered the greeting, or there is a failure
         self.failure: Error | None = None
         self.streams: dict[str, Carrier] = {}  # by group
+        self.direct: Direct | None = None
         self.features: list[str] = []  # from the response to the greeting
         self.incarnation = ""  # of the cluster, as the node has last named it
         self.on_incarnation: Callable[[Link], None] = lambda _: None  # called when that changes, before the answer is used
-        self._headers = tuple(headers)
+        self.headers = tuple(headers)
         self._calls: set[Any] = set()
         self._heard = 0
         self._full = False
@@ -103,6 +106,27 @@ class Link:
         if self.failure or not self.settled.is_set():
             return False
         return self._full or self._channel.get_state() != grpc.ChannelConnectivity.READY
+
+    @property
+    def takes_direct_request(self) -> bool:
+        """For any thread."""
+        return self.direct is not None and self.direct.is_free and not self._full and not self.failure
+
+    def exchange(self, request: Any, deadline: float) -> Any:
+        """Sends a StreamRequest with one call from any thread, and blocks. Returns None if nothing was sent."""
+        assert self.direct
+        try:
+            response = self.direct.exchange(request, deadline)
+        except OSError as error:
+            raise self._lost(str(error)) from None
+        if response is None:
+            return None
+        if self.failure:  # the response may be from the old site of a failover
+            raise self._lost("the connection was given up")
+        if len(response.runs[0].outcomes) != 1:
+            raise self._lost("it has answered a call that nobody made")
+        self._heard += 1
+        return response
 
     async def greet(self, timeout: float) -> str:
         """Returns the id of the node's cluster; earlier releases name none."""
@@ -130,17 +154,17 @@ class Link:
 
     async def _read_headers(self, call: Any) -> dict[str, str]:
         headers: dict[str, str] = dict(tuple(await self.receive(call.initial_metadata())))
-        self._note_incarnation(headers.get(INCARNATION_HEADER, ""))
+        self.note_incarnation(headers.get(INCARNATION_HEADER, ""))
         return headers
 
-    def _note_incarnation(self, named: str) -> None:
+    def note_incarnation(self, named: str) -> None:
         if named > self.incarnation:
             self.incarnation = named
             self.on_incarnation(self)
 
     def require(self, incarnation: str) -> None:
         """Makes nodes of earlier incarnations refuse the next calls."""
-        self._headers = tuple({**dict(self._headers), INCARNATION_HEADER: incarnation}.items())
+        self.headers = tuple({**dict(self.headers), INCARNATION_HEADER: incarnation}.items())
 
     @contextlib.contextmanager
     def call(self, method: str, request: Any, timeout: float | None = None) -> Iterator[Any]:
@@ -150,7 +174,7 @@ class Link:
         kind = getattr(self._channel, _KINDS.get(method, "unary_unary"))
         answer = getattr(pb, _METHODS[method].output_type.name)
         start = kind(f"/diarchy.v1.Diarchy/{method}", lambda m: m.SerializeToString(), answer.FromString)
-        headers = self._headers
+        headers = self.headers
         if method in _TRACED and (traceparent := current_traceparent()):
             headers += (("traceparent", traceparent),)
         call = start(request, timeout=timeout, metadata=headers)
@@ -183,7 +207,7 @@ class Link:
         if answer is grpc.aio.EOF or answer is None:
             raise self._lost("the node ended the call")
         self._heard += 1
-        self._note_incarnation(getattr(answer, "incarnation", ""))
+        self.note_incarnation(getattr(answer, "incarnation", ""))
         return answer
 
     def _lost(self, why: str) -> Error:
@@ -191,23 +215,33 @@ class Link:
 
     async def attend(self, dead_after: float) -> None:
         """Returns when the link is of no more use, or raises if the node is silent. A slow node still answers pings."""
+        pinged_at = time.monotonic()
         while not self.failure and (self.is_awaited() or not self.spent):
             heard = self._heard
             await asyncio.sleep(dead_after / 2)
-            if self._heard == heard and self.is_awaited() and not self.failure:
+            is_due = self._heard == heard and self.is_awaited()
+            if self.direct:
+                self.direct.expire()
+                is_due |= self.direct.is_connected and time.monotonic() - pinged_at >= _KEEP_OPEN_EVERY
+            if is_due and not self.failure:
+                pinged_at = time.monotonic()
                 ping = self._channel.unary_unary("/grpc.health.v1.Health/Check")  # the one call that no rate limit counts
                 try:
-                    await self.receive(ping(_PING, timeout=dead_after, metadata=self._headers))
+                    await self.receive(ping(_PING, timeout=dead_after, metadata=self.headers))
                 except Error:
                     if self._heard == heard:
                         raise
 
     def is_awaited(self) -> bool:
+        if self.direct and self.direct.is_connected and not self.direct.is_free:
+            return True
         return bool(self._calls - {stream.call for stream in self.streams.values() if not stream.has_callers})
 
     def fail(self, why: Error) -> None:
         self.failure = self.failure or Error(why.message, why.code)  # a traceback would keep gRPC's objects: see _forks
         self.settled.set()
+        if self.direct:
+            self.direct.close()
         for call in list(self._calls):
             call.cancel()
 

@@ -9,10 +9,10 @@ from collections.abc import AsyncGenerator, Callable
 from dataclasses import dataclass
 from typing import Any, TypeVar
 
-from .._errors import Error, Happened
+from .._errors import LATER, Error, Happened
 from ._cluster import Cluster
 from ._link import Link, NodeError
-from ._stream import offer_stream
+from ._stream import Answer, lone_message, lone_outcome, offer_stream
 
 T = TypeVar("T")
 
@@ -27,8 +27,10 @@ _UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
 _BRIEFLY_FOR = 2.0
 _REDIRECTS_MAX = 3  # without a pause
 _ATTEMPT_MAX = 600.0
+_DIRECT_TIMEOUT_MIN = 0.01  # a direct request that times out costs its connection
 _FORWARD_FOR = 5.0  # before the client asks again who leads
 _HEARTBEAT_MAX = 20.0  # a node sends a page every 15 s, for which it may have to read
+_NOTHING_SENT = Error("nothing was sent", "deadline")  # only copies are raised
 _COLLIDED = (
     "the session already had a command with this number: a clone of this process has used the session, "
     "or a proxy has repeated the request; check the state before you send the command again"
@@ -46,6 +48,14 @@ def tells_more(error: Error, earlier: Error) -> bool:
 
 def _is_redirect(error: Error) -> bool:
     return error.code == "not_leader" and isinstance(error, NodeError) and error.has_leader
+
+
+async def _outcome_of(link: Link, method: str, request: Any, timeout: float) -> Any:
+    """The answer or the Error, for a task that nobody may await."""
+    try:
+        return await link.ask(method, request, timeout)
+    except Error as error:
+        return error
 
 
 @dataclass
@@ -82,19 +92,101 @@ class Attempts:
         self._forward = False  # the client does not reach the leader, but another node may
         self._failures = 0
         self._brief_until = math.inf
-        self._cause = Error("nothing was sent", "deadline")
+        self._cause = _NOTHING_SENT
+        self._is_first = False  # see begin_after_opening
+        self._unsettled: tuple[Link, Answer | Error, str] | None = None  # by ask_directly, with the node's incarnation
 
     @property
     def left(self) -> float:
         return self._deadline - time.monotonic()
 
+    def begin_after_opening(self) -> None:
+        """For a command that has waited for its session. If it is the group's first, the same node may forward it.
+
+        That node has just reached the leader, and a redirect would cost a round trip or a new connection.
+        """
+        self._is_first, self._address = not self._address, self._route.address
+
+    def ask_directly(self, link: Link, method: str, request: Any) -> Answer | None:
+        """Makes the first attempt at a command or query in any thread, and blocks.
+
+        It changes nothing that requests share. If more is to be done, it returns None, and `ask` goes on from there.
+        """
+        self._address, self._forward = link.address, self._route.forwards()
+        timeout = min(self._set_forwarding(method, request, self._cluster.dead_after), self.left)
+        if timeout < _DIRECT_TIMEOUT_MIN or (message := lone_message(request, timeout)) is None:
+            return None
+        try:
+            response = link.exchange(message, time.monotonic() + timeout)
+        except Error as error:
+            self._unsettled = link, error, ""
+            return None
+        if response is None:
+            return None
+        outcome = lone_outcome(response)
+        if (
+            isinstance(outcome, Answer)
+            and not outcome.duplicate
+            and outcome.error != LATER
+            and response.incarnation <= link.incarnation
+        ):
+            return outcome
+        self._unsettled = link, outcome, response.incarnation
+        return None
+
+    async def _settle(self, link: Link, outcome: Answer | Error, incarnation: str) -> Answer | None:
+        """Ends the attempt of ask_directly. Returns None if another must follow."""
+        self._unsettled = None
+        link.note_incarnation(incarnation)
+        if isinstance(outcome, Answer):
+            if outcome.duplicate:
+                self._check_duplicate()
+            return outcome
+        if link.direct and outcome.code in ELSEWHERE and not _is_redirect(outcome):
+            link.direct.disconnect()  # behind a load balancer, the link's other connection may have a better node
+        await self._after(outcome)
+        return None
+
+    async def ask_ahead(self, method: str, request: Any) -> Any:
+        """Makes a new client's first attempt together with the greeting. If it returns None, `ask` goes on from there.
+
+        This is not for commands: the answer counts only if the greeting succeeds.
+        """
+        if self.left <= 0 or (link := self._cluster.first_link()) is None:
+            return None
+        self._address = link.address
+        asking = asyncio.create_task(_outcome_of(link, method, request, min(2 * self._cluster.dead_after, self.left)))
+        try:
+            await self._cluster.connect(link.address, self.left)
+            outcome = Error(link.failure.message, link.failure.code) if link.failure else await asking
+        except Error as error:
+            outcome = error
+        finally:
+            asking.cancel()
+            del asking  # a cancelled task keeps gRPC's objects: see _forks
+        if isinstance(outcome, Error):
+            await self._after(outcome)
+            return None
+        self._route.address = link.address
+        return outcome
+
+    def _set_forwarding(self, method: str, request: Any, patience: float) -> float:
+        """Says in a command or query whether the node may forward it. Returns the attempt's time limit.
+
+        A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
+        A query has none, since each attempt would run it again. The node repeats it when another node leads.
+        """
+        request.no_forward = not self._forward and not (self._is_first and not self._failures)
+        return patience if self._forward and method == "Propose" else _ATTEMPT_MAX
+
     async def ask(self, method: str, request: Any, *, waits: float = 0, before: Callable[[], None] = lambda: None) -> Any:
         """Returns the answer, for which the node may wait `waits` seconds. `before` may change or end each attempt."""
-        # A node may forward to a leader that hangs, and still answer pings. So such attempts have a limit of their own.
-        # A query has none, since each attempt would run it again. The node repeats it when another node leads.
         patience = self._cluster.dead_after
         route, batched = self._route, method in ("Propose", "Query")
-        self._forward = batched and route.forwards()
+        if not self._unsettled:
+            self._forward = batched and route.forwards()
+        elif settled := await self._settle(*self._unsettled):
+            return settled
         while True:
             limit = math.inf
             try:
@@ -102,8 +194,7 @@ class Attempts:
                 before()
                 limit = waits + patience
                 if batched:
-                    request.no_forward = not self._forward
-                    limit = limit if self._forward and method == "Propose" else _ATTEMPT_MAX
+                    limit = self._set_forwarding(method, request, limit)
                 self.sent = time.monotonic()
                 timeout = min(limit, self._deadline - self.sent)
                 stream = link.streams.get(route.group) if batched else None
@@ -123,6 +214,8 @@ class Attempts:
                 route.address = self._address
                 if batched and not queued:
                     offer_stream(self._cluster, link, route.group)
+                if batched and link.direct:
+                    link.direct.note_request()
                 if method == "Propose" and answer.duplicate:
                     self._check_duplicate()
                 return answer

@@ -41,6 +41,10 @@ class Scope:
             session._bind(self)
         return session
 
+    def last_implicit_session(self, group: str) -> Session | None:
+        """For any thread. It may have ended."""
+        return self._implicit.get(group)
+
     def _retire_sessions(self) -> None:
         for session in self._implicit.values():
             session._retire()
@@ -83,6 +87,10 @@ class Scopes:
             scope = self._scopes.setdefault(key, Scope(self.settings))
             scope.cluster.closed |= self._is_closed
         return scope if scope.loop is asyncio.get_running_loop() else None
+
+    def background(self) -> Scope | None:
+        """For any thread: the scope of this process's background loop, if that has run a request."""
+        return self._scopes.get((this_process(), True))
 
     def run(self, work: Callable[[Scope], Coroutine[Any, Any, T]]) -> Coroutine[Any, Any, T]:
         """Runs a request in the right loop."""

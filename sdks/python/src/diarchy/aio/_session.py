@@ -6,6 +6,7 @@ import math
 import os
 import time
 from collections.abc import Callable, Coroutine
+from dataclasses import dataclass
 from typing import Any, Protocol, Self, TypeVar
 
 from .. import _background
@@ -15,10 +16,10 @@ from .._pb import diarchy_pb2 as pb
 from .._values import Result, Token, to_bytes
 from ._idempotency import check_key, require_keys
 from ._retry import Attempts, Route
+from ._window import SIZE, Window
 
 T = TypeVar("T")
 
-_WINDOW = 256
 _POLL_SECONDS = 20
 
 
@@ -37,29 +38,14 @@ class Scopes(Protocol):
     def current(self) -> Scope | None: ...
 
 
-class Window:
-    """Numbers commands. A place is free again when its command and all earlier ones have left."""
+@dataclass(slots=True)
+class LoneCommand:
+    """A command that its caller's thread has begun: see diarchy._lone."""
 
-    def __init__(self) -> None:
-        self.oldest = self._next = 1
-        self._left: set[int] = set()
-        self._places = asyncio.Semaphore(_WINDOW)
-
-    async def enter(self, timeout: float) -> int:
-        if self._places.locked():
-            reserve = min(timeout / 4, 0.5)  # or a long queue would send only commands that are about to expire
-            await _within(timeout - reserve, self._places.acquire(), f"{_WINDOW} earlier commands were under way")
-        else:
-            await self._places.acquire()  # at once, and a timer costs more than all else here
-        self._next += 1
-        return self._next - 1
-
-    def leave(self, seq: int) -> None:
-        self._left.add(seq)
-        while self.oldest in self._left:
-            self._left.remove(self.oldest)
-            self.oldest += 1
-            self._places.release()
+    session: "Session"
+    attempts: Attempts
+    request: Any
+    is_resumed: bool = False  # the event loop has taken it over
 
 
 class Session:
@@ -107,8 +93,10 @@ class Session:
         self, command: object, *, timeout: float | None = None, wait: float | None = None, idempotency_key: str | None = None
     ) -> Result:
         """Like Group.propose, but fails with session_expired once this session has ended."""
-        data, key = to_bytes(command), check_key(idempotency_key)
-        return await self._run(lambda: self._propose(data, key, timeout, wait))
+        return await self._command(to_bytes(command), check_key(idempotency_key), timeout, wait)
+
+    def _command(self, data: bytes, key: str, timeout: float | None, wait: float | None) -> Coroutine[Any, Any, Result]:
+        return self._run(lambda: self._propose(data, key, timeout, wait))
 
     async def close(self) -> None:
         """Ends the session. If the group cannot be told within seconds, the session times out there, or is evicted."""
@@ -152,28 +140,28 @@ class Session:
         if not self._commands:
             self._unclosed.discard(self)
 
-    async def _propose(self, command: bytes, key: str, timeout: float | None, wait: float | None) -> Result:
-        attempts = Attempts(self._route, timeout, writes=True, keyed=bool(key))
+    async def _propose(
+        self, command: bytes, key: str, timeout: float | None, wait: float | None, begun: LoneCommand | None = None
+    ) -> Result:
+        attempts = begun.attempts if begun else Attempts(self._route, timeout, writes=True, keyed=bool(key))
         self._commands += 1
         try:
-            return await self._execute(command, key, attempts, wait)
+            if begun:
+                begun.is_resumed = True
+            request = begun.request if begun else await self._enter(command, key, attempts)
+            receipt = await self._send(request, attempts)
+            return result_of(receipt, await self._deferred(receipt.token, wait) if receipt.error == LATER else receipt)
         finally:
             self._commands -= 1
             if self._is_retired or (attempts.collided and not self._scopes):
                 self._retire()
 
-    async def _execute(self, command: bytes, key: str, attempts: Attempts, wait: float | None) -> Result:
-        answer = await self._send(command, key, attempts)
-        number, duplicate = answer.token.number, answer.duplicate
-        if answer.error == LATER:
-            try:
-                answer = await self._await(answer.token, wait)
-            except Error as error:
-                message = f"command {number} was executed and had to wait; {error.message}"
-                raise Error(message, error.code, Happened.YES, number) from None
-        if answer.error:
-            raise Refused(answer.error, number, answer.value)._marked(duplicate)
-        return Result(answer.value, Token(answer.token.history, answer.token.number), duplicate)
+    async def _deferred(self, call: Any, wait: float | None) -> Any:
+        try:
+            return await self._await(call, wait)
+        except Error as error:
+            message = f"command {call.number} was executed and had to wait; {error.message}"
+            raise Error(message, error.code, Happened.YES, call.number) from None
 
     async def _close(self) -> None:
         self._closed = True
@@ -228,7 +216,9 @@ class Session:
                 return
             self._first_sent = sent = min(self._first_sent, time.monotonic())
             request = pb.OpenSessionRequest(**self._names, timeout_ms=math.ceil((self.ttl or 0) * 1000))
-            if (await attempts.ask("OpenSession", request, before=self._check)).timeout_ms != request.timeout_ms:
+            opened = await attempts.ask_ahead("OpenSession", request)
+            opened = opened or await attempts.ask("OpenSession", request, before=self._check)
+            if opened.timeout_ms != request.timeout_ms:
                 self._end("the node runs a release without sessions that time out: upgrade all nodes")
                 raise Error(self._why, "unsupported")
             if self.ttl:
@@ -258,25 +248,45 @@ class Session:
         except Error as error:
             self._end(f"the group has not confirmed the session within its ttl of {ttl} s: {error.message}")
 
-    async def _send(self, command: bytes, key: str, attempts: Attempts) -> Any:
+    async def _enter(self, command: bytes, key: str, attempts: Attempts) -> Any:
+        """Returns a request whose number must leave the window."""
         self._check()
         if not self._opened:
             await self._open(attempts.left)
+            attempts.begin_after_opening()
         if key:  # only now, because opening may have led to another cluster
             await require_keys(self._route, attempts.left)
-        seq = await self._window.enter(attempts.left)
-        request = pb.ProposeRequest(**self._names, seq=seq, data=command, idempotency_key=key or None)
-        recall = False
+        places = self._window.places
+        if places.locked():
+            reserve = min(attempts.left / 4, 0.5)  # or a long queue would send only commands that are about to expire
+            await _within(attempts.left - reserve, places.acquire(), f"{SIZE} earlier commands were under way")
+        else:
+            await places.acquire()  # at once, and a timer costs more than all else here
+        return self._request(self._window.enter(), command, key)
+
+    def _request(self, seq: int, command: bytes, key: str) -> Any:
+        return pb.ProposeRequest(**self._names, seq=seq, data=command, idempotency_key=key or None)
+
+    async def _send(self, request: Any, attempts: Attempts) -> Any:
+        in_doubt = False
         try:
             return await self._deliver(request, attempts)
         except BaseException:
-            recall = attempts.maybe and self.ttl is not None
+            in_doubt = attempts.maybe
             raise
         finally:
-            if recall:
-                self._spawn(self._recall(request)).add_done_callback(lambda _: self._window.leave(seq))
-            else:
-                self._window.leave(seq)
+            self._leave(request, in_doubt)
+
+    def _leave(self, request: Any, in_doubt: bool) -> None:
+        if in_doubt and self.ttl is not None:
+            self._spawn(self._recall(request)).add_done_callback(lambda _: self._window.leave(request.seq))
+        else:
+            self._window.leave(request.seq)
+
+    def _recover(self, command: LoneCommand) -> None:
+        """Cleans up after an exception in the command's thread."""
+        if not command.is_resumed and self._window.recover(command.request.seq, command):
+            self._leave(command.request, in_doubt=True)
 
     async def _deliver(self, request: Any, attempts: Attempts) -> Any:
         def prepare() -> None:
@@ -353,6 +363,14 @@ class Session:
             return await Attempts(self._route, math.inf, upkeep=True).ask("GiveUp", request)
         except Error as error:
             return error
+
+
+def result_of(receipt: Any, answer: Any) -> Result:
+    """The two are the same, unless the machine has answered later."""
+    if answer.error:
+        raise Refused(answer.error, receipt.token.number, answer.value)._marked(receipt.duplicate)
+    token = answer.token
+    return Result(answer.value, token if type(token) is Token else Token(token.history, token.number), receipt.duplicate)
 
 
 async def _within(timeout: float, step: Coroutine[Any, Any, object], during: str) -> None:

@@ -21,6 +21,7 @@ class Settings:
         self.timeout, self.dead_after = timeout, dead_after
         self.headers = [("authorization", f"Bearer {token}")] if token else []
         self.credentials = Credentials(tls) if tls else None
+        self.is_blocking = False  # then links get direct connections
 
 
 def _addresses(given: Sequence[object]) -> list[str]:

@@ -248,6 +248,27 @@ def add_call(run: Any, id: int, request: Any, traceparent: str) -> None:
         call.traceparent = traceparent
 
 
+def lone_message(request: Any, timeout: float) -> Any:
+    """A StreamRequest with one ProposeRequest or QueryRequest, or None if that is too long for a stream."""
+    if request.ByteSize() + _CALL_BYTES > _CALL_BYTES_MAX:
+        return None
+    message = pb.StreamRequest(timeout_ms=max(1, int(timeout * 1000)))
+    session = request.session if type(request) is pb.ProposeRequest else None
+    add_call(
+        message.runs.add(group=request.group, session=session, no_forward=request.no_forward), 1, request, current_traceparent()
+    )
+    return message
+
+
+def lone_outcome(response: Any) -> Answer | NodeError:
+    """Reads the response to a lone_message."""
+    run = response.runs[0]
+    outcome = run.outcomes[0]
+    if outcome.HasField("failure"):
+        return NodeError(outcome.failure)
+    return Answer(outcome.value, Token(run.history, outcome.number), outcome.error, outcome.duplicate)
+
+
 def offer_stream(cluster: Cluster, link: Link, group: str) -> None:
     """Opens a stream for the next calls of a group that has answered on this link, unless it has one."""
     if group not in link.streams and len(link.streams) < _STREAMS_MAX:

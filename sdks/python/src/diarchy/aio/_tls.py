@@ -1,5 +1,6 @@
 """A client's TLS files, which may be replaced while it runs."""
 
+import os
 from contextlib import suppress
 from pathlib import Path
 from typing import Any
@@ -21,10 +22,22 @@ class Credentials:
         with suppress(OSError, ImportError):
             contents = self._read()
             if contents != self._loaded[0]:
-                self._validate()
+                self._parse()  # gRPC accepts any bytes, and fails only when it connects
                 if contents == self._read():  # so it is these that were validated
                     self._use(contents)
         return self._loaded[1]
+
+    def context(self) -> Any:
+        """An SSLContext with the present files, for a connection without gRPC."""
+        context = self._parse()
+        context.set_alpn_protocols(["http/1.1"])
+        if self._paths[0]:
+            return context
+        if roots := os.environ.get("GRPC_DEFAULT_SSL_ROOTS_FILE_PATH"):
+            context.load_verify_locations(roots)
+        else:
+            context.load_default_certs()
+        return context
 
     def _read(self) -> list[bytes | None]:
         return [path.read_bytes() if path else None for path in self._paths]
@@ -32,8 +45,7 @@ class Credentials:
     def _use(self, contents: list[bytes | None]) -> None:
         self._loaded = contents, grpc.ssl_channel_credentials(*contents)
 
-    def _validate(self) -> None:
-        """gRPC accepts any bytes, and fails only when it connects."""
+    def _parse(self) -> Any:
         import ssl  # not every Python has it, and plugins do not need it
 
         ca, key, cert = self._paths
@@ -42,3 +54,4 @@ class Credentials:
             context.load_verify_locations(ca)
         if cert:
             context.load_cert_chain(cert, key, password="")  # never a prompt
+        return context
