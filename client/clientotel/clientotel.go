@@ -2,6 +2,8 @@
 // client does not link OpenTelemetry.
 //
 //	client.New(client.Config{Addresses: addresses, Traceparent: clientotel.Traceparent})
+//
+// Audience: programs that use package client and OpenTelemetry.
 package clientotel
 
 import (

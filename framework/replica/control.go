@@ -71,15 +71,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	case codec.ControlSessions:
 		return a.changeSessions(&d, at)
 	case codec.ControlTick:
-		late := d.Tick()
-		if d.Bad {
-			return nil, unknownEntry(at, errUnknownControl)
-		}
-		if !a.opened.Capabilities.Ticks {
-			return nil, a.syncTickEvents(at) // the former or the next build may have timers
-		}
-		defer a.pause(service.PauseTimers)()
-		return nil, a.callTick(at, late)
+		return nil, a.executeTick(&d, at)
 	case codec.ControlRestore, codec.ControlRestoreEmpty, codec.ControlRestoreTried, codec.ControlRevert:
 		r := d.Restore(kind)
 		if d.Bad {
@@ -180,6 +172,19 @@ func (a *applier) raiseLevel(d *codec.Decoder, at engine.Position) error {
 func (a *applier) setLevel(l int) {
 	a.st.level = l
 	a.level.Store(int32(l))
+}
+
+// executeTick executes a codec.ControlTick.
+func (a *applier) executeTick(d *codec.Decoder, at engine.Position) error {
+	late := d.Tick()
+	if d.Bad {
+		return unknownEntry(at, errUnknownControl)
+	}
+	if !a.opened.Capabilities.Ticks {
+		return a.syncTickEvents(at) // the former or the next build may have timers
+	}
+	defer a.pause(service.PauseTimers)()
+	return a.callTick(at, late)
 }
 
 // callTick tells the machine that time has passed, and gives it the notices. A durable machine that

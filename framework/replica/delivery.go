@@ -164,7 +164,7 @@ func (f *fetch) run(ctx context.Context) (service.Delivery, error) {
 			return service.Delivery{Turn: c.Turn.ID}, nil
 		case isActive:
 			d.Turn = c.Turn.ID
-			if d.Events, _, err = c.Next(&f.Fetch); err != nil {
+			if d.Events, err = c.Next(&f.Fetch); err != nil {
 				return service.Delivery{}, err
 			}
 			if len(d.Events) > 0 {

@@ -123,11 +123,11 @@ func (c *Consumer) unknownEvent(id service.EventID) error {
 		c.name, id, survived))
 }
 
-// Next returns the events for a fetch, and whether they fill it.
-func (c *Consumer) Next(f *service.Fetch) (events []service.DeliveredEvent, isFull bool, err error) {
+// Next returns the events for a fetch.
+func (c *Consumer) Next(f *service.Fetch) (events []service.DeliveredEvent, _ error) {
 	after := cmp.Or(f.After, c.position)
 	if err := c.checkStored(after); err != nil {
-		return nil, false, err
+		return nil, err
 	}
 	room, topic := min(cmp.Or(f.MaxBytes, service.FetchBytesDefault), service.FetchBytesMax), c.topic
 	for r := range c.backlog.from(after) {
@@ -136,14 +136,14 @@ func (c *Consumer) Next(f *service.Fetch) (events []service.DeliveredEvent, isFu
 		}
 		room -= len(r.bytes)
 		if len(events) > 0 && (room < 0 || len(events) == f.MaxEvents) {
-			return events, true, nil
+			break
 		}
 		if topic != string(r.topic) {
 			topic = string(r.topic)
 		}
 		events = append(events, service.DeliveredEvent{ID: r.id, Time: time.Unix(0, r.time), Topic: topic, Data: slices.Clip(r.data), Oversized: r.isOversized})
 	}
-	return events, false, nil
+	return events, nil
 }
 
 // Status takes the cluster's time.

@@ -56,8 +56,7 @@ func next(table *Table, f service.Fetch) ([]service.DeliveredEvent, error) {
 	if err != nil {
 		return nil, err
 	}
-	events, _, err := c.Next(&f)
-	return events, err
+	return c.Next(&f)
 }
 
 func isSame(a, b service.DeliveredEvent) bool {
