@@ -22,13 +22,14 @@ lint: ## format, vet, staticcheck, shellcheck
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
 PYTHON_PROJECTS = examples/python-queue examples/python-reservations plugins/scaffold/python plugins/scaffold/python-sql tools/bench-service/apps/python sdks/suite/testdata/ledger
-RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python sdks/suite/testdata/applications $(PYTHON_PROJECTS)
+RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python sdks/suite/testdata/applications examples/shop $(PYTHON_PROJECTS)
 MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --cache-dir bin/mypy
 lint-python: ## ruff on the Python package, its example, template and benchmark, and mypy on all but their tests
 	ruff format --diff $(RUFF)
 	ruff check $(RUFF)
 	$(MYPY) sdks/python/src sdks/python/launcher.py sdks/python/libraries.py
 	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
+	MYPYPATH=sdks/python/src mypy --config-file examples/shop/pyproject.toml --cache-dir bin/mypy-shop --exclude '/test_' examples/shop
 
 TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript plugins/scaffold/typescript-sql) tools/bench-service/apps/typescript sdks/suite/testdata/applications
 NPM_BIN = sdks/typescript/node_modules/.bin
@@ -165,6 +166,9 @@ proxies: $(NPM_TOOLS) ## the configurations of docs/operating/load-balancers.md,
 
 postgres: ## the sink of docs/developing/consumers.md, on Linux; needs postgresql, python3-psycopg and ssh-keygen
 	DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test ./sdks/suite -vet=off -count=1 -v -timeout 30m -run '^TestPostgresSink$$' -postgres
+
+shop: ## the one command of examples/shop, on Linux; needs python3-flask, gunicorn and curl
+	DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(GO) test ./sdks/suite -vet=off -count=1 -timeout 30m -run '^TestShop$$' -shop
 
 BUILD_WITH_PLUGIN = CGO_ENABLED=0 $(GO) build -ldflags='-s -w' -o bin/$@/ ./cmd/diarchy ./internal/testkit/kubernetes/orders
 systemd: ## the unit and its drop-in under a real systemd, as root

@@ -9,6 +9,7 @@ import (
 
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/endurance"
+	"github.com/diarchy/diarchy/internal/testkit/footprint"
 )
 
 // An event is something that every cluster meets within a year. It uses only the commands of the page that its comment names.
@@ -38,6 +39,11 @@ var events = map[string]event{
 	"restore":       {endurance.Planned, (*year).restore},
 	"tenants":       {endurance.Planned, (*year).tenants},
 	"engine-switch": {endurance.Planned, (*year).engineSwitch},
+
+	"killed-workers":  {endurance.Planned, (*year).killedWorkers},
+	"consumer-away":   {endurance.Fault, (*year).consumerAway},
+	"proxy-reload":    {endurance.Planned, (*year).proxyReload},
+	"throttled-disks": {endurance.Planned, (*year).throttledDisks},
 }
 
 const (
@@ -54,7 +60,7 @@ func (y *year) upgrade() {
 	y.rollingRestart()
 	y.until(fmt.Sprint("feature level ", level.Max), "status")
 	y.must("plugin", "renew", "ledger")
-	y.deploy()
+	check(y.t, y.deployLedger())
 }
 
 // Each ledger gets three times what it can execute.
@@ -91,12 +97,17 @@ func (y *year) bulkLoad() {
 func (y *year) quietNight() {
 	y.traffic.pause()
 	defer y.traffic.resume()
+	y.shop.buyers.pause()
+	defer y.shop.buyers.resume()
 	y.auditAll()
 	time.Sleep(70 * time.Second)
 }
 
 // docs/developing/upgrades.md.
-func (y *year) deploy() { check(y.t, y.deployLedger()) }
+func (y *year) deploy() {
+	check(y.t, y.deployLedger())
+	y.upgradeShop()
+}
 
 func (y *year) migration() {
 	column := fmt.Sprint("day_", len(y.migrations))
@@ -137,7 +148,7 @@ func (y *year) rollingRestart() {
 }
 
 func (y *year) crash() {
-	leader := y.group(y.anyOf(loaded)).Leader
+	leader := y.group(y.anyOf(loadedAndShop)).Leader
 	y.reboot(y.server(leader))
 }
 
@@ -157,7 +168,7 @@ func (y *year) newServers() {
 
 // docs/operating/add-nodes.md, members.md and decommission.md. One group has five voters meanwhile.
 func (y *year) growAndShrink() {
-	group := y.anyOf(loaded)
+	group := y.anyOf(loadedAndShop)
 	for range 2 {
 		s := y.addServer()
 		y.must("group", "add-learner", group, s.name, "--timeout", patience)
@@ -182,7 +193,7 @@ func (y *year) certificates() {
 	y.write("node/ca-key.pem", y.read(y.ca+"/ca-key.pem"))
 	for _, s := range y.servers {
 		if slices.Contains(s.config, "--tls-cert-file") { // the others issue their own
-			y.must("tls", "cert", "create", s.name, "--ip", s.ip, "--dir", y.ca)
+			y.must("tls", "cert", "create", s.name, "--ip", s.ip, "--dns", "localhost", "--dir", y.ca)
 			y.shell(fmt.Sprintf("mv %[1]s/%[2]s.pem %[1]s/%[2]s-key.pem node", y.ca, s.name))
 		}
 	}
@@ -226,12 +237,58 @@ func (y *year) tenants() {
 // docs/engines/switching.md. All groups switch, so that both engines stay in use.
 func (y *year) engineSwitch() {
 	other := map[string]string{"raft": "vsr", "vsr": "raft"}
-	for _, group := range loaded {
+	for _, group := range loadedAndShop {
 		engine := other[y.group(group).Engine]
 		y.must("group", "engine", group, engine, "--dry-run")
 		y.must("group", "engine", group, engine)
 		equal(y.t, "the engine of "+group, y.group(group).Engine, engine)
 	}
+}
+
+// docs/developing/idempotency-keys.md. Workers die with orders in flight, and gunicorn replaces them. Then the consumers crash.
+func (y *year) killedWorkers() {
+	repeated := y.shop.buyers.rush(func() {
+		for range 5 {
+			y.shop.buyers.awaitOrders()
+			y.log.Print("kill the API's workers")
+			killAll(footprint.Family(y.shop.api.PID())[1:])
+		}
+		y.shop.buyers.awaitOrders()
+		y.killConsumers()
+		y.startConsumers()
+	})
+	if repeated == 0 {
+		y.t.Error("no order was interrupted, so the event has tested nothing")
+	}
+}
+
+// docs/developing/consumers.md. The backlog outlives the program, the engine and the servers that it began on.
+func (y *year) consumerAway() {
+	y.killConsumers()
+	defer y.startConsumers()
+	y.shop.buyers.awaitOrders()
+	y.upgradeShop()
+	y.engineSwitch()
+	y.newServers()
+	y.powerLoss()
+}
+
+// docs/operating/load-balancers.md.
+func (y *year) proxyReload() {
+	y.shop.buyers.rush(func() {
+		for range 2 {
+			y.shop.buyers.awaitOrders()
+			y.reloadProxy()
+		}
+	})
+}
+
+// docs/operating/sizing.md. All volumes fall to the baseline of a small one, and then the shop gets busy.
+func (y *year) throttledDisks() {
+	defer y.limitDisks(0)
+	y.limitDisks(100)
+	time.Sleep(15 * time.Second)
+	y.shop.buyers.rush(func() { time.Sleep(15 * time.Second) })
 }
 
 // docs/operating/restore-cluster.md. It ends the year.
@@ -242,6 +299,9 @@ func (y *year) restoreCluster() {
 	for _, s := range slices.Clone(y.servers) {
 		y.retire(s) // its disk may explain a violation
 	}
+	y.stopShop()
 	y.bootstrap(sharedDirectory)
 	y.must("backup", "restore", "backups", "--cluster", lost.Cluster.String(), "--until", "latest")
+	y.reloadProxy()
+	y.startShop()
 }

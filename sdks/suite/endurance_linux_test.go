@@ -46,6 +46,7 @@ func TestEndurance(t *testing.T) {
 	t.Run("year", func(t *testing.T) {
 		y := newYear(t, built)
 		y.live("upgrade", event{endurance.Planned, (*year).upgrade})
+		y.openShop()
 		for _, name := range round {
 			y.live(name, events[name])
 		}
@@ -57,6 +58,7 @@ func TestEndurance(t *testing.T) {
 			}
 		}
 		y.traffic.pause()
+		y.shop.buyers.pause()
 		y.step("growth", func() { y.violated(y.history().Growth()...) })
 		y.step("audit", y.auditAll)
 		y.step("final-restore", y.finalRestore)
@@ -90,6 +92,8 @@ var (
 	ledgers = []string{"ledger-a", "ledger-b"}
 	stores  = []string{"kv", "kv-b"}
 	loaded  = slices.Concat(ledgers, stores)
+	// loadedAndShop is for events after the upgrade.
+	loadedAndShop = append(slices.Clone(loaded), "shop")
 )
 
 // A year is a cluster with its operator and its users.
@@ -99,6 +103,7 @@ type year struct {
 	programs executables
 	rand     *rand.Rand
 	traffic  *traffic
+	shop     *shop // nil until the upgrade is over
 
 	serial     int      // the last number given to a version, a tenant or a token
 	version    int      // of the ledger that runs
@@ -123,7 +128,7 @@ deploy {
 
 // newYear starts a cluster of the previous release, and its load.
 func newYear(t *testing.T, p executables) *year {
-	y := &year{fleet: newFleet(t, p.current, "raft"), programs: p, rand: rand.New(rand.NewPCG(*seed, 1)), ca: "ca-a", nextCA: "ca-b"}
+	y := &year{fleet: newFleet(t, p.current, "raft", "--host", "localhost"), programs: p, rand: rand.New(rand.NewPCG(*seed, 1)), ca: "ca-a", nextCA: "ca-b"}
 	var disk unix.Statfs_t
 	if check(t, unix.Statfs(y.dir, &disk)); disk.Type == unix.TMPFS_MAGIC {
 		t.Fatalf("%s is in memory: set TMPDIR to a directory on a disk", y.dir)
@@ -137,7 +142,7 @@ func newYear(t *testing.T, p executables) *year {
 
 	y.cli = p.released
 	y.shell(`mkdir backups ca-a ca-b; cp node/ca.pem node/ca-key.pem ca-a`)
-	y.shell(`ssh-keygen -q -t ed25519 -N '' -f signer; echo "ledger $(cat signer.pub)" > signers`)
+	y.shell(`ssh-keygen -q -t ed25519 -N '' -f signer; echo "ledger,shop $(cat signer.pub)" > signers`)
 	y.must("tls", "ca", "create", "--dir", y.nextCA)
 	y.shell(`cat ca-b/ca.pem >> client/ca.pem`)
 	y.write("node/groups.hcl", y.read("node/groups.hcl")+fmt.Sprintf(yearConfig, y.dir, p.python))
@@ -153,7 +158,7 @@ func newYear(t *testing.T, p executables) *year {
 	y.must("access", "add", "shop", "--admin", "ledger-*", "--write", "kv*", "--save", "shop.token")
 	y.until("All is well", "status")
 
-	y.cli = p.current
+	y.cli, y.takesFaults = p.current, true
 	y.startTraffic()
 	y.watchStatus()
 	return y
@@ -171,6 +176,9 @@ func (y *year) live(name string, e event) {
 			y.violated("the event " + name + " has failed")
 		}
 		y.reviveServers()
+		if y.shop != nil {
+			y.reviveShop()
+		}
 		episode.EventEnd = y.now()
 		y.awaitRecovery(episode)
 		y.traffic.runJobs(y.groups())
@@ -185,6 +193,7 @@ func (y *year) live(name string, e event) {
 func (y *year) finalRestore() {
 	y.log.Print("== final restore")
 	y.restoreCluster()
+	y.shop.buyers.awaitOrders()
 	aftermath := endurance.Episode{Span: y.since(y.now()), EventEnd: y.now()}
 	y.auditAll()
 	y.awaitRecovery(aftermath)

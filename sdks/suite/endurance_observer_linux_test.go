@@ -142,13 +142,19 @@ func (y *year) measure() map[endurance.Gauge]float64 {
 		node, plugins, disk := family[:1], family[1:], footprint.DiskMiB(filepath.Join(y.dir, s.name))
 		noteProcesses("node", cachesMiB, node)
 		allPlugins = append(allPlugins, plugins...)
-		note("node, MiB of disk", groupMiB*float64(len(loaded)), disk)
+		note("node, MiB of disk", groupMiB*float64(len(loadedAndShop)), disk)
 		y.log.Printf("%s has %.0f MiB of memory, %.0f MiB of disk, %.0f descriptors and %d child processes with %.0f MiB",
 			s.name, node.MemoryMiB(), disk, node.Descriptors(), len(plugins), plugins.MemoryMiB())
 	}
 	noteProcesses("all plugins", fewMiB, allPlugins)
 	for _, u := range y.traffic.users() {
 		noteProcesses(u.name, fewMiB, footprint.Family(u.cmd.Process.Pid))
+	}
+	if y.shop != nil {
+		noteProcesses("shop's API", fewMiB, footprint.Family(y.shop.api.PID()))
+		for _, p := range y.shop.consumers {
+			noteProcesses("shop's consumer", fewMiB, footprint.Family(p.PID()))
+		}
 	}
 	note("backups, MiB of disk", fewMiB, footprint.DiskMiB(y.dir+"/backups"))
 	return usage
@@ -161,17 +167,18 @@ func (y *year) checkBackup() {
 		y.violated(fmt.Sprintf("list the backups: %v: %s", err, stderr))
 	}
 	for line := range strings.Lines(out) {
-		if row := strings.Fields(line); slices.Contains(row, "gap") && slices.Contains(y.groups(), row[0]) {
+		if row := strings.Fields(line); slices.Contains(row, "gap") && slices.Contains(append(y.groups(), "shop"), row[0]) {
 			y.violated("the continuous backup has a gap: " + line)
 		}
 	}
 }
 
-// auditAll needs the traffic to be paused.
+// auditAll needs the traffic and the buyers to be paused.
 func (y *year) auditAll() {
 	for _, group := range y.groups() {
 		y.audit(group, group, y.now())
 	}
+	y.auditShop()
 }
 
 // audit checks that a group has the state which the original had at the given time.

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
@@ -41,6 +42,7 @@ func (y *year) bootstrap(config func(*instance) []string) {
 func (y *year) addServer() *instance {
 	s := y.provision(sharedDirectory)
 	y.must("ready", "--wait", "--timeout", patience, "--addr", s.addr())
+	y.reloadProxy()
 	return s
 }
 
@@ -88,6 +90,14 @@ func (y *year) reviveServers() {
 			y.violated(fmt.Sprintf("%s has exited: %v", s.name, s.Err()))
 			y.start(s, y.cli)
 		}
+	}
+}
+
+// limitDisks gives each node that many syncs a second, or any number for 0.
+func (y *year) limitDisks(iops int) {
+	y.log.Print("set the limit of all disks to ", iops, " IOPS")
+	for _, s := range y.servers {
+		check(y.t, s.Inject(dev.Faults{Disk: dev.DiskFault{IOPS: iops}}))
 	}
 }
 

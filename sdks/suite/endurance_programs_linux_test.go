@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/testkit/program"
@@ -14,8 +15,8 @@ import (
 )
 
 var (
-	without     = flag.String("without", "", "take a protection out, to see TestEndurance fail: admission or node-lists")
-	programsDir = flag.String("programs", "", "keep the binaries of TestEndurance in this directory, and build only those that it lacks")
+	without     = flag.String("without", "", "take a protection out, to see TestEndurance fail: admission, node-lists or keys")
+	programsDir = flag.String("programs", "", "keep the binaries of TestEndurance and TestShop in this directory, and build only those that it lacks")
 )
 
 // These edits take a protection out of the node, and out of the Go client.
@@ -27,6 +28,9 @@ var (
 func TestProtectionsCanBeTakenOut(t *testing.T) {
 	_, err := program.Overlay(t.TempDir(), noAdmission, noNodeLists)
 	check(t, err)
+	api, err := os.ReadFile(shopExample + "/api.py")
+	check(t, err)
+	equal(t, "the places where the shop passes a key", strings.Count(string(api), passesKey), 1)
 }
 
 type executables struct {
@@ -34,32 +38,38 @@ type executables struct {
 	drivers                   map[string][]string // by language
 }
 
-func buildPrograms(t *testing.T) (p executables) {
+// provide returns the path of a program, and builds it unless -programs has it.
+func provide(t *testing.T, name string, build func(file string) error) string {
 	dir, err := filepath.Abs(cmp.Or(*programsDir, t.TempDir()))
 	check(t, err)
 	check(t, os.MkdirAll(dir, 0o700))
-	provide := func(name string, build func(file string) error) string {
-		file := filepath.Join(dir, name)
-		if _, err := os.Stat(file); err != nil {
-			check(t, build(file))
-		}
-		return file
+	file := filepath.Join(dir, name)
+	if _, err := os.Stat(file); err != nil {
+		check(t, build(file))
 	}
+	return file
+}
+
+func buildPrograms(t *testing.T) (p executables) {
+	var err error
 	p.python, err = python.Interpreter(t.Context())
 	check(t, err)
+	if out, err := exec.Command(p.python, "-c", "import flask, gunicorn, psycopg").CombinedOutput(); err != nil {
+		t.Fatalf("install Flask, gunicorn and psycopg for %s: %s", p.python, out)
+	}
 	p.drivers = map[string][]string{"go": goCommand(), "python": pythonCommand(t), "typescript": typescriptCommand(t)}
-	p.current = provide("current", program.Diarchy)
-	p.released = provide("released", func(file string) error {
+	p.current = provide(t, "current", program.Diarchy)
+	p.released = provide(t, "released", func(file string) error {
 		return exec.Command("cp", promises.Build(t, promises.Newest(t)[0], t.TempDir()), file).Run()
 	})
 	switch *without {
-	case "":
+	case "", "keys":
 	case "admission":
-		p.current = provide("no-admission", edited(t, noAdmission, "build", "../../cmd/diarchy"))
+		p.current = provide(t, "no-admission", edited(t, noAdmission, "build", "../../cmd/diarchy"))
 	case "node-lists":
-		p.drivers["go"][0] = provide("no-node-lists", edited(t, noNodeLists, "test", "-c", "-vet=off"))
+		p.drivers["go"][0] = provide(t, "no-node-lists", edited(t, noNodeLists, "test", "-c", "-vet=off"))
 	default:
-		t.Fatalf("-without: %q is neither admission nor node-lists", *without)
+		t.Fatalf("-without: %q is not admission, node-lists or keys", *without)
 	}
 	return p
 }

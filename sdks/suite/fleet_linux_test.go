@@ -33,6 +33,7 @@ type fleet struct {
 	dir, network string
 	tree         *dev.Tree
 	log          *log.Logger // of what the operator does
+	takesFaults  bool        // its nodes accept Inject
 	launched     int
 	servers      []*instance // those that run, the oldest first
 }
@@ -45,9 +46,11 @@ type instance struct {
 
 func (s *instance) addr() string { return s.ip + ":7960" }
 
-func (s *instance) hasExited() bool {
+func (s *instance) hasExited() bool { return hasExited(s.Process) }
+
+func hasExited(p *dev.Process) bool {
 	select {
-	case <-s.Done():
+	case <-p.Done():
 		return true
 	default:
 		return false
@@ -183,7 +186,7 @@ func (f *fleet) newServer() *instance {
 
 // ownCertificate creates a server's certificate, and returns the flags for a release that cannot issue one.
 func (f *fleet) ownCertificate(s *instance) []string {
-	f.must("tls", "cert", "create", s.name, "--ip", s.ip, "--dir", "node")
+	f.must("tls", "cert", "create", s.name, "--ip", s.ip, "--dns", "localhost", "--dir", "node")
 	return []string{
 		"-c", "node/groups.hcl", "--gossip-join", "exec://cat instances", "--gossip-encrypt-file", "node/gossip.key", "--client-token-file", "node/token",
 		"--tls-ca-file", "node/ca.pem", "--tls-cert-file", "node/" + s.name + ".pem", "--tls-key-file", "node/" + s.name + "-key.pem",
@@ -218,30 +221,44 @@ func (f *fleet) start(s *instance, binary string, flags ...string) {
 	log, err := os.OpenFile(filepath.Join(f.dir, s.name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	check(f.t, err)
 	defer log.Close()
+	parent := "--parent-pipe"
+	if f.takesFaults {
+		parent = "--parent-faults"
+	}
 	args := slices.Concat([]string{
-		"agent", "--parent-pipe", "--name", s.name, "--data-dir", filepath.Join(f.dir, s.name),
+		"agent", parent, "--name", s.name, "--data-dir", filepath.Join(f.dir, s.name),
 		"--gossip-bind", s.ip + ":7946", "--peer-bind", s.ip + ":7950", "--client-bind", s.addr(),
 	}, s.config, flags)
-	s.Process, err = f.tree.Start(dev.Spec{Name: s.name, Path: binary, Args: args, Dir: f.dir, Env: dev.PlainEnvironment(), Log: log})
+	s.Process, err = f.tree.Start(dev.Spec{Name: s.name, Path: binary, Args: args, Dir: f.dir, Env: dev.PlainEnvironment(), Log: log, Faults: f.takesFaults})
 	check(f.t, err)
+	if f.takesFaults {
+		check(f.t, s.Inject(dev.Faults{}))
+	}
 }
 
 // cutPower kills servers with their plugins.
 func (f *fleet) cutPower(servers ...*instance) {
-	var victims []*os.Process
+	var victims footprint.Processes
 	for _, s := range servers {
 		f.log.Print("kill ", s.name)
-		for _, pid := range footprint.Family(s.PID()) {
-			if p, err := offspring.Find(pid); err == nil {
-				victims = append(victims, p)
-			}
+		victims = append(victims, footprint.Family(s.PID())...)
+	}
+	killAll(victims)
+	for _, s := range servers {
+		<-s.Done()
+	}
+}
+
+// killAll finds all processes first, because an orphan is no longer ours.
+func killAll(pids footprint.Processes) {
+	var victims []*os.Process
+	for _, pid := range pids {
+		if p, err := offspring.Find(pid); err == nil {
+			victims = append(victims, p)
 		}
 	}
 	for _, p := range victims {
-		_ = p.Signal(syscall.SIGKILL) // a plugin may have ended with its node
-	}
-	for _, s := range servers {
-		<-s.Done()
+		_ = p.Signal(syscall.SIGKILL) // it may have ended with its parent
 	}
 }
 

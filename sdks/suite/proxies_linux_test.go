@@ -45,9 +45,11 @@ const withCurl = `for version in --http1.1 --http2; do
 	"$@" https://%[2]s/ && "$@" -X PUT -d hello https://%[2]s/v1/groups/kv/kv/greeting || exit
 done`
 
+var terminatingHAProxy = balancer{"haproxy-http", "vsr", "haproxy.cfg for TLS termination", "public.pem", runHAProxy, reloadHAProxy, "Former worker"}
+
 var balancers = []balancer{
 	{"haproxy-tcp", "raft", "haproxy.cfg for TCP passthrough", "ca.pem", runHAProxy, reloadHAProxy, "Former worker"},
-	{"haproxy-http", "vsr", "haproxy.cfg for TLS termination", "public.pem", runHAProxy, reloadHAProxy, "Former worker"},
+	terminatingHAProxy,
 	{"nginx", "raft", "nginx.conf", "public.pem",
 		"nginx -p . -e stderr -c proxy.conf -g 'daemon off; pid nginx.pid; error_log stderr notice;'", "kill -HUP $(cat proxy.pid)", "exited with code 0"},
 	{"caddy", "vsr", "Caddyfile", "public.pem", "caddy run" + caddyFlags, "caddy reload --force" + caddyFlags, "load complete"},

@@ -13,6 +13,7 @@ import (
 type History struct {
 	Episodes []Episode
 	Requests []Request
+	Orders   []Order
 	Probes   []Probe
 }
 

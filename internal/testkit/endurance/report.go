@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// Report returns two tables in Markdown: what each kind of event has cost the clients, and the usage of resources.
+// Report returns three tables in Markdown: what each kind of event has cost the clients and the buyers, and the usage of resources.
 func (h History) Report() string {
 	var waits []Span
 	for _, requests := range groupBy(h.Requests, func(r Request) string { return r.Client + " " + r.Group }) {
@@ -21,6 +21,12 @@ func (h History) Report() string {
 		c := h.costOf(episodes[event], waits)
 		fmt.Fprintf(b, "| %s | %d | %d | %d | %d | %.1f s | %.0f s |\n",
 			event, len(episodes[event]), c.requests, c.failed, c.busy, c.pause.Seconds(), c.recovery.Seconds())
+	}
+	b.WriteString("\n| Event | Orders | Repeated | Slowest order |\n|---|---|---|---|\n")
+	for _, event := range slices.Sorted(maps.Keys(episodes)) {
+		if all, repeated, slowest := h.ordersIn(episodes[event]); all > 0 {
+			fmt.Fprintf(b, "| %s | %d | %d | %.1f s |\n", event, all, repeated, slowest.Seconds())
+		}
 	}
 	b.WriteString("\n| Peak usage | First half | Second half |\n|---|---|---|\n")
 	levels, isComparable := h.levels()
