@@ -225,6 +225,9 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 			short += pause
 		}
 		if isFinal(e.Code) || !worthwhile || short > shortageWithin || !notify.SleepWhile(ctx, n.retrying, pause) {
+			if !executes && !isFinal(e.Code) && ctx.Err() == nil && n.closing.Err() != nil { // untilClosing ends ctx a moment later
+				return false, fmt.Errorf("%w: %w", n.closed(), &e)
+			}
 			return inDoubt, verdict(ctx, &e, inDoubt)
 		}
 		inDoubt = inDoubt || e.Happened == engine.Maybe
