@@ -133,13 +133,18 @@ func (e *examination) checkHalted() {
 	default:
 		p := e.addInstead(isSymptom, "halted", "the group executes nothing: its state machine crashes on %s", at.What())
 		mention(p, "; check the command, then run '%s' to continue without it", resolve+" --skip")
-		if deployed {
-			mention(p, ", or '%s' to execute it with a fixed build", deploy)
-		} else {
-			p.Text += ", or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the state machine"
-		}
-		if e.OnCrash != service.Skip {
-			p.Text += fmt.Sprintf("; after '%s' the group automatically skips later commands that throw", e.command("on-crash", "skip"))
-		}
+		e.mentionOtherWaysOn(p, deploy)
+	}
+}
+
+// mentionOtherWaysOn follows the advice to skip a command.
+func (e *examination) mentionOtherWaysOn(p *service.Problem, deploy string) {
+	if service.IsDeployed(e.group.Machine) {
+		mention(p, ", or '%s' to execute it with a fixed build", deploy)
+	} else {
+		p.Text += ", or replace --skip by '--upgrade NAME@VERSION' to execute it with another version of the state machine"
+	}
+	if e.OnCrash != service.Skip {
+		p.Text += fmt.Sprintf("; after '%s' the group automatically skips later commands that throw", e.command("on-crash", "skip"))
 	}
 }
