@@ -18,7 +18,7 @@ import "embed"
 //go:embed storage/*.go storage/internal/optional/*.go storage/journal/*.go storage/memfs/*.go
 //go:embed raftengine/*.go raftengine/internal/*/*.go
 //go:embed vsrengine/*.go vsrengine/journal/*.go vsrengine/journal/memfs/*.go vsrengine/vsr/*.go vsrengine/wire/*.go
-//go:embed internal/base/certs/*.go internal/base/flow/*/*.go internal/base/hlog/*.go internal/base/text/bytesize/*.go
+//go:embed internal/base/certs/*.go internal/base/flow/*/*.go internal/base/hlog/*.go internal/base/text/rewind/*.go internal/base/text/bytesize/*.go
 //go:embed internal/base/files/diskspace/*.go internal/base/files/durable/*.go internal/base/files/filehash/*.go internal/base/files/filelock/*.go internal/base/files/textfile/*.go
 //go:embed internal/base/system/memlimit/*.go internal/base/system/neterr/*.go internal/base/system/race/*.go internal/invariants/*.go internal/lab/inprocess/*.go internal/level/*.go internal/machine/*/*.go
 //go:embed clustertest/*.go internal/testkit/eventually/*.go internal/testkit/memnet/*.go internal/testkit/noderig/*.go internal/testkit/onethread/*.go
