@@ -124,7 +124,7 @@ func newNode(ctx context.Context, c *NodeConfig) *Node {
 	n.levels = &levels{env, n.replicas, n.survey, n.catalogue}
 	n.reconciler = &reconciler{env, n.replicas, n.catalogue, n.registration, n.levels, &leftovers{replicaSet: replicas, survey: n.survey, unmarked: map[engine.UUID]bool{}}}
 	n.depot = newDepot(env, n.replicas, n.survey, n.catalogue)
-	n.coordinator = &coordinator{nodeEnv: env, survey: n.survey, catalogue: n.catalogue, depot: n.depot}
+	n.coordinator = &coordinator{nodeEnv: env, survey: n.survey, catalogue: n.catalogue, depot: n.depot, limits: n}
 	n.mover = &mover{env, n.replicas, n.survey, n.router, n.catalogue}
 	n.placer = newPlacer(n.mover, n.registration)
 	n.successor = &successor{env, n.replicas, n.survey, n.catalogue, &takeover.Acceptor{Store: env.dir}}

@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"errors"
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -140,10 +141,28 @@ func (co *coordinator) restore(ctx context.Context, id engine.UUID, g *replica.G
 	if err != nil {
 		return rep, err
 	}
+	if err := co.raiseLimits(ctx, id, g, hash); err != nil {
+		return rep, err
+	}
 	begins, err := g.RestoreStaged(ctx, hash, o.OnlyEmpty)
 	if err != nil {
 		return rep, err
 	}
 	rep.Number, rep.History, rep.Position = begins.Number, begins.History, g.Status().Applied
 	return rep, nil
+}
+
+// raiseLimits gives an empty group the higher limits of a staged backup. That must come before the restore, or the
+// backup's idempotency keys could expire early.
+func (co *coordinator) raiseLimits(ctx context.Context, id engine.UUID, g *replica.Group, hash [32]byte) error {
+	higher, err := g.LimitsToRaise(hash)
+	info := co.views.Get().ByID[id]
+	if err != nil || higher == (service.Limits{}) || info == nil {
+		return err
+	}
+	err = co.limits.SetLimits(ctx, info.Name, higher)
+	if err == nil || errors.Is(err, engine.ErrUnsupported) { // such a cluster refuses the backup
+		return nil
+	}
+	return engine.ErrNoQuorum.Because("group %q needs the backup's higher limits first (%s); nothing was restored", info.Name, err)
 }

@@ -6,6 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 // coordinator is the part of a node that runs, for a group that the node leads, the operations in
@@ -16,6 +17,7 @@ type coordinator struct {
 	survey    *survey
 	catalogue *catalogueClient
 	depot     *depot
+	limits    service.LimitSetter
 
 	suspending sync.Map // has the ids of the groups in which a follower may be suspended (node_stage.go)
 }

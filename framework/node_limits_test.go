@@ -1,6 +1,7 @@
 package framework_test
 
 import (
+	"bytes"
 	"errors"
 	"testing"
 	"testing/synctest"
@@ -62,6 +63,38 @@ func TestRaisedLimitsApplyOnEveryNode(t *testing.T) {
 		expect("b", nil)
 		if g, err := n.Ensure(ctx, configured); err != nil || g.Limits.Sessions != 60 || g.OriginalLimits().Sessions != 50 {
 			t.Errorf("with the old configuration: %+v, %v", g, err)
+		}
+	})
+}
+
+func TestEmptyGroupGetsTheLimitsOfItsBackup(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		n, ctx := nodes[0], r.ctx(5*time.Minute)
+		r.atLevel(level.Max, nodes...)
+		for name, limits := range map[string]Limits{"old": {KeySeconds: 86_400, Keys: 5}, "new": {KeySeconds: 1, Keys: 9}} {
+			_, err := n.Ensure(ctx, GroupSpec{Name: name, Machine: "builtin:notes", Limits: limits})
+			r.must(err)
+		}
+		order := service.Command{Data: []byte("a"), Key: service.IdempotencyKey{Name: "a"}}
+		_, err := n.Propose(ctx, "old", order)
+		r.must(err)
+		var backup bytes.Buffer
+		_, err = n.Backup(ctx, "old", &backup)
+		r.must(err)
+		for _, seconds := range []int{86_400, 600} { // the second time, the group has data
+			_, err = n.Restore(ctx, "new", bytes.NewReader(backup.Bytes()), service.RestoreOptions{})
+			r.must(err)
+			time.Sleep(5 * time.Second)
+			got, err := n.Propose(ctx, "new", order)
+			r.must(err)
+			s, err := n.GroupStatus(ctx, "new")
+			r.must(err)
+			if l := s.Limits; !got.Duplicate || l.KeySeconds != seconds || l.Keys != 9 {
+				t.Fatalf("%+v with %+v", got, l)
+			}
+			r.must(n.SetLimits(ctx, "new", Limits{KeySeconds: 600}))
 		}
 	})
 }

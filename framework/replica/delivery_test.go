@@ -165,6 +165,27 @@ func TestRestoreStopsConsumers(t *testing.T) {
 	})
 }
 
+func TestImportKeepsKeysAndBacklogs(t *testing.T) {
+	for _, isDurable := range []bool{false, true} {
+		consuming(t, func(r *rig, m *talker) { m.can.Durable, r.cfg.Dir = isDurable, t.TempDir() }, func(t *testing.T, r *talkRig) {
+			order := keyed("order", []byte("emit waiting 1"))
+			r.expectResult(order, nil, false)
+			waiting := r.expectBacklog("waiting")[0].ID
+			spool, err := os.CreateTemp(t.TempDir(), "")
+			r.must(err)
+			defer spool.Close()
+			var archive bytes.Buffer
+			r.must(WriteBackup(t.Context(), &archive, r.m, fsm.Opened{Name: "talker"}, spool))
+			r.must(r.restore(t.Context(), r.stagedFrom(archive.Bytes())))
+			r.restart()
+			r.expectRewind(waiting)
+			r.changeConsumer(service.ConsumerResume, waiting)
+			r.expectResult(order, nil, true)
+			r.expectBacklog("waiting notice")
+		})
+	}
+}
+
 func TestRecoveryStopsConsumersAndKeepsTheIDs(t *testing.T) {
 	consuming(t, nil, func(t *testing.T, r *talkRig) {
 		r.session(1)

@@ -87,22 +87,43 @@ func hasData(number uint64) error {
 	return engine.ErrConflict.Because("the group has data, up to command %d; nothing was changed", number)
 }
 
-// checkStagedLevel refuses a payload that members with an older release could not read.
-func (g *Group) checkStagedLevel(hash [32]byte) error {
+func (g *Group) stagedInfo(hash [32]byte) (statefile.Info, error) {
 	f, err := g.OpenStaged(hash)
 	if err != nil {
-		return err
+		return statefile.Info{}, err
 	}
 	defer f.Close()
 	p, err := statefile.OpenPayload(f)
 	if err != nil {
-		return err
+		return statefile.Info{}, err
 	}
 	defer p.Close()
-	if now := int(g.a.level.Load()); p.Info.LevelToRead() > now {
-		return engine.ErrInvalid.Because("the backup is at feature level %d and the group at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", p.Info.LevelToRead(), now)
+	return p.Info, nil
+}
+
+// checkStagedLevel refuses a payload that members with an older release could not read.
+func (g *Group) checkStagedLevel(hash [32]byte) error {
+	info, err := g.stagedInfo(hash)
+	if err != nil {
+		return err
+	}
+	if now := int(g.a.level.Load()); info.LevelToRead() > now {
+		return engine.ErrInvalid.Because("the backup is at feature level %d and the group at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", info.LevelToRead(), now)
 	}
 	return nil
+}
+
+// LimitsToRaise returns the limits of a staged payload that are above the group's. The others are zero, and so are all
+// if the group has data: its limits may have been lowered on purpose.
+func (g *Group) LimitsToRaise(hash [32]byte) (service.Limits, error) {
+	if _, number, _, _ := g.a.progress.get(); number > 0 {
+		return service.Limits{}, nil
+	}
+	info, err := g.stagedInfo(hash)
+	if err != nil || info.Limits == (codec.Limits{}) {
+		return service.Limits{}, stagingError(err)
+	}
+	return info.Limits.Above(*g.a.limits.Load()), nil
 }
 
 // restore executes a committed restore (see DESIGN.md). If this replica has not staged the
@@ -175,6 +196,9 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 		}
 	}
 	present := a.st.consumers
+	if p.Info.IsImport() { // it is no point in the group's past, so it undoes no key and no event
+		p.Info.Keys, p.Info.Consumers = a.st.keys.Capture(), present.Capture()
+	}
 	a.st = replicatedState{
 		level: a.st.level, incarnation: a.st.incarnation, number: max(a.st.number, p.Info.Number), time: max(a.st.time, p.Info.Time),
 		quota: a.st.quota, active: a.st.active, skipped: a.st.skipped, skippedAt: a.st.skippedAt, switchedAt: a.st.switchedAt,

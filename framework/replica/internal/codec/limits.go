@@ -43,3 +43,15 @@ func (l Limits) After(change Limits) Limits {
 	}
 	return Limits{l.With(change.Limits), change.At}
 }
+
+// Above returns the limits that can change and are higher than the other's. The rest are zero.
+func (l Limits) Above(other Limits) service.Limits {
+	l.Limits, other.Limits = l.WithAllDefaults(), other.WithAllDefaults()
+	var higher Limits
+	for i, field := range l.fields() {
+		if *field > *other.fields()[i] {
+			*higher.fields()[i] = *field
+		}
+	}
+	return higher.Limits
+}

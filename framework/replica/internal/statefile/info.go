@@ -33,6 +33,9 @@ type Info struct {
 	Consumers [][]byte // as consumers.Table.Capture does
 }
 
+// IsImport reports whether the state comes from outside any group. A group writes its table of sessions even if that is empty.
+func (p *Info) IsImport() bool { return len(p.Sessions) == 0 }
+
 // LevelToRead is the feature level that a reader needs. A group takes keys as soon as its cluster has their level.
 func (p *Info) LevelToRead() int {
 	if len(p.Keys)+len(p.Consumers) > 0 {
