@@ -13,7 +13,7 @@ import (
 
 // Package client has the same types, so one sink works with both.
 type (
-	// ConsumeOptions configure [Group.Consume]: Position, MaxEvents, MaxBytes and Lease.
+	// ConsumeOptions configure [Group.Consume]: Position, Undo, MaxEvents, MaxBytes and Lease.
 	ConsumeOptions = consuming.Options
 	// A Batch has Events, the positions Previous and Last, and the methods Ack, AckThrough and Context.
 	Batch = consuming.Batch
@@ -33,7 +33,7 @@ type ConsumerSpec struct {
 // acknowledge comes again. Every node may run the loop: one is active, and the others wait.
 //
 // It outlasts outages. When ctx ends, the node closes, or a retry cannot help, it yields an error and ends:
-//   - engine.ErrConsumerRewound: a restore, revert or recovery has undone the events after the error's LastEvent. See [Group.ResumeConsumer].
+//   - engine.ErrConsumerRewound: a restore, revert or recovery has undone the events after the error's LastEvent. See [Group.ResumeConsumer], or set Undo.
 //   - engine.ErrCompacted: the sink's store has lost acknowledged events, through the error's LastEvent.
 //   - engine.ErrNoSuchConsumer, engine.ErrNoSuchGroup.
 func (g *Group[C, R]) Consume(ctx context.Context, consumer string, o ConsumeOptions) iter.Seq2[*Batch, error] {
@@ -77,7 +77,7 @@ func (g *Group[C, R]) SkipEvents(ctx context.Context, consumer, through string) 
 // ResumeConsumer lets a consumer continue after engine.ErrConsumerRewound. Undo the effects of the events after that
 // error's LastEvent first. Unless lastEvent is empty, the call fails if a further restore has changed it.
 func (g *Group[C, R]) ResumeConsumer(ctx context.Context, consumer, lastEvent string) error {
-	return localConsumer{g.g, consumer}.change(ctx, service.ConsumerChange{Op: service.ConsumerResume}, lastEvent)
+	return localConsumer{g.g, consumer}.Resume(ctx, lastEvent)
 }
 
 // localConsumer implements consuming.Remote.
@@ -125,6 +125,17 @@ func (c localConsumer) Ack(ctx context.Context, turn uint64, through string) err
 
 func (c localConsumer) Release(ctx context.Context, turn uint64) error {
 	return c.change(ctx, service.ConsumerChange{Op: service.ConsumerRelease, Turn: turn}, "")
+}
+
+func (c localConsumer) Resume(ctx context.Context, survived string) error {
+	return c.change(ctx, service.ConsumerChange{Op: service.ConsumerResume}, survived)
+}
+
+func (localConsumer) Survived(err error) string {
+	if errors.Is(err, engine.ErrConsumerRewound) {
+		return engine.AsError(err).LastEvent
+	}
+	return ""
 }
 
 func (c localConsumer) Judge(err error) consuming.Verdict {

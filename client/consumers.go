@@ -13,7 +13,7 @@ import (
 
 // Embedded groups have the same types, so one sink works with both.
 type (
-	// ConsumeOptions configure [Group.Consume]: Position, MaxEvents, MaxBytes and Lease.
+	// ConsumeOptions configure [Group.Consume]: Position, Undo, MaxEvents, MaxBytes and Lease.
 	ConsumeOptions = consuming.Options
 	// A Batch has Events, the positions Previous and Last, and the methods Ack, AckThrough and Context.
 	Batch = consuming.Batch
@@ -33,7 +33,7 @@ type ConsumerSpec struct {
 // acknowledge comes again. Of all loops over one consumer, one is active, and the others wait.
 //
 // It outlasts outages. When ctx ends, or when a retry cannot help, it yields an error and ends:
-//   - ErrConsumerRewound: a restore, revert or recovery has undone the events after Error.LastEvent. See [Group.ResumeConsumer].
+//   - ErrConsumerRewound: a restore, revert or recovery has undone the events after Error.LastEvent. See [Group.ResumeConsumer], or set Undo.
 //   - ErrCompacted: the sink's store has lost acknowledged events, through Error.LastEvent.
 //   - ErrNoSuchConsumer, ErrNoSuchGroup, ErrDenied, ErrClosed.
 func (g *Group) Consume(ctx context.Context, consumer string, o ConsumeOptions) iter.Seq2[*Batch, error] {
@@ -112,6 +112,17 @@ func (r remoteConsumer) Ack(ctx context.Context, turn uint64, through string) er
 func (r remoteConsumer) Release(ctx context.Context, turn uint64) error {
 	_, err := unary(ctx, r.g.c, true, &pb.ReleaseConsumerRequest{Group: r.g.name, Consumer: r.name, Turn: turn}, pb.DiarchyClient.ReleaseConsumer)
 	return err
+}
+
+func (r remoteConsumer) Resume(ctx context.Context, survived string) error {
+	return r.g.ResumeConsumer(ctx, r.name, survived)
+}
+
+func (remoteConsumer) Survived(err error) string {
+	if e, ok := errors.AsType[*Error](err); ok && e.Code == pb.CodeConsumerRewound {
+		return e.LastEvent
+	}
+	return ""
 }
 
 func (remoteConsumer) Judge(err error) consuming.Verdict {

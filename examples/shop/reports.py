@@ -53,16 +53,9 @@ class Reports:
 
 
 def follow(shop: diarchy.Group, reports: Reports) -> None:
-    while True:
-        # Read before the error, so that a late process cannot undo what another has stored since it resumed.
-        stored = reports.position()
-        try:
-            for batch in shop.consume("reports", position=reports.position):
-                if reports.move(batch.previous, batch.last, batch):
-                    batch.ack()
-        except diarchy.ConsumerRewound as restore:
-            if reports.move(stored, min(stored, restore.last_event)):
-                shop.resume_consumer("reports", restore.last_event)
+    for batch in shop.consume("reports", position=reports.position, undo=reports.move):
+        if reports.move(batch.previous, batch.last, batch):
+            batch.ack()
 
 
 if __name__ == "__main__":

@@ -118,6 +118,36 @@ func consumerAfterRestore(t *testing.T, c *cluster) {
 	d.batch(survived, "c")
 }
 
+func consumerUndoes(t *testing.T, c *cluster) {
+	slow, fast, desk := c.connect(t), c.connect(t), c.witness.Group("desk")
+	consume := func(d *driver, how string) {
+		r := mail("consume", "")
+		r.Number, r.TTL, r.Expect = 1, longLease, how
+		d.do(r)
+	}
+	fast.createMail()
+	fast.emit("a")
+	var backup bytes.Buffer
+	_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
+	check(t, err)
+	fast.emit("b")
+	consume(slow, "undo")
+	survived := slow.batch("", "a").Position
+	lost := slow.batch(survived, "b").Position
+	_, err = desk.RestoreSnapshot(eventually.Context(t), &backup)
+	check(t, err)
+	equal(t, "the process is active after a restore", slow.do(mail("ack", "")).OK, false)
+	consume(fast, "stuck")
+	fast.fails(mail("batch", lost), "consumer_rewound", "no")
+
+	fast.emit("cd")
+	consume(fast, "undo")
+	next := fast.batch(lost, "c")
+	equal(t, mark.Unsafe+"the position after the undo", next.Key, survived)
+	fast.do(mail("leave", ""))
+	slow.batch(next.Position, "d") // its earlier error must not undo "c"
+}
+
 // onlyConsumes takes a client whose token has only the right to consume.
 func onlyConsumes(admin, d *driver) {
 	admin.createMail()

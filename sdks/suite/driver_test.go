@@ -60,6 +60,7 @@ type settings struct {
 //	skip, resume    after (an event's id)
 //	delete-consumer
 //	consume   name number ttl          at once. "number" limits the events of a batch, and "ttl" is the lease
+//	                                   With "expect", the loop undoes: "undo" moves the position back, and "stuck" does not
 //	batch     name after               value: the events' data, joined; key: previous; position: last. The sink's store is at "after"
 //	ack       name after               ok: the process is still active. It acknowledges through "after", or else all
 //	leave     name

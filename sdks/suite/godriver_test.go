@@ -184,9 +184,18 @@ func (d *goDriver) serveConsumer(ctx context.Context, g *client.Group, r request
 	case "delete-consumer":
 		err = g.DeleteConsumer(ctx, r.Key)
 	case "consume":
-		s.next, s.leave = iter.Pull2(g.Consume(context.Background(), r.Key, client.ConsumeOptions{
+		o := client.ConsumeOptions{
 			MaxEvents: int(r.Number), Lease: seconds(r.TTL), Position: func(context.Context) (string, error) { return s.stored, nil },
-		}))
+		}
+		if r.Expect != "" {
+			o.Undo = func(_ context.Context, previous, last string) error {
+				if r.Expect == "undo" && s.stored == previous {
+					s.stored = last
+				}
+				return nil
+			}
+		}
+		s.next, s.leave = iter.Pull2(g.Consume(context.Background(), r.Key, o))
 	case "batch":
 		s.stored = r.After
 		s.batch, err, _ = s.next()

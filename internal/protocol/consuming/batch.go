@@ -67,7 +67,7 @@ func (b *Batch) AckThrough(ctx context.Context, id string) error {
 	if err == nil && id == b.Last {
 		b.isAcked.Store(true)
 	}
-	if err != nil && remote.Judge(err) == Replaced {
+	if err != nil && (remote.Judge(err) == Replaced || b.turn.undoes(err)) {
 		b.turn.end()
 		return nil
 	}

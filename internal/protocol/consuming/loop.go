@@ -23,6 +23,10 @@ type Options struct {
 	// continues after it. The loop calls it whenever this process has become active, and after each batch that was not
 	// acknowledged. Its error ends the loop.
 	Position func(context.Context) (string, error)
+	// Undo, if set, lets the loop continue after a restore, revert or recovery. It needs Position. In one transaction, it must
+	// change the stored position from previous back to last, and undo the events after last. As with a batch, it must do
+	// nothing if the position is not previous. Its error ends the loop.
+	Undo func(ctx context.Context, previous, last string) error
 	// MaxEvents and MaxBytes limit a batch, but one event always fits. The default is 256 KiB, and the maximum 1 MiB.
 	MaxEvents, MaxBytes int
 	// Lease is how long after this process's death another takes over: 1 s to 1 h. The default is 10 s.
@@ -43,8 +47,11 @@ type Remote interface {
 	Fetch(ctx context.Context, f Fetch) (turn uint64, events []Event, err error)
 	Ack(ctx context.Context, turn uint64, through string) error
 	Release(ctx context.Context, turn uint64) error
+	Resume(ctx context.Context, survived string) error
 	// Judge takes an error of the methods above.
 	Judge(error) Verdict
+	// Survived returns the last event of a consumer_rewound error, and "" for any other.
+	Survived(error) string
 	// Invalid returns the error for a caller's mistake.
 	Invalid(message string) error
 }
@@ -88,6 +95,7 @@ type loop struct {
 	Options
 	remote  Remote
 	process string
+	undone  string // the position that Undo was last called for
 }
 
 // run returns nil if the caller has left the loop.
@@ -98,6 +106,20 @@ func (l *loop) run(ctx context.Context, yield func(*Batch) bool) error {
 	if l.MaxEvents < 0 || l.MaxBytes < 0 {
 		return l.remote.Invalid("the limits of a batch cannot be negative")
 	}
+	if l.Undo != nil && l.Position == nil {
+		return l.remote.Invalid("a consumer's Undo needs a Position")
+	}
+	for {
+		if err := l.takeTurns(ctx, yield); !l.undoes(err) {
+			return err
+		}
+		if err := l.rewind(ctx); err != nil {
+			return err
+		}
+	}
+}
+
+func (l *loop) takeTurns(ctx context.Context, yield func(*Batch) bool) error {
 	for {
 		id, _, err := l.fetch(ctx, Fetch{LeaseOnly: true, Wait: pollFor})
 		if err != nil {
@@ -109,6 +131,33 @@ func (l *loop) run(ctx context.Context, yield func(*Batch) bool) error {
 		if isOver, err := l.takeTurn(ctx, id, yield); !isOver {
 			return err
 		}
+	}
+}
+
+// undoes reports whether the error is a rewind that the loop handles.
+func (l *loop) undoes(err error) bool { return l.Undo != nil && l.remote.Survived(err) != "" }
+
+// rewind takes one step after a restore: it moves the sink back, or else resumes the consumer. It asks the group after it has
+// read the position. An earlier error would let a slow process undo what another has stored since it resumed.
+func (l *loop) rewind(ctx context.Context) error {
+	stored, err := l.Position(ctx)
+	if err != nil {
+		return err
+	}
+	_, _, err = l.fetch(ctx, Fetch{After: stored, MaxEvents: 1})
+	switch survived := l.remote.Survived(err); {
+	case survived == "": // the next turn gets any error that lasts
+		return nil
+	case stored <= survived:
+		if err := l.retry(ctx, func() error { return l.remote.Resume(ctx, survived) }); !l.undoes(err) {
+			return err
+		}
+		return nil
+	case stored == l.undone: // Undo had no effect
+		return err
+	default:
+		l.undone = stored
+		return l.Undo(ctx, stored, survived)
 	}
 }
 

@@ -90,6 +90,10 @@ def serve(client, r):
 
 
 def serve_consumer(group, sink, r):
+    def move_back(previous, last):
+        if r.expect == "undo" and sink.stored == previous:
+            sink.stored = last
+
     match r.op:
         case "create-consumer":
             group.create_consumer(r.key, topic=r.value, prefix=True)
@@ -102,7 +106,8 @@ def serve_consumer(group, sink, r):
         case "delete-consumer":
             group.delete_consumer(r.key)
         case "consume":
-            sink.loop = group.consume(r.key, position=lambda: sink.stored, max_events=r.number, lease=r.ttl)
+            undo = move_back if r.expect else None
+            sink.loop = group.consume(r.key, position=lambda: sink.stored, undo=undo, max_events=r.number, lease=r.ttl)
         case "batch":
             sink.stored = r.after
             sink.batch = next(sink.loop)

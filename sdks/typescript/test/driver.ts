@@ -104,7 +104,11 @@ async function serveConsumer(group: Group, r: Request): Promise<object | void> {
     case "delete-consumer":
       return group.deleteConsumer(r.key);
     case "consume": {
+      const undo = (previous: string, last: string): void => {
+        if (r.expect === "undo" && sinks.get(r.name)!.stored === previous) sinks.get(r.name)!.stored = last;
+      };
       const loop = group.consume(r.key, {
+        ...(r.expect ? { undo } : {}),
         position: () => sinks.get(r.name)!.stored,
         maxEvents: r.number,
         leaseMs: r.ttl * 1000,

@@ -134,18 +134,23 @@ class Group:
         consumer: str,
         *,
         position: Callable[[], str | None] | None = None,
+        undo: Callable[[str, str], object] | None = None,
         max_events: int = 0,
         max_bytes: int = 0,
         lease: float = 10,
     ) -> Generator[Batch, None, None]:
-        """Yields a consumer's events, like `diarchy.aio.Group.consume`. `position` is called in the caller's thread."""
+        """Yields a consumer's events, like `diarchy.aio.Group.consume`. `position` and `undo` run in the caller's thread."""
         run = Run(self._aio._scopes, self._aio._name, consumer, max_events, max_bytes, lease)
+        if undo:
+            run.handle_rewinds(position is not None)
         try:
             while True:
                 if batch := Job(run.next).result():
                     yield Batch(batch)
                 else:
-                    Job(functools.partial(run.start_after, position() if position else None)).result()
+                    back = Job(functools.partial(run.start_after, position() if position else None)).result()
+                    if back and undo:
+                        undo(*back)
         finally:
             if not run.is_inherited:
                 Job(run.close, run.abandon).clean_up()

@@ -41,7 +41,7 @@ export abstract class Consumers {
 
   /**
    * Yields a consumer's events, in order and at least once. A batch that is not acknowledged comes again. Of all loops over one
-   * consumer, one is active. It outlasts outages, and throws ConsumerRewound after a restore, revert or recovery.
+   * consumer, one is active. It outlasts outages. Without `undo`, it throws ConsumerRewound after a restore, revert or recovery.
    */
   async *consume(consumer: string, options: ConsumeOptions = {}): AsyncGenerator<Batch, void> {
     yield* batches(this.route, text(consumer), options);

@@ -23,6 +23,12 @@ export interface ConsumeOptions {
    * become active, and after each batch that was not acknowledged.
    */
   position?: () => string | null | undefined | Promise<string | null | undefined>;
+  /**
+   * Lets the loop continue after a restore, revert or recovery. It needs `position`. In one transaction, it must change the
+   * stored position from `previous` back to `last`, and undo the events after `last`. As with a batch, it must do nothing if
+   * the position is not `previous`.
+   */
+  undo?: (previous: string, last: string) => unknown;
   maxEvents?: number;
   /** The default is 256 KiB, and the maximum 1 MiB. One event always fits. */
   maxBytes?: number;
@@ -113,7 +119,20 @@ export async function* batches(route: Route, consumer: string, options: ConsumeO
     if (limit !== limit >>> 0)
       throw new RangeError(`a limit of a batch is ${inspect(limit)}: expected an integer from 0 to 2^32 - 1`);
   }
-  for (;;) yield* new Turn(route, consumer, name, options).take();
+  if (options.undo && !options.position) throw new TypeError("a consumer's undo needs a position");
+  let undone = "";
+  for (;;) {
+    try {
+      yield* new Turn(route, consumer, name, options).take();
+    } catch (error) {
+      if (!options.undo || !(error instanceof ConsumerRewound)) throw error;
+      const back = await new Turn(route, consumer, name, options).rewind();
+      if (!back) continue;
+      if (back.previous === undone) throw error; // undo had no effect
+      undone = back.previous;
+      await options.undo(back.previous, back.last);
+    }
+  }
 }
 
 type Fetch = Partial<Pick<pb.FetchEventsRequest, "after" | "leaseOnly" | "maxEvents" | "maxBytes">>;
@@ -155,8 +174,33 @@ class Turn {
     }
   }
 
-  async ack(through: string): Promise<boolean> {
-    return !!(await this.#ask((rpc, call) => rpc.ackEvents({ ...this.#names, through }, call), { writes: true }));
+  ack(through: string): Promise<boolean> {
+    return this.#change((rpc, call) => rpc.ackEvents({ ...this.#names, through }, call));
+  }
+
+  /**
+   * Returns what the sink must undo after a restore, or else resumes the consumer. It asks the group after it has read the
+   * position. An earlier error would let a slow process undo what another has stored since it resumed.
+   */
+  async rewind(): Promise<{ previous: string; last: string } | undefined> {
+    const previous = await this.#position();
+    const error = await this.#fetch({ after: previous, maxEvents: 1 }, 0).catch((error: unknown) => error);
+    if (!(error instanceof ConsumerRewound)) return undefined; // the next turn gets any error that lasts
+    if (previous > error.lastEvent) return { previous, last: error.lastEvent };
+    const { group, consumer } = this.#names;
+    await this.#change((rpc, call) => rpc.resumeConsumer({ group, consumer, lastEvent: error.lastEvent }, call));
+    return undefined;
+  }
+
+  /** Returns false if the turn has ended, also by a rewind that the loop handles. */
+  async #change(start: Start<Promise<unknown>>): Promise<boolean> {
+    try {
+      return !!(await this.#ask(start, { writes: true }));
+    } catch (error) {
+      if (!this.#options.undo || !(error instanceof ConsumerRewound)) throw error;
+      this.#ending.abort();
+      return false;
+    }
   }
 
   async #renew(): Promise<void> {
@@ -187,10 +231,15 @@ class Turn {
     }
   }
 
-  /** Asks the sink, and acknowledges what it has. The fetch checks that its store fits the group's past. */
-  async #storedPosition(): Promise<string> {
+  async #position(): Promise<string> {
     const after = (await this.#options.position?.()) ?? "";
     if (typeof after !== "string") throw new TypeError(`position has returned ${inspect(after)}: expected an event's id, or ""`);
+    return after;
+  }
+
+  /** Asks the sink, and acknowledges what it has. The fetch checks that its store fits the group's past. */
+  async #storedPosition(): Promise<string> {
+    const after = await this.#position();
     if (after && (await this.#fetch({ after, maxEvents: 1 }, 0))) await this.ack(after);
     return after;
   }

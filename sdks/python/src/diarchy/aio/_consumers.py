@@ -23,6 +23,7 @@ class Consumers:
         consumer: str,
         *,
         position: Callable[[], Awaitable[str | None] | str | None] | None = None,
+        undo: Callable[[str, str], object] | None = None,
         max_events: int = 0,
         max_bytes: int = 0,
         lease: float = 10,
@@ -33,16 +34,22 @@ class Consumers:
         `position` returns the id of the last event in the sink's own store, if that has one. It is called whenever this
         process has become active, and after each batch that was not acknowledged.
 
-        It outlasts outages, and raises ConsumerRewound after a restore, revert or recovery.
+        It outlasts outages, and raises ConsumerRewound after a restore, revert or recovery. With `undo(previous, last)`, it
+        continues instead. In one transaction, that must change the stored position from `previous` back to `last`, and undo the
+        events after `last`. As with a batch, it must do nothing if the position is not `previous`.
         """
         run = Run(self._scopes, self._name, consumer, max_events, max_bytes, lease)
+        if undo:
+            run.handle_rewinds(position is not None)
         try:
             while True:
                 if batch := await run.next():
                     yield batch
                 else:
                     stored = position() if position else None
-                    await run.start_after(await stored if inspect.isawaitable(stored) else stored)
+                    back = await run.start_after(await stored if inspect.isawaitable(stored) else stored)
+                    if back and undo and inspect.isawaitable(undoing := undo(*back)):
+                        await undoing
         finally:
             if not run.is_inherited:
                 await run.close()

@@ -6,6 +6,7 @@ import logging
 import os
 import random
 import socket
+from collections.abc import Iterator
 from dataclasses import dataclass
 from typing import Any
 
@@ -83,6 +84,8 @@ class Run:
         self._name = f"{socket.gethostname()[:50]}/{os.getpid()}/{os.urandom(6).hex()}"
         self._renewal: asyncio.Task[None] | None = None
         self._position = ""
+        self._undoes = self._is_rewound = False
+        self._undone = ""  # the position that the owner was last told to undo
         self._first, self._pause = "", _PAUSE_MIN  # the backoff grows while batches begin with the same event
 
     @property
@@ -90,8 +93,27 @@ class Run:
         """A forked child must not release its parent's turn."""
         return self._process != this_process()
 
+    def handle_rewinds(self, has_position: bool) -> None:
+        if not has_position:
+            raise ValueError("a consumer's undo needs a position")
+        self._undoes = True
+
+    @contextlib.contextmanager
+    def _noting_rewind(self) -> Iterator[None]:
+        try:
+            yield
+        except ConsumerRewound:
+            if not self._undoes:
+                raise
+            self._is_rewound, self.turn.is_active = True, False
+
     async def next(self) -> Batch | None:
         """Returns the next batch, or None if the owner must call start_after first."""
+        with self._noting_rewind():
+            return await self._next()
+        return None
+
+    async def _next(self) -> Batch | None:
         batch, self.batch = self.batch, None
         if batch and batch._is_acked:
             self._position = batch.last
@@ -106,20 +128,45 @@ class Run:
                 events = (ConsumedEvent(e.id, to_text(e.topic), e.data, to_datetime(e.time), e.oversized) for e in page.events)
                 self.batch = Batch(tuple(events), self._position, self)
                 return self.batch
-        await self._scopes.run(self._await_turn)
+        if not self._is_rewound:
+            await self._scopes.run(self._await_turn)
         return None
 
-    async def start_after(self, position: str | None) -> None:
-        """Acknowledges what the sink has. The fetch checks that its store fits the group's past."""
+    async def start_after(self, position: str | None) -> tuple[str, str] | None:
+        """Acknowledges what the sink has, if that fits the group's past. Returns the arguments for `undo`, if that is due."""
         if not isinstance(position, str | None):
             raise TypeError(f"position has returned {position!r}: expected an event's id, or '' or None")
         self._position = position or ""
-        if position and await self._fetch(self.turn, 0, after=position, max_events=1) is not None:
-            await self.ack(self.turn, position)
+        if self._is_rewound:
+            self._is_rewound = False
+            return await self._rewind(self._position)
+        with self._noting_rewind():
+            if position and await self._fetch(self.turn, 0, after=position, max_events=1) is not None:
+                await self.ack(self.turn, position)
+        return None
+
+    async def _rewind(self, stored: str) -> tuple[str, str] | None:
+        """Takes one step after a restore. An error from before `stored` was read could undo what another process has stored."""
+        try:
+            await self._fetch(_Turn(), 0, after=stored, max_events=1)
+        except ConsumerRewound as error:
+            if stored > error.last_event:
+                if stored == self._undone:  # `undo` had no effect
+                    raise
+                self._undone = stored
+                return stored, error.last_event
+            request = pb.ResumeConsumerRequest(group=self._group, consumer=self._consumer, last_event=error.last_event)
+            with self._noting_rewind():
+                await self._ask(_Turn(), "ResumeConsumer", request, 0)
+        except Error:
+            pass  # the next turn gets any error that lasts
+        return None
 
     async def ack(self, turn: _Turn, through: str) -> bool:
         request = pb.AckEventsRequest(group=self._group, consumer=self._consumer, turn=turn.id, through=through)
-        return await self._ask(turn, "AckEvents", request, 0) is not None
+        with self._noting_rewind():
+            return await self._ask(turn, "AckEvents", request, 0) is not None
+        return False
 
     def abandon(self) -> None:
         """Stops renewing the lease. Any thread may call it."""
@@ -162,7 +209,7 @@ class Run:
         """Outlasts outages. Returns None if the turn has ended."""
 
         async def ask(scope: Scope) -> Any:
-            attempts = Attempts(scope.route(self._group), _REPORT_EVERY, writes=method == "AckEvents", upkeep=True)
+            attempts = Attempts(scope.route(self._group), _REPORT_EVERY, writes=method != "FetchEvents", upkeep=True)
             return await attempts.ask(method, request, waits=waits)
 
         while True:
