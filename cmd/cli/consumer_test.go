@@ -4,6 +4,8 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"net"
+	"os"
 	"regexp"
 	"strings"
 	"testing"
@@ -76,5 +78,24 @@ func TestConsumerCommands_extended(t *testing.T) {
 				t.Errorf("the web UI lacks the backlog:\n%s", html)
 			}
 		})
+	}
+}
+
+func TestConsumerRunRefusesAPipe(t *testing.T) {
+	r, w, err := os.Pipe()
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer r.Close()
+	defer w.Close()
+	for flag, isRefused := range map[string]bool{"": true, "--i-accept-loss": false} {
+		root := newRoot(stdio{out: w, err: io.Discard})
+		root.SetArgs(strings.Fields("consumer run g mail " + flag))
+		root.SetOut(w)
+		dial := func(context.Context, string, string) (net.Conn, error) { return nil, net.ErrClosed }
+		err := root.ExecuteContext(context.WithValue(t.Context(), dialKey{}, dialFunc(dial)))
+		if strings.Contains(fmt.Sprint(err), "is a pipe") != isRefused {
+			t.Errorf("with %q: %v", flag, err)
+		}
 	}
 }
