@@ -35,7 +35,7 @@ const (
 	programGrace = 20 * time.Second
 )
 
-// deployRig has nodes whose programs are texts. All run the machine "notes", but those that say "broken" or "shut".
+// deployRig has nodes whose programs are texts. All run the machine "notes", but those that say "broken", "shut" or "typed".
 type deployRig struct {
 	*rig
 	nodes []*rigNode
@@ -71,6 +71,9 @@ func (r *deployRig) config(node string) DeployConfig {
 			}
 			if r.ran.Store(node+": "+text.String(), true); text.String() == "broken" {
 				return nil, errors.New("it is broken")
+			}
+			if text.String() == "typed" {
+				return &notesWithTypedCalls{}, nil
 			}
 			if text.String() == "shut" {
 				return &shutNotes{}, nil

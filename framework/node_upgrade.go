@@ -114,12 +114,43 @@ func (co *coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replic
 	if err != nil {
 		return rep, refusedUpgrade(co.cfg.Name, err)
 	}
+	if g.HasTypedCalls() && !opened.Capabilities.TypedCalls {
+		if err := co.checkNamedAccess(ctx, id, t.Machine); err != nil {
+			return rep, err
+		}
+	}
 	rep = service.UpgradeReport{Machine: q.Machine, Name: opened.Name, Version: opened.Version, Trial: &trial}
 	if len(trial.Faults) == 0 { // or a member's refusal would hide the report of a dry run
 		want := peerpb.MachineReply{Name: opened.Name, Version: opened.Version}
 		rep.Untried, err = co.tryOnMembers(ctx, q, &want, g.EngineStatus().Membership)
 	}
 	return rep, err
+}
+
+// checkNamedAccess refuses a machine without typed calls if that would lock clients out.
+func (co *coordinator) checkNamedAccess(ctx context.Context, id engine.UUID, machine string) error {
+	co.catalogue.fetch(ctx)
+	v := co.views.Get()
+	group := v.ByID[id]
+	for _, grant := range v.State.Access {
+		if group != nil && needsTypedCalls(grant.Rules, group.Name) {
+			return engine.ErrInvalid.Because("%s does not declare typed calls, so access %q would be denied its named commands and queries: "+
+				"use a build that does, or first allow the whole group with 'diarchy access change'; nothing was changed", machine, grant.Name)
+		}
+	}
+	return nil
+}
+
+// needsTypedCalls reports whether some commands or queries of a group are allowed only by their names.
+func needsTypedCalls(rules []service.AccessRule, group string) bool {
+	has := map[service.Right]bool{}
+	for _, r := range rules {
+		if r.Covers(group) && (r.IsNarrow() || r.Keys == "") {
+			has[r.Right] = true
+		}
+	}
+	writes := has[service.MayWrite] || has[service.MayAdmin]
+	return !writes && (has[service.MayCommand] || has[service.MayQuery] && !has[service.MayRead])
 }
 
 // tellDeployed is called before a group leaves its machine. The catalogue would discard a program of which it never learns that it has run.
