@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"errors"
 	"time"
 
@@ -160,6 +161,9 @@ func (a *applier) machineLost(err error) {
 	case errors.Is(err, errNoState):
 		a.closeMachine(withoutState, nil)
 	default:
+		if errors.Is(err, errResultsMissing) {
+			err = cmp.Or(a.putOffReplay(), err)
+		}
 		if errors.Is(err, fsm.ErrHung) {
 			a.pace.halvings = batchHalvings
 		}

@@ -2,6 +2,7 @@ package replica
 
 import (
 	"errors"
+	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -115,6 +116,18 @@ func (s *storedResults) noteFailedReplay() {
 		s.mustReplay = false
 		s.failedReplays++
 	}
+}
+
+// putOffReplay counts the next replay as failed if its database would not fit, and then returns the reason. Each attempt
+// would fill the disk for all of the node's groups. The first is always made, because the snapshot's state may be smaller.
+func (a *applier) putOffReplay() error {
+	disk, need := a.launcher.Budget.Disk(), a.launcher.Dirs.DatabaseBytes()
+	if disk.Size == 0 || disk.Free >= need {
+		return nil
+	}
+	a.stored.noteFailedReplay()
+	return fmt.Errorf("after a crash, the replica must rebuild its database beside the present one, which needs about %.1f MiB of disk, and %.1f MiB are free: "+
+		"add space, or stop the node and move %s to another disk", float64(need)/(1<<20), float64(disk.Free)/(1<<20), a.home.outside(a.machineDir))
 }
 
 // begin is called for each machine that has loaded its state. Without data of its own, it makes all results anew.

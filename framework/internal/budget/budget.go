@@ -80,6 +80,9 @@ func (b *Budget) FitsOnDisk(p Purpose, bytes int64) bool {
 	return policies[p].disk.allows(now, now, b.disk.claimed.Load()+bytes)
 }
 
+// Disk measures the disk. Its Size is 0 if that is unknown.
+func (b *Budget) Disk() service.Room { return b.disk.measure() }
+
 // A Grant is the share of one piece of work, which may run several state machines. It is safe for concurrent use.
 type Grant struct {
 	node         string
