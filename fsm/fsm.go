@@ -194,6 +194,10 @@ type Capabilities struct {
 	// TypedCalls: each command and query is a JSON object {"NAME": ARGUMENTS}, whose NAME alone selects what is executed.
 	// Access rules can then allow single commands and queries. A wrapper that interprets requests itself must clear it.
 	TypedCalls bool
+	// BatchedNotices: the machine has Callers, and asks for several notices in one tick, which makes short sessions cheaper.
+	// They then have the same time, and so the same Entry.ID and Entry.Rand, and a skip of the tick drops them all.
+	// It is only a hint: every machine must handle all of Batch.Notices.
+	BatchedNotices bool
 }
 
 // A Batch is a sequence of consecutive committed commands, in log order.

@@ -44,7 +44,7 @@ func (r sessionRefusals) Error() string { return "some sessions may have been re
 
 // changeSession proposes a codec.ControlOpenSession or a codec.ControlCloseSession, and waits for the answer.
 func (p *proposer) changeSession(ctx context.Context, body []byte) error {
-	if p.level.Load() < level.SessionBatches || ctx.Err() != nil {
+	if !p.batchesSessions() || ctx.Err() != nil {
 		_, err := p.control(ctx, body)
 		return err
 	}
@@ -59,6 +59,16 @@ func (p *proposer) changeSession(ctx context.Context, body []byte) error {
 		return refusals[i]
 	}
 	return b.err
+}
+
+// batchesSessions reports whether the machine that will execute the next entry wants its notices in one tick. An opening
+// makes a notice too, if it evicts a session. During a replay or an upgrade, that machine is not known.
+func (p *proposer) batchesSessions() bool {
+	if p.level.Load() < level.SessionBatches || !p.life().IsSound() || p.state.upgrade.Load() != nil {
+		return false
+	}
+	opened, _ := p.state.openedAs()
+	return opened.Capabilities.BatchedNotices || !opened.Capabilities.Callers
 }
 
 // join returns a batch, and the place of the body in it.

@@ -15,8 +15,11 @@ import (
 
 func TestSessionsShareEntriesAndTicks(t *testing.T) {
 	const sessions = 20
-	for _, at := range []int{level.SessionBatches - 1, level.SessionBatches} {
-		talking(t, func(r *rig, _ *talker) { r.cfg.CreatedLevel = at }, func(t *testing.T, r *talkRig) {
+	for _, c := range []struct {
+		level        int
+		asks, shares bool
+	}{{level.SessionBatches - 1, true, false}, {level.SessionBatches, false, false}, {level.SessionBatches, true, true}} {
+		talking(t, func(r *rig, m *talker) { r.cfg.CreatedLevel, m.can.BatchedNotices = c.level, c.asks }, func(t *testing.T, r *talkRig) {
 			together := func(f func(id service.SessionID) error) (errs [sessions]error) {
 				r.g.a.ring.do(func(*applier) { time.Sleep(time.Millisecond) })
 				var all sync.WaitGroup
@@ -38,8 +41,8 @@ func TestSessionsShareEntriesAndTicks(t *testing.T) {
 					t.Errorf("session %d: %v, want %v", i+1, err, want)
 				}
 			}
-			if ticks := len(slices.Compact(r.m.times)); len(r.m.notices) != sessions/2 || (ticks <= 2) != (at == level.SessionBatches) {
-				t.Errorf("level %d: %d notices in %d ticks", at, len(r.m.notices), ticks)
+			if ticks := len(slices.Compact(r.m.times)); len(r.m.notices) != sessions/2 || c.shares && ticks > 2 || !c.shares && ticks != sessions/2 {
+				t.Errorf("%+v: %d notices in %d ticks", c, len(r.m.notices), ticks)
 			}
 		})
 	}

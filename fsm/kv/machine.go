@@ -53,7 +53,7 @@ func (m *Machine) Open(context.Context) (fsm.Opened, error) {
 	return fsm.Opened{
 		Name:         Name,
 		Version:      Version,
-		Capabilities: fsm.Capabilities{Digest: true, Ticks: true, QueriesIgnoreTime: true, Events: true, Callers: true},
+		Capabilities: fsm.Capabilities{Digest: true, Ticks: true, QueriesIgnoreTime: true, Events: true, Callers: true, BatchedNotices: true},
 		Size:         m.size,
 		Commands:     fsm.Draw(randomCommand),
 		Queries:      fsm.Draw(randomQuery),

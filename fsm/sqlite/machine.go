@@ -131,6 +131,7 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 		Capabilities: fsm.Capabilities{
 			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
 			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true, CanonicalSnapshots: true, TypedCalls: m.isTyped,
+			BatchedNotices: c.Notice == nil,
 		},
 	}
 	if fsm.Dir(ctx) != "" && store.CanShare {

@@ -442,9 +442,12 @@ type Capabilities struct {
 	TakeOver bool `protobuf:"varint,20,opt,name=take_over,json=takeOver,proto3" json:"take_over,omitempty"`
 	// typed_calls: each command and query is a JSON object {"NAME": ARGUMENTS}, whose NAME alone
 	// selects what is executed. Access rules can then allow single commands and queries.
-	TypedCalls    bool `protobuf:"varint,23,opt,name=typed_calls,json=typedCalls,proto3" json:"typed_calls,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TypedCalls bool `protobuf:"varint,23,opt,name=typed_calls,json=typedCalls,proto3" json:"typed_calls,omitempty"`
+	// batched_notices: the machine has callers, and asks for several notices in one tick. It is only
+	// a hint: every machine must handle all notices of a tick.
+	BatchedNotices bool `protobuf:"varint,24,opt,name=batched_notices,json=batchedNotices,proto3" json:"batched_notices,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *Capabilities) Reset() {
@@ -606,6 +609,13 @@ func (x *Capabilities) GetTakeOver() bool {
 func (x *Capabilities) GetTypedCalls() bool {
 	if x != nil {
 		return x.TypedCalls
+	}
+	return false
+}
+
+func (x *Capabilities) GetBatchedNotices() bool {
+	if x != nil {
+		return x.BatchedNotices
 	}
 	return false
 }
@@ -2909,7 +2919,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\xb4\x04\n" +
+	"\x06IMPORT\x10\x04\"\xdd\x04\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2933,7 +2943,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"lateTimers\x12\x1b\n" +
 	"\ttake_over\x18\x14 \x01(\bR\btakeOver\x12\x1f\n" +
 	"\vtyped_calls\x18\x17 \x01(\bR\n" +
-	"typedCalls\"\x7f\n" +
+	"typedCalls\x12'\n" +
+	"\x0fbatched_notices\x18\x18 \x01(\bR\x0ebatchedNotices\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +

@@ -44,6 +44,9 @@ func (l language) promises(t *testing.T, byDefault bool) {
 		if o.Capabilities.CanonicalSnapshots != want || o.CheckFile != nil || o.Capabilities.TypedCalls {
 			t.Errorf("%s has the capabilities %+v", project, o.Capabilities)
 		}
+		if handlesNotices := project == l.queue; o.Capabilities.BatchedNotices == handlesNotices {
+			t.Errorf("%s: batched notices are %v", project, o.Capabilities.BatchedNotices)
+		}
 	}
 	typed := t.TempDir()
 	check(t, os.CopyFS(typed, os.DirFS(l.queue)))

@@ -166,6 +166,7 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 			QueriesIgnoreTime:  r.GetCapabilities().GetQueriesIgnoreTime(),
 			CanonicalSnapshots: r.GetCapabilities().GetCanonicalSnapshots(),
 			TypedCalls:         r.GetCapabilities().GetTypedCalls(),
+			BatchedNotices:     r.GetCapabilities().GetBatchedNotices(),
 		},
 	}, nil
 }

@@ -63,6 +63,7 @@ export class Service {
       queriesIgnoreTime: machine.queriesIgnoreTime,
       events: true,
       callers: true,
+      batchedNotices: !has("onNotice"),
       typedCalls: machine.onCommand === Machine.prototype.onCommand && machine.onQuery === Machine.prototype.onQuery,
       sql: sql !== undefined,
       keepsValues: sql !== undefined,

@@ -57,6 +57,7 @@ class Service:
             queries_ignore_time=machine.queries_ignore_time,
             events=True,
             callers=True,
+            batched_notices=not has("on_notice"),
             typed_calls=not (has("on_command") or has("on_query")),
             # The fields are written by their types, and an object that is there twice is refused. So no restore shows.
             canonical_snapshots=not (has("snapshot") or has("restore") or has("on_commit")),
