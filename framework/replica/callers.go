@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
+	"github.com/diarchy/diarchy/framework/replica/internal/timeline"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -157,8 +158,16 @@ func (a *applier) tell(at engine.Position, notices ...fsm.Notice) error {
 	if len(notices) == 0 || !a.opened.Capabilities.Callers {
 		return nil
 	}
-	a.st.time++
+	a.st.time += noticeStep(a.st.level)
 	return a.callTick(at, 0, notices...)
+}
+
+// noticeStep is how far a tick with notices moves the time of a group at a feature level.
+func noticeStep(groupLevel int) int64 {
+	if groupLevel < level.NewTickTimes {
+		return 1
+	}
+	return timeline.NoticeStep
 }
 
 // controlOwner reads the owner at the end of a control entry for a session. Earlier

@@ -267,7 +267,7 @@ func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, can fsm.
 		}
 	}
 	if b.Late = lateFor(can, int(s.level.Load()), late); len(b.Notices) > 0 {
-		b.Time++ // see the method "tell"
+		b.Time += noticeStep(int(s.level.Load()))
 	}
 	if !stop.Tick {
 		b.Entries = []fsm.Entry{{Index: stop.Number, Time: b.Time, Data: data, Quota: w.Info.Quota.Bytes, Caller: stop.Caller}}

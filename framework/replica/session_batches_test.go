@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -46,4 +47,25 @@ func TestSessionsShareEntriesAndTicks(t *testing.T) {
 			}
 		})
 	}
+}
+
+func TestSessionsThatExpireTogetherGetDifferentIDs(t *testing.T) {
+	const sessions = 20
+	talking(t, func(r *rig, _ *talker) { r.cfg.CreatedLevel = level.NewTickTimes }, func(t *testing.T, r *talkRig) {
+		for i := range byte(sessions) {
+			r.must(r.g.OpenSession(t.Context(), service.SessionID{i + 1}, service.SessionOptions{Timeout: time.Second}))
+			r.say(i+1, "who")
+		}
+		time.Sleep(time.Minute)
+		r.m.mu.Lock()
+		defer r.m.mu.Unlock()
+		ids := map[string]bool{}
+		for _, at := range r.m.times {
+			//lint:ignore SA1019 existing state machines use it
+			ids[fsm.Entry{Time: at}.ID()] = true
+		}
+		if len(ids) != sessions {
+			t.Errorf("%d IDs for the notices at %v", len(ids), r.m.times)
+		}
+	})
 }

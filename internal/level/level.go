@@ -126,7 +126,7 @@ const (
 	// VotesReturn: the catalogue counts the votes that a group has given up for lack of nodes, and they return with the nodes.
 	VotesReturn = 7
 
-	// NewTickTimes: the time of a tick is later than that of every earlier entry.
+	// NewTickTimes: the time of a tick is later than that of every earlier entry, and with notices late enough for a new ID.
 	NewTickTimes = 8
 	// NarrowRights: access rules may have the rights "command", "query" and "consume".
 	NarrowRights = 8

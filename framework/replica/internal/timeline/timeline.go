@@ -4,7 +4,7 @@
 // its leader in nanoseconds, and the group's time at a position is the highest of these so far. So the time at a
 // position stands for the whole past up to there, as a hash would. Unlike a hash, every release has recorded it.
 //
-// The applier departs from that rule in two ways, which Add allows for: a notice or a tick may add a nanosecond, and a restore may
+// The applier departs from that rule in two ways, which Add allows for: a notice or a tick may add up to NoticeStep, and a restore may
 // set the time back to its entry's, or forward to its backup's. And a snapshot may have the time of
 // the entry after it: see RunsAhead.
 package timeline
@@ -26,6 +26,9 @@ const (
 	Same
 	Differs
 )
+
+// NoticeStep is what a tick with notices adds to the time. It is enough to change fsm.Entry.ID.
+const NoticeStep = int64(time.Microsecond / 4)
 
 // tolerance covers the notices that one build of a machine gets and another does not.
 const tolerance = int64(time.Microsecond)
@@ -56,7 +59,7 @@ func (t *Timeline) Add(e *engine.Entry) {
 	}
 	t.least, t.most = max(t.least, h.Time), max(t.most, h.Time)
 	if e.Kind == engine.KindControl {
-		t.most++
+		t.most += NoticeStep
 	}
 	if _, restores := codec.RestoredBy(e); restores {
 		t.least, t.bounded = h.Time, false
