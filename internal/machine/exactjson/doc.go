@@ -7,5 +7,6 @@
 // A decoded time.Time keeps its offset, and gets the one location that stands for this offset. encoding/json chooses
 // among UTC, the host's zone and a new location, which == and AddDate tell apart.
 //
-// A type's own MarshalJSON and UnmarshalJSON are trusted. Read encode.go first, then decode.go, stream.go and times.go.
+// A type's own MarshalJSON and UnmarshalJSON are trusted, and so is encoding/json for the types of versions.go.
+// Read encode.go first, then decode.go, stream.go and times.go.
 package exactjson

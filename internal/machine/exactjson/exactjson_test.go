@@ -117,8 +117,11 @@ func TestValidTextIsThatOfEncodingJSON(t *testing.T) {
 	}
 	var cycle any
 	cycle = &cycle
+	if _, err := exactjson.Marshal(cycle); err == nil { // in Go 1.27, json.Marshal overflows its stack
+		t.Error("a cycle was written")
+	}
 	for _, v := range []any{
-		nil, cycle, math.NaN(), math.Copysign(0, -1), 1e21, 1e-7, float32(1e-6), json.Number("1e3"), json.RawMessage(" [ 1 ] "), big.NewInt(7),
+		nil, math.NaN(), math.Copysign(0, -1), 1e21, 1e-7, float32(1e-6), json.Number("1e3"), json.RawMessage(" [ 1 ] "), big.NewInt(7),
 		make(chan int), map[bool]int{}, map[bool]int{true: 1}, map[*label]int{nil: 1}, map[string]any{"a": []any{1, "b", nil}}, (*label)(nil),
 		time.Date(10000, 1, 1, 0, 0, 0, 0, time.UTC),
 	} {
@@ -160,7 +163,11 @@ func FuzzStringsKeepTheirBytes(f *testing.F) {
 	f.Fuzz(func(t *testing.T, s string) {
 		want := state{map[string]*string{s + "\xc3": &s, s + "\xc4": nil}, map[label][1]label{{s}: {{s}}}, map[string]any{s: []any{s}}, s}
 		text, err := exactjson.Marshal(want)
-		if err != nil || !utf8.Valid(text) || json.Unmarshal(text, new(state)) != nil {
+		var earlier struct {
+			state
+			Quoted string // with the option string, Go 1.27 rejects a lone surrogate
+		}
+		if err != nil || !utf8.Valid(text) || json.Unmarshal(text, &earlier) != nil {
 			t.Fatalf("earlier releases cannot read %s: %v", text, err)
 		}
 		var got state

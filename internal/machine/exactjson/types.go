@@ -45,6 +45,9 @@ func infoOf(t reflect.Type) *typeInfo {
 	if t.Kind() == reflect.Struct {
 		info.fields = fieldsOf(t)
 	}
+	if dependsOnGoVersion(t) {
+		info.marshaler, info.addrMarshaler, info.unmarshaler = jsonMethod, jsonMethod, jsonMethod
+	}
 	typeInfos.Store(t, info)
 	return info
 }
@@ -130,7 +133,7 @@ type embedding struct {
 	depth int
 }
 
-// parseTag returns the name "" in place of one that encoding/json ignores.
+// parseTag returns the name "" in place of one that Go 1.26 ignores.
 func parseTag(tag string) (name string, options []string) {
 	parts := strings.Split(tag, ",")
 	for _, r := range parts[0] {
