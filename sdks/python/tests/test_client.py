@@ -17,12 +17,26 @@ import grpc
 
 import diarchy
 from diarchy import If, Op, _kv, aio
-from diarchy.aio import _link, _retry, _stream
+from diarchy.aio import _cluster, _link, _retry, _settings, _stream
 
 NODE = os.environ.get("DIARCHY_TEST_NODE", "")
 
 
 class PureTest(unittest.TestCase):
+    def test_probes_of_a_leader_that_never_works_back_off(self):
+        cluster = _cluster.Cluster(_settings.Settings(["proxy:443"], None, None, 10, 1), lambda: None)
+        redirect = _link.NodeError(_link.pb.Error(code="not_leader", leader="n1", leader_addr="n1:7960"))
+        clock, probes = self.enterContext(mock.patch.object(_cluster, "time")), []
+        cluster.probe = lambda _: probes.append(clock.monotonic())
+
+        async def work():
+            for now in range(0, 2000, 5):
+                clock.monotonic.return_value = now
+                await _retry.Attempts(_retry.Route(cluster, "kv"), None)._after(redirect)
+
+        asyncio.run(work())
+        self.assertEqual(probes, [0, 5, 10, 20, 40, 80, 160, 320, 640, 1240, 1840])
+
     def test_retries_follow_the_table_of_errors(self):
         page = (Path(__file__).parents[3] / "docs/reference/errors.md").read_text()
         rows = re.findall(r"(?m)^\| `(\w+)` \|(?:[^|]*\|){4} ([^|]*)", page)

@@ -1,8 +1,10 @@
 """Requests of the blocking client that stay in their caller's thread. LiveTest needs a node: see python_test.go."""
 
 import contextlib
+import errno
 import itertools
 import os
+import signal
 import socket
 import sys
 import threading
@@ -16,7 +18,7 @@ from test_applications import NODE, ProgramTest
 import diarchy
 from diarchy import _frames, _lone
 from diarchy._pb import diarchy_pb2 as pb
-from diarchy.aio import _cluster, _direct, _window
+from diarchy.aio import _cluster, _direct, _link, _window
 
 
 def until(holds):
@@ -111,6 +113,23 @@ class FramesTest(unittest.TestCase):
         threading.Thread(target=lambda: (self.node.recv(4), direct.close())).start()
         self.assertRaisesRegex(OSError, "has ended", direct.exchange, pb.StreamRequest(), time.monotonic() + 60)
 
+    def test_timeout_from_a_signal_handler_reaches_the_caller(self):
+        def ring(*_):
+            raise TimeoutError("the alarm")
+
+        def signal_after_ping():
+            self.node.recv(8, socket.MSG_WAITALL)
+            signal.pthread_kill(threading.main_thread().ident, signal.SIGUSR1)
+
+        self.addCleanup(signal.signal, signal.SIGUSR1, signal.signal(signal.SIGUSR1, ring))
+        self.enterContext(mock.patch.object(_frames, "_SILENT_MAX", 1000))
+        link = mock.Mock(direct=_direct.Direct(lambda: self.connect(b""), 0.05), _lost=diarchy.Error)
+        link.direct._open()
+        threading.Thread(target=signal_after_ping).start()
+        self.assertRaisesRegex(TimeoutError, "alarm", _link.Link.exchange, link, pb.StreamRequest(), time.monotonic() + 60)
+        link.direct._open()
+        self.assertRaisesRegex(diarchy.Error, "deadline", _link.Link.exchange, link, pb.StreamRequest(), time.monotonic() + 0.01)
+
     def test_nothing_is_sent_on_a_connection_that_has_ended(self):
         direct = _direct.Direct(lambda: self.connect(b""), 60)
         direct._open()
@@ -153,14 +172,14 @@ class LiveTest(ProgramTest):
         self.assertEqual(self.window._owners, {})
 
     def test_command_with_a_lost_answer_is_executed_once(self):
-        with self.after_exchange(mock.Mock(side_effect=ConnectionResetError)):
+        with self.after_exchange(mock.Mock(side_effect=OSError(errno.ECONNRESET, "reset"))):
             outcome = self.kv.add(self.key)
         self.assertEqual((outcome.number, outcome.duplicate), (1, True))
 
     def test_lost_answer_stays_in_doubt_if_the_session_ends(self):
         def expire(_):
             self.scope._implicit["kv"]._good_until = 0
-            raise ConnectionResetError
+            raise OSError(errno.ECONNRESET, "reset")
 
         with self.after_exchange(expire):
             self.assertRaisesRegex(diarchy.Error, "session_expired.*maybe", self.kv.add, self.key)
@@ -215,6 +234,29 @@ class LiveTest(ProgramTest):
             with self.after_exchange(mock.Mock(side_effect=KeyboardInterrupt)):
                 self.assertRaises(KeyboardInterrupt, session.propose, {"take": {}})
             until(lambda: queue.query().json()["waiting"] == 0)
+
+    def test_no_socket_if_sigpipe_would_kill(self):
+        program = """
+            import signal
+            signal.signal(signal.SIGPIPE, signal.SIG_DFL)
+            with diarchy.Client(NODE, timeout=60, dead_after=60) as client:
+                client.kv("kv").get(KEY)
+                print(client._aio._scopes.background().cluster._links[NODE].direct)
+        """
+        self.assertEqual(self.output(program), ["None"])
+
+    def test_exit_and_fork_wait_for_the_connecting_thread(self):
+        program = """
+            joined, join = threading.Event(), threading.Thread.join
+            threading.Thread.join = lambda thread, timeout=None: (thread.name == "diarchy-connect" and joined.set(), join(thread))
+            diarchy.aio._direct.Direct._open = lambda _: (joined.wait(), print("connected"))
+            kv = diarchy.Client(NODE, timeout=60, dead_after=60).kv("kv")
+            for _ in range(8):
+                kv.get(KEY)
+            {}
+        """
+        for end in ("sys.exit()", "os.fork(), os._exit(0)"):
+            self.assertEqual(self.output(program.format(end)), ["connected"])
 
     def test_forks(self):
         program = """

@@ -4,6 +4,7 @@ grpcio polls in one thread, which runs until the last channel and call are freed
 uWSGI forks without Python's hooks, so no safety check relies on them alone.
 """
 
+import atexit
 import gc
 import os
 import sys
@@ -21,6 +22,7 @@ _POLLER_NAME = "_poll_wrapper"
 _NATIVE_NAMES = (b"grpc_", b"event_engine", b"lifeguard")
 _THREADS = Path("/proc/self/task")
 _SHUTDOWN_PAUSES = (0.005, 0.02, 0.05, 0.2, 0.5, 1.0)
+_CONNECTING_MAX = 2.0  # a thread that takes longer is waiting for the network
 _SHUTDOWN_GRACE = 0.2  # where native threads cannot be listed
 
 _depth = 0  # forks since the import: a worker can get the pid of an ancestor that has exited
@@ -77,10 +79,20 @@ def prepare_unannounced_fork() -> None:
 def _before_fork() -> None:
     if _usage.process != this_process():
         return
+    _await_connecting()
     if _usage.has_garbage and not _usage.links:
         _usage.has_garbage = False
         _await_shutdown()
     _usage.polled_at_fork = _usage.is_polling()
+
+
+@atexit.register
+def _await_connecting() -> None:
+    """A child would inherit these threads' locks in OpenSSL and the resolver. At exit, OpenSSL frees the memory that they use."""
+    deadline = time.monotonic() + _CONNECTING_MAX
+    for thread in threading.enumerate():
+        if thread.name == CONNECTING_THREAD and thread.is_alive():
+            thread.join(deadline - time.monotonic())
 
 
 def _await_shutdown() -> None:
@@ -88,9 +100,6 @@ def _await_shutdown() -> None:
 
     Its threads end in the background, and a child could inherit their locks. If another library uses gRPC, they stay.
     """
-    for thread in threading.enumerate():
-        if thread.name == CONNECTING_THREAD and thread.is_alive():  # it may hold locks of the resolver, or of OpenSSL
-            thread.join(sum(_SHUTDOWN_PAUSES))
     for attempt, pause in enumerate(_SHUTDOWN_PAUSES):
         if _usage.is_polling():
             _collect(frozen_too=attempt >= 2)

@@ -5,9 +5,11 @@ Every failure is an OSError, after which the connection is of no more use.
 
 import contextlib
 import selectors
+import signal
 import socket
 import sys
 import time
+import traceback
 from collections.abc import Iterable
 from typing import Any
 
@@ -24,10 +26,22 @@ _READ_BYTES = 32 << 10  # more than a TLS record, so that no decrypted bytes sta
 _SILENT_MAX = 3  # pings
 
 
-def are_sockets_native() -> bool:
-    """gevent and eventlet replace them by ones that only one thread can use."""
+def are_sockets_usable() -> bool:
+    """gevent and eventlet replace them by ones that only one thread can use.
+
+    Scripts often restore the default for SIGPIPE. A broken connection would then kill them, since OpenSSL cannot suppress it.
+    """
+    if hasattr(signal, "SIGPIPE") and signal.getsignal(signal.SIGPIPE) is signal.SIG_DFL:
+        return False
     secure = getattr(sys.modules.get("ssl"), "SSLSocket", socket.socket)
     return {socket.socket.__module__, secure.__module__} <= {"socket", "ssl"}
+
+
+def is_from_signal_handler(error: OSError) -> bool:
+    """Handlers run inside a socket's calls, and those for SIGALRM commonly raise the same TimeoutError as the socket."""
+    *_, (raiser, _) = traceback.walk_tb(error.__traceback__)
+    is_from_system = error.errno is not None and not isinstance(error, TimeoutError)  # libraries may wrap a socket's methods
+    return not is_from_system and raiser.f_globals.get("__name__") not in (__name__, "ssl")
 
 
 class Connection:
@@ -81,7 +95,9 @@ class Connection:
             try:
                 self._read()
                 silent = 0
-            except TimeoutError:
+            except TimeoutError as error:
+                if is_from_signal_handler(error):
+                    raise
                 if (silent := silent + 1) > _SILENT_MAX:
                     raise TimeoutError("it has not answered a ping") from None
                 self._socket.sendall(_PING)

@@ -11,7 +11,7 @@ from collections.abc import Callable, Coroutine
 from typing import Any, TypeVar
 
 from .._errors import Error, Happened
-from .._frames import Connection, are_sockets_native
+from .._frames import Connection, are_sockets_usable
 from .._pb import diarchy_pb2 as pb
 from ._direct import Direct
 from ._link import CLUSTER_HEADER, Link
@@ -24,6 +24,7 @@ _LEARNED_MAX = 64
 _CONNECT_TIMEOUT = 5.0
 _RECONNECT_AFTER = 0.25
 _REDIAL_AFTER = 2.0  # the least age of a link that is replaced because its node cannot serve
+_PROBE_PAUSE_MAX = 600.0
 _REFRESH_EVERY = 10.0
 _REFRESH_IDLE_MAX = 600.0  # so that a client which nobody closes does not keep its connection for ever
 _SILENCE = 30.0  # without a request or a renewal of the node list
@@ -58,6 +59,7 @@ class Cluster:
         self._open: set[Link] = set()  # also the spent ones
         self._down: set[str] = set()  # until a new link works
         self._unproven: set[str] = set()  # learned, and no link has worked yet
+        self._probed_at: dict[str, tuple[float, float]] = {}  # first and last, by probe_seldom
         self._tasks: set[asyncio.Task[Any]] = set()
         self._headers, self._credentials = settings.headers, settings.credentials
         self._is_blocking = settings.is_blocking
@@ -141,6 +143,19 @@ class Cluster:
         if self._knows(address) and not self.closed:
             self._link(address)
 
+    def probe_seldom(self, address: str) -> None:
+        """Like probe, while requests succeed without this node. For an unproven one, the pauses double.
+
+        Behind a proxy with another CA it never works, and gRPC prints each failed handshake.
+        """
+        if address in self._unproven:
+            now = time.monotonic()
+            first, last = self._probed_at.get(address, (now, now))
+            if now - last < min(last - first, _PROBE_PAUSE_MAX):
+                return
+            self._probed_at[address] = first, now
+        self.probe(address)
+
     def usable(self, address: str) -> bool:
         """Whether a node is worth an attempt. If it is down, this finds out in the background when it is back."""
         if address in self._down:
@@ -162,6 +177,7 @@ class Cluster:
         self._learned.remove(address)
         self._down.discard(address)
         self._unproven.discard(address)
+        self._probed_at.pop(address, None)
         self._links.pop(address, None)
         for link in self._open:
             if link.address == address:
@@ -276,7 +292,7 @@ class Cluster:
             self._note_incarnation(link)
             listing = await ahead if ahead else None
             self._adopt(link, listing or await self._list_nodes(link))  # connecting may have used up its time
-            if self._is_blocking and are_sockets_native():
+            if self._is_blocking and are_sockets_usable():
                 connect = functools.partial(self._connect_directly, link.address, dict(link.headers), self._id)
                 link.direct = Direct(connect, self.dead_after)
             self._down.discard(link.address)

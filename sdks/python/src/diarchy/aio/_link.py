@@ -11,6 +11,7 @@ from google.protobuf import any_pb2, empty_pb2, message, unknown_fields
 
 from .. import _forks
 from .._errors import Error, Happened
+from .._frames import is_from_signal_handler
 from .._pb import diarchy_pb2 as pb
 from .._tracing import current_traceparent
 from ._direct import Direct
@@ -118,6 +119,8 @@ class Link:
         try:
             response = self.direct.exchange(request, deadline)
         except OSError as error:
+            if is_from_signal_handler(error):
+                raise
             raise self._lost(str(error)) from None
         if response is None:
             return None

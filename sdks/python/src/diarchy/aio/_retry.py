@@ -278,7 +278,7 @@ class Attempts:
             if error.leader != self._address and self._cluster.works(error.leader):
                 self._address = error.leader
             else:
-                self._cluster.probe(error.leader)
+                self._cluster.probe_seldom(error.leader)
                 self._forward = True
                 self._route.leader, self._route.forward_until = error.leader, time.monotonic() + _FORWARD_FOR
             if self._failures <= _REDIRECTS_MAX:
