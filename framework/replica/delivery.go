@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"errors"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -59,6 +60,9 @@ func (cs Consumers) Change(ctx context.Context, c service.ConsumerChange) error 
 		return err
 	}
 	_, err := g.proposer.control(ctx, (&consumers.Change{ConsumerChange: c}).Encode())
+	if _, l := g.office.look(); l != nil && errors.Is(err, engine.ErrConsumerReplaced) {
+		l.consumerLeases.NoteLateAck(g.a.consumers.Load(), &c, time.Now())
+	}
 	return err
 }
 

@@ -7,6 +7,8 @@ import (
 	"path/filepath"
 	"reflect"
 	"strings"
+	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -228,6 +230,35 @@ func TestOneProcessIsActive(t *testing.T) {
 		r.must(r.g.Consumers().Change(t.Context(), service.ConsumerChange{Op: service.ConsumerRelease, Consumer: "c", Turn: second}))
 		r.expectBacklog("a")
 	})
+}
+
+func TestProcessesThatCannotRenewDrainTheBacklog(t *testing.T) {
+	for _, processes := range [][]string{{"ann", "bob"}, {"ann", "bob", "cid"}} {
+		consuming(t, nil, func(t *testing.T, r *talkRig) {
+			const events = 5
+			for range events {
+				r.say(0, "emit a 1")
+			}
+			var delivered atomic.Int32
+			var running sync.WaitGroup
+			for _, process := range processes {
+				running.Go(func() {
+					for delivered.Load() < 4*events && r.g.Status().Consumers[0].Events > 0 {
+						d, _ := r.fetch(service.Fetch{Process: process, MaxEvents: 1, Wait: time.Second})
+						for _, e := range d.Events {
+							delivered.Add(1)
+							time.Sleep(service.LeaseDefault * 9 / 2)
+							_ = r.g.Consumers().Change(t.Context(), service.ConsumerChange{Op: service.ConsumerAck, Consumer: "c", Turn: d.Turn, Event: e.ID})
+						}
+					}
+				})
+			}
+			running.Wait()
+			if got := int(delivered.Load()); got != events+len(processes)-1 {
+				t.Errorf("%d processes got %d events", len(processes), got)
+			}
+		})
+	}
 }
 
 func TestWaitingFetchEnds(t *testing.T) {
