@@ -90,7 +90,7 @@ func (b *batch) reset() {
 }
 
 // applyBatch executes committed entries as one batch. It splits the batch only at control
-// entries, at portion.CallBytes, before a key that it has, after the last command that a durable machine
+// entries, at portion.CallBytes, before a key that it has, at an outage, after the last command that a durable machine
 // has already stored, and around commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
 // an error the machine must be reloaded.
 func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
@@ -106,7 +106,8 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 			before = max(before, entries[i-1].Position)
 		}
 		data, err := codec.DecodeEntry(e.Data, &h)
-		if err != nil || e.Kind == engine.KindControl || a.batch.isFullFor(&h) || before <= a.machineStoredTo && e.Position > a.machineStoredTo {
+		if err != nil || e.Kind == engine.KindControl || a.batch.isFullFor(&h) || a.st.keys.IsOutage(a.st.time, h.Time) ||
+			before <= a.machineStoredTo && e.Position > a.machineStoredTo {
 			// A durable machine has stored the commands up to machineStoredTo: these
 			// commands must not share a batch with new commands.
 			if err := a.flush(before); err != nil {
@@ -146,7 +147,7 @@ func unknownEntry(at engine.Position, err error) error {
 // admit adds a command to the batch. For a retry or a refused command it adds only a step: the
 // caller gets an answer, but the machine does not execute the command.
 func (a *applier) admit(h *codec.Header, data []byte, at engine.Position) {
-	a.st.time = max(a.st.time, h.Time)
+	a.st.advanceTime(h.Time)
 	b, number := &a.batch, a.st.number+1
 	local := h.Origin == a.origin && h.Ref != 0
 	hasSession := h.Session.ID != (service.SessionID{})

@@ -21,12 +21,12 @@ var errUnknownControl = errors.New("unknown or malformed control entry")
 func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position) error {
 	isNewTime := a.st.level >= level.NewTickTimes && len(data) > 0 && codec.Control(data[0]) == codec.ControlTick
 	if !isNewTime {
-		a.st.time = max(a.st.time, h.Time)
+		a.st.advanceTime(h.Time)
 	}
 	var refusal error
 	execute := func(skip bool) (err error) {
 		if isNewTime { // only now: a halted replica comes to this entry more often than the others
-			a.st.time = newTickTime(a.st.time, h)
+			a.st.advanceTime(newTickTime(a.st.time, h))
 		}
 		a.skipTick = skip
 		refusal, err = a.executeControl(h, data, at)

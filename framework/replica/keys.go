@@ -49,11 +49,21 @@ const expireKeysWithin = time.Minute
 func (l *leader) expireKeys(ctx context.Context) {
 	table := l.keys.Load()
 	now, ok := l.cfg.now()
+	_, _, groupTime, _ := l.progress.get()
+	needsTick := table.NeedsTick(groupTime, now.UnixNano())
 	if _, percent := table.Usage(); percent < service.KeysWarnPercent {
 		now = now.Add(-expireKeysWithin)
 	}
-	if ok && table.NextExpiry() <= now.UnixNano() {
+	if ok && (needsTick || table.NextExpiry() <= now.UnixNano()) {
 		l.proposeIfHealthy(ctx, codec.Tick(0))
+	}
+}
+
+// advanceTime never moves the group's time back. At the end of an outage, the open batch must be empty.
+func (s *replicatedState) advanceTime(now int64) {
+	if now > s.time {
+		s.keys.SkipOutage(s.time, now)
+		s.time = now
 	}
 }
 

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -122,6 +123,44 @@ func TestFullTableRejectsOnlyNewKeysUntilSomeExpire(t *testing.T) {
 		if u := r.g.Usage(); u.Keys != 0 {
 			t.Errorf("a quiet group: %+v", u)
 		}
+	})
+}
+
+func TestKeysOutlastAnOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.cfg.CreatedLevel, r.cfg.Limits.KeySeconds = level.IdempotencyKeys, 200 })
+		c := keyed("a", num(1))
+		r.expectResult(c, num(1), false)
+		var archive bytes.Buffer
+		_, err := r.g.Backup(t.Context(), &archive)
+		r.must(err)
+		r.close()
+		time.Sleep(24 * time.Hour)
+		r.open()
+		r.expectResult(c, num(1), true)
+		time.Sleep(170 * time.Second)
+		r.restart()
+		r.expectResult(c, num(1), true)
+		time.Sleep(40 * time.Second)
+		r.expectResult(c, num(2), false)
+		r.must(r.restore(t.Context(), r.stagedFrom(archive.Bytes())))
+		r.expectResult(c, num(1), true)
+	})
+}
+
+func TestKeysOutlastAGapWithinABatch(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var ahead atomic.Int64
+		r := newRig(t, func(r *rig) {
+			r.cfg.CreatedLevel = level.IdempotencyKeys
+			r.cfg.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
+		})
+		r.expectResult(keyed("a", num(1)), num(1), false)
+		synctest.Wait()
+		ahead.Store(int64(24 * time.Hour))
+		r.expectResult(keyed("b", num(1)), num(2), false)
+		r.restart() // the replay gets both commands at once
+		r.expectResult(keyed("a", num(1)), num(1), true)
 	})
 }
 

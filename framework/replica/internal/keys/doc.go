@@ -6,7 +6,7 @@
 //
 // Invariants:
 //   - Replicas that have applied the same entries hold the same keys, whether or not they came through a snapshot.
-//   - A key leaves the table only when its retention has passed.
+//   - A key leaves the table only when its retention has passed. Most of an outage does not count (outage.go).
 //   - Long results may be dropped at any time. A key's [Outcome] is never dropped.
 //
 // Read table.go first. block.go has the bytes, which are the same in memory and in a snapshot, and result.go what is

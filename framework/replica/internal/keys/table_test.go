@@ -103,6 +103,19 @@ func TestKeysFromTheFutureExpireInTime(t *testing.T) {
 	}
 }
 
+func TestOutageRevivesNoKeyAndChangesNoCapture(t *testing.T) {
+	const hour, day = int64(time.Hour), int64(24 * time.Hour)
+	table := New(service.Limits{})
+	table.Add(record(0, 1, 0, 0))
+	table.Add(record(0, 2, hour, 0))
+	captured := table.Capture()
+	table.SkipOutage(hour, day)
+	table.Expire(day)
+	if after, before := table.NextExpiry(), loaded(t, service.Limits{}, captured, day).NextExpiry(); after != day+hour*9/10 || before != hour {
+		t.Error(time.Duration(after), time.Duration(before))
+	}
+}
+
 func FuzzLoad(f *testing.F) {
 	table := New(service.Limits{})
 	table.Add(record(1, 1, 1, 40))
