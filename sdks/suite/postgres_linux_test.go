@@ -25,7 +25,7 @@ import (
 
 var withPostgres = flag.Bool("postgres", false, "run TestPostgresSink, which needs PostgreSQL and psycopg")
 
-// ordersMachine emits the numbers from 1 on, each once. So its command may be repeated.
+// ordersMachine emits the numbers from 1 on, each once. So its command may be repeated. PostgreSQL rejects NUL in text and jsonb.
 const ordersMachine = `from diarchy.plugin import SqlMachine, command, serve
 
 class Orders(SqlMachine):
@@ -37,7 +37,7 @@ class Orders(SqlMachine):
     def pay(self, through: int) -> None:
         (last,) = self.db.execute("select last from paid").fetchone()
         for order in range(last + 1, min(through, last + 1000) + 1):
-            self.emit(f"paid/{order}", {"order": order})
+            self.emit(f"paid/{order}\0", {"order": order, "note": "\0"})
             self.db.execute("update paid set last = ?", (order,))
         self.emit("audit", through)
 
@@ -72,7 +72,7 @@ func TestPostgresSink(t *testing.T) {
 			r.awaitStored(r.paid, sinks...)
 			r.until("All is well: 3 nodes", "status")
 			equal(t, mark.Unsafe+"the rows, their ids, and the rows in their place", r.db.query(`
-				select count(*), count(distinct id), count(*) filter (where (data->>'order')::int = n and topic = 'paid/' || n)
+				select count(*), count(distinct id), count(*) filter (where substring(data::text from '[0-9]+')::int = n and topic = 'paid/' || n || '?')
 				from (select *, row_number() over (order by id) n from events) numbered`), "200000|200000|200000")
 		})
 	}

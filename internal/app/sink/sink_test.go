@@ -6,8 +6,10 @@ import (
 	"fmt"
 	"io"
 	"net/http"
+	"net/http/httptest"
 	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -147,6 +149,25 @@ func TestWebhookAcknowledgesOnlyWhatWasAccepted(t *testing.T) {
 				t.Errorf("%v: sent %s, left %d: %v\n%s", c.statuses, sent, len(b.events), err, &log)
 			}
 		})
+	}
+}
+
+func TestWebhookRetriesOnANewConnection(t *testing.T) {
+	var failed atomic.Value
+	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if failed.CompareAndSwap(nil, r.RemoteAddr) {
+			w.WriteHeader(http.StatusServiceUnavailable)
+		} else if failed.Load() == r.RemoteAddr {
+			w.WriteHeader(http.StatusGone)
+		}
+	}))
+	server.EnableHTTP2 = true
+	server.StartTLS()
+	defer server.Close()
+	w, _ := NewWebhook(server.URL, []string{publishedSecret}, io.Discard)
+	w.client.Transport = server.Client().Transport
+	if err := newBacklog().drain(t.Context(), w.Deliver); err != nil {
+		t.Error(err)
 	}
 }
 

@@ -89,6 +89,8 @@ func (w *Webhook) Deliver(b *consuming.Batch) error {
 			pause := max(w.backOff(e.ID), retryAfter)
 			fmt.Fprintf(w.log, "warning: the webhook has not accepted event %s: %v; retrying in %s\n", e.ID, err, pause.Round(time.Second))
 			notify.Sleep(b.Context(), pause)
+			// HTTP/2 keeps a dead connection after a timeout, and a live one may lead to a server that DNS no longer names.
+			w.client.CloseIdleConnections()
 		}
 		return nil
 	}
