@@ -42,6 +42,10 @@ func (n *node) Do(r *http.Request) (*http.Response, error) {
 	if err != nil {
 		return nil, err
 	}
+	if n.hasLostRoute(res) {
+		res.Body.Close()
+		return nil, noRoute(n.addr)
+	}
 	n.noteCluster(res.Header.Get(pb.ClusterHeader))
 	if !n.c.noteIncarnation(asked, res.Header.Get(pb.IncarnationHeader)) {
 		res.Body.Close()

@@ -29,9 +29,23 @@ func mayBeProxy(e *Error) bool {
 	return true
 }
 
+// hasLostRoute reports whether a proxy that has led to a node now knows no such service, as an ingress may while it
+// starts or has no ready backend. A node that lacks a method says so in the status's details.
+func (n *node) hasLostRoute(res *http.Response) bool {
+	const unimplemented = "12"
+	isUnknown := res.StatusCode == http.StatusNotFound ||
+		res.Header.Get("Grpc-Status") == unimplemented && res.Header.Get("Grpc-Status-Details-Bin") == ""
+	return isUnknown && n.configured && n.worked.Load()
+}
+
+func noRoute(addr string) *Error {
+	return &Error{Code: pb.CodeUnavailable, Message: "the proxy at " + addr + " has no route for gRPC calls to a node", cause: ErrBadGateway}
+}
+
 // proxyConn is the HTTP/2 connection for one call of Stream.
 type proxyConn struct {
 	*http.ClientConn
+	node   *node
 	header http.Header
 	heard  *atomic.Uint64
 	status atomic.Int32 // of the response; 0 without one
@@ -48,6 +62,10 @@ func (p *proxyConn) Do(r *http.Request) (*http.Response, error) {
 	res, err := p.RoundTrip(r)
 	if err != nil {
 		return nil, err
+	}
+	if p.node.hasLostRoute(res) {
+		res.Body.Close()
+		return nil, noRoute(p.node.addr)
 	}
 	p.status.Store(int32(res.StatusCode))
 	res.Body = &heardBody{ReadCloser: res.Body, heard: p.heard, part: 1}
@@ -73,8 +91,8 @@ func (b *heardBody) Read(p []byte) (int, error) {
 
 // dialProxy opens the data path after the upgrade has failed with "refusal". ctx limits the attempt, and "life" the path.
 func (s *stream) dialProxy(ctx, life context.Context, header http.Header, refusal *Error) (dataPath, *Error) {
-	p := &proxyConn{header: header, heard: &s.heard}
-	path, err := p.open(ctx, life, s.n)
+	p := &proxyConn{node: s.n, header: header, heard: &s.heard}
+	path, err := p.open(ctx, life)
 	if err == nil {
 		s.n.proxied.Store(true)
 		return path, nil
@@ -83,6 +101,7 @@ func (s *stream) dialProxy(ctx, life context.Context, header http.Header, refusa
 	switch {
 	case ctx.Err() != nil:
 		e = noAnswer(s.n.addr, ctx.Err())
+	case errors.Is(e, ErrBadGateway):
 	case status == http.StatusOK && e.Happened == No && e.Code != pb.CodeUnsupported: // a node's refusal
 	case status >= http.StatusInternalServerError, status != 0 && connect.CodeOf(err) == connect.CodeUnavailable,
 		refusal.Code == pb.CodeInvalid, s.n.proxied.Load(): // there is a proxy, and its next node may work
@@ -95,7 +114,8 @@ func (s *stream) dialProxy(ctx, life context.Context, header http.Header, refusa
 }
 
 // open returns when a node has answered a ping, so that a failure leaves no command in doubt.
-func (p *proxyConn) open(ctx, life context.Context, n *node) (_ dataPath, err error) {
+func (p *proxyConn) open(ctx, life context.Context) (_ dataPath, err error) {
+	n := p.node
 	scheme, _, _ := strings.Cut(n.base, ":")
 	if p.ClientConn, err = n.transport.NewClientConn(ctx, scheme, n.addr); err != nil {
 		return dataPath{}, err

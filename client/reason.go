@@ -34,7 +34,7 @@ var (
 	// answer. So after such a close, the call is retried.
 	ErrNotANode = errors.New("not the client port of a node")
 	// ErrBadGateway: a proxy at the address answers with a status of 500 or more, usually
-	// because it reaches no node. The call is retried.
+	// because it reaches no node, or with 404 after it has worked. The call is retried.
 	ErrBadGateway = errors.New("the proxy reaches no node")
 )
 

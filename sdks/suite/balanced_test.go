@@ -116,6 +116,32 @@ func cutOffBehindBalancer(t *testing.T, c *cluster) {
 	d.do(atSite("get", 0))
 }
 
+// A routeless proxy answers its next calls with 404.
+type routeless struct {
+	http.RoundTripper
+	calls *atomic.Int32
+}
+
+func (p routeless) RoundTrip(r *http.Request) (*http.Response, error) {
+	if p.calls.Add(-1) < 0 {
+		return p.RoundTripper.RoundTrip(r)
+	}
+	return &http.Response{StatusCode: http.StatusNotFound, Body: http.NoBody}, nil
+}
+
+func proxyWithoutRoute(t *testing.T, c *cluster) {
+	var calls atomic.Int32
+	proxy := startProxy(t, startGateway(t, 2, 0).port, func(next http.RoundTripper) http.RoundTripper { return routeless{next, &calls} })
+	front := startRelay(t, proxy)
+	d := startDriver(t, c.command, settings{Addresses: []string{front.addr}})
+	d.do(atSite("get", 0))
+	calls.Store(3)
+	d.do(atSite("put", 0))
+	calls.Store(4)
+	front.lead(proxy) // it restarts
+	d.do(atSite("put", 0))
+}
+
 // A freezer makes a proxy hold back the answers to all open calls, as if their node hung. Later calls pass.
 type freezer struct {
 	http.RoundTripper

@@ -45,6 +45,7 @@ var lanes = [][]struct {
 	{
 		{"frozen behind a proxy", frozenBehindProxy}, {"hidden nodes", hiddenNodes}, {"slow forwarded query", slowForwardedQuery},
 		{"cut off behind a balancer", cutOffBehindBalancer}, {"first command", firstCommand}, {"greeting", overlappedGreeting},
+		{"proxy without a route", proxyWithoutRoute},
 	},
 }
 

@@ -252,6 +252,7 @@ export class Cluster {
   #newLink(address: string, namesCluster: boolean): Link {
     const headers = this.#id && namesCluster ? { ...this.#headers, [CLUSTER_HEADER]: this.#id } : this.#headers;
     const link = new Link(address, this.#credentials?.current(), headers);
+    link.knowsCluster = !!this.#id;
     if (this.#incarnation) link.require(this.#incarnation);
     this.#open.add(link);
     return link;
@@ -264,6 +265,7 @@ export class Cluster {
     const listing = this.works(address) ? this.#listNodes(link) : undefined;
     try {
       this.#noteId(address, await link.greet(Math.max(CONNECT_TIMEOUT_MS, this.deadAfterMs)));
+      link.knowsCluster = !!this.#id;
       for (const feature of link.features) this.features.add(feature);
       link.onIncarnation = () => this.#noteIncarnation(link);
       this.#noteIncarnation(link);

@@ -69,6 +69,8 @@ export class Link {
   readonly settled: Promise<void>;
   /** From the response to the greeting. */
   features: readonly string[] = [];
+  /** The client has reached a node before. */
+  knowsCluster = false;
   /** The cluster's incarnation, as the node has last named it. */
   incarnation = "";
   /** Called when that changes, before the answer is used. */
@@ -308,6 +310,10 @@ export class Link {
     if (detail) return new NodeError(detail);
     // Connect gives the same statuses to some failures of a stream, which prove nothing. Those come without headers.
     const code = [...error.metadata].length > 0 && NOT_RECEIVED.get(error.code);
+    if (code === "unsupported" && this.knowsCluster) {
+      // An ingress without backends may answer 404.
+      return new DiarchyError(`${this.address} has no route to a node: ${error.rawMessage}`, "unavailable");
+    }
     return code ? new DiarchyError(error.rawMessage, code) : this.#lost(this.#broken ?? error.rawMessage);
   }
 

@@ -29,6 +29,7 @@ const REFUSALS = new Set([
   "superseded",
   "too_large",
   "unauthenticated",
+  "unavailable",
   "unsupported",
 ]);
 // A proxy may say these of one message, after it has passed others on.

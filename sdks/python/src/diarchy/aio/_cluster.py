@@ -277,6 +277,7 @@ class Cluster:
     def _new_link(self, address: str, *, names_cluster: bool) -> Link:
         named = [(CLUSTER_HEADER, self._id)] if self._id and names_cluster else []
         link = Link(address, self._credentials and self._credentials.current(), self._headers + named, self._connect_timeout)
+        link.knows_cluster = bool(self._id)
         if self._incarnation:
             link.require(self._incarnation)
         self._open.add(link)
@@ -287,6 +288,7 @@ class Cluster:
         ahead = self.spawn(self._list_nodes(link)) if self.works(link.address) else None
         try:
             self._note_id(link.address, await link.greet(self._connect_timeout))
+            link.knows_cluster = bool(self._id)
             self.features.update(link.features)
             link.on_incarnation = self._note_incarnation
             self._note_incarnation(link)

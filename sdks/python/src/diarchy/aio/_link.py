@@ -81,6 +81,7 @@ class Link:
         self.streams: dict[str, Carrier] = {}  # by group
         self.direct: Direct | None = None
         self.features: list[str] = []  # from the response to the greeting
+        self.knows_cluster = False  # the client has reached a node before
         self.incarnation = ""  # of the cluster, as the node has last named it
         self.on_incarnation: Callable[[Link], None] = lambda _: None  # called when that changes, before the answer is used
         self.headers = tuple(headers)
@@ -200,6 +201,8 @@ class Link:
             if (detail := _detail(status)) is not None:
                 self._heard += 1
                 raise NodeError(detail) from None
+            if self.knows_cluster and status.code() == grpc.StatusCode.UNIMPLEMENTED:  # as from an ingress without backends
+                raise Error(f"{self.address} has no route to a node: {status.details()}", "unavailable") from None
             if code := _NOT_RECEIVED.get(status.code()):
                 raise Error(status.details(), code) from None
             raise self._lost(status.details()) from None
