@@ -172,6 +172,7 @@ func TestImportKeepsKeysAndBacklogs(t *testing.T) {
 		consuming(t, func(r *rig, m *talker) { m.can.Durable, r.cfg.Dir = isDurable, t.TempDir() }, func(t *testing.T, r *talkRig) {
 			order := keyed("order", []byte("emit waiting 1"))
 			r.expectResult(order, nil, false)
+			expiry := r.g.a.keys.Load().NextExpiry()
 			waiting := r.expectBacklog("waiting")[0].ID
 			spool, err := os.CreateTemp(t.TempDir(), "")
 			r.must(err)
@@ -184,6 +185,9 @@ func TestImportKeepsKeysAndBacklogs(t *testing.T) {
 			r.changeConsumer(service.ConsumerResume, waiting)
 			r.expectResult(order, nil, true)
 			r.expectBacklog("waiting notice")
+			if moved := r.g.a.keys.Load().NextExpiry() - expiry; moved != 0 {
+				t.Errorf("the key's expiry has moved by %s", time.Duration(moved))
+			}
 		})
 	}
 }

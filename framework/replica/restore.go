@@ -214,7 +214,9 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 		return loadFailure{err}
 	}
 	p.Info.Keys = nil // the table has a copy
-	a.st.keys.SkipOutage(p.Info.Time, a.st.time)
+	if !p.Info.IsImport() {
+		a.st.keys.SkipOutage(p.Info.Time, a.st.time)
+	}
 	if err := a.st.consumers.Load(p.Info.Consumers); err != nil {
 		return loadFailure{err}
 	}
