@@ -1,5 +1,7 @@
 """Commands, queries and events of any machine."""
 
+import functools
+import time
 from collections.abc import AsyncGenerator, Callable, Coroutine
 from typing import Any, Concatenate, ParamSpec, TypeVar
 
@@ -11,7 +13,7 @@ from ._idempotency import check_key
 from ._link import Link
 from ._retry import Attempts
 from ._scope import Scope, Scopes
-from ._session import LoneCommand, Session
+from ._session import LoneCommand, Session, token_of
 
 P = ParamSpec("P")
 T = TypeVar("T")
@@ -51,12 +53,14 @@ class Group(Consumers):
     async def _propose(
         self, scope: Scope, command: bytes, key: str, timeout: float | None, wait: float | None, begun: LoneCommand | None = None
     ) -> Result:
-        limit = begun.attempts if begun else Attempts(scope.route(self._name), timeout)
+        if begun:
+            timeout = begun.attempts.left
+        deadline = time.monotonic() + (scope.cluster.timeout if timeout is None else timeout)
         in_doubt = False  # an attempt in an earlier session may have executed the command
         while True:
             try:
                 session = begun.session if begun else scope.implicit_session(self._name)
-                return await session._propose(command, key, limit.left, wait, begun)
+                return await session._propose(command, key, deadline - time.monotonic(), wait, begun)
             except Error as error:
                 begun = None
                 is_safe = error.happened is Happened.NO or (key and error.happened is Happened.MAYBE)
@@ -76,15 +80,14 @@ class Group(Consumers):
         timeout: float | None = None,
     ) -> Result:
         """Reads the state, which is at least as new as `after`. Raises Refused if the machine refuses the query."""
-        level = pb.Consistency.Value(f"CONSISTENCY_{consistency.upper()}")
-        request = pb.QueryRequest(group=self._name, data=to_bytes(query), consistency=level, after=_token(after))
+        request = pb.QueryRequest(group=self._name, data=to_bytes(query), consistency=_level(consistency), after=_token(after))
         try:
             answer = await self._query(request, timeout)
         except Error as error:
             if refusal := query_refusal(error):
                 raise refusal from None
             raise
-        return Result(answer.value, Token(answer.token.history, answer.token.number))
+        return Result(answer.value, token_of(answer))
 
     def _query(self, request: Any, timeout: float | None) -> Coroutine[Any, Any, Any]:
         return self._scopes.run(lambda scope: Attempts(scope.route(self._name), timeout).ask("Query", request))
@@ -148,6 +151,11 @@ class Group(Consumers):
                     yield [Event(page.position, progress=True)] if progress and not events else events
 
         return self._follow(read)
+
+
+@functools.cache
+def _level(consistency: Consistency) -> Any:
+    return pb.Consistency.Value(f"CONSISTENCY_{consistency.upper()}")
 
 
 def _token(token: Token | None) -> Any:

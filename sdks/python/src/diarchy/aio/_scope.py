@@ -81,12 +81,15 @@ class Scopes:
 
     def current(self) -> Scope | None:
         """The scope of the running loop, or None if its requests run in the background."""
-        key = this_process(), _background.is_current()
+        process, loop = this_process(), asyncio.get_running_loop()
+        if (scope := self._scopes.get((process, False))) and scope.loop is loop:
+            return scope
+        key = process, _background.is_current()
         if (scope := self._scopes.get(key)) is None:
             check_grpc()
             scope = self._scopes.setdefault(key, Scope(self.settings))
             scope.cluster.closed |= self._is_closed
-        return scope if scope.loop is asyncio.get_running_loop() else None
+        return scope if scope.loop is loop else None
 
     def background(self) -> Scope | None:
         """For any thread: the scope of this process's background loop, if that has run a request."""

@@ -104,7 +104,8 @@ class Session:
             await self._run(self._close, self._abandon)
 
     def _is_inherited(self) -> bool:
-        return self._scope is not None and self._scope.process != this_process()
+        """An implicit session never is, because only the scope of its own process leads to it."""
+        return self._scopes is not None and self._scope is not None and self._scope.process != this_process()
 
     async def _run(self, work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[], object] = lambda: None) -> T:
         """Runs work in the session's event loop. For `undo`, see _background.run."""
@@ -369,8 +370,13 @@ def result_of(receipt: Any, answer: Any) -> Result:
     """The two are the same, unless the machine has answered later."""
     if answer.error:
         raise Refused(answer.error, receipt.token.number, answer.value)._marked(receipt.duplicate)
+    return Result(answer.value, token_of(answer), receipt.duplicate)
+
+
+def token_of(answer: Any) -> Token:
+    """A stream has converted it already."""
     token = answer.token
-    return Result(answer.value, token if type(token) is Token else Token(token.history, token.number), receipt.duplicate)
+    return token if type(token) is Token else Token(token.history, token.number)
 
 
 async def _within(timeout: float, step: Coroutine[Any, Any, object], during: str) -> None:
