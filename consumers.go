@@ -47,7 +47,7 @@ func (g *Group[C, R]) Consume(ctx context.Context, consumer string, o ConsumeOpt
 // CreateConsumer makes the group keep the matching events from now on, until they are acknowledged. When its backlog is full,
 // commands fail with engine.ErrNoRoom. It may be repeated, and returns engine.ErrConflict if the consumer selects other topics.
 func (g *Group[C, R]) CreateConsumer(ctx context.Context, spec ConsumerSpec) error {
-	change := service.ConsumerChange{Op: service.ConsumerCreate, Topic: spec.Topic, Prefix: spec.Prefix || spec.Topic == ""}
+	change := service.ConsumerChange{Op: service.ConsumerCreate, Topic: spec.Topic, Prefix: spec.Prefix}
 	return localConsumer{g.g, spec.Name}.change(ctx, change, "")
 }
 

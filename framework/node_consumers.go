@@ -34,6 +34,9 @@ func (n *Node) ListConsumers(ctx context.Context, group string) ([]service.Consu
 
 // ChangeConsumer implements service.Consumers.
 func (n *Node) ChangeConsumer(ctx context.Context, group string, c service.ConsumerChange) error {
+	if c.Op == service.ConsumerCreate && c.Topic == "" {
+		c.Prefix = true
+	}
 	err := c.Validate() // before JSON replaces what is not UTF-8
 	if err == nil {
 		_, err = consumerRequest{Change: &c}.route(ctx, n, group)

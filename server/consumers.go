@@ -76,9 +76,6 @@ func (s *Server) changeConsumer(ctx context.Context, group string, c service.Con
 	if err != nil {
 		return err
 	}
-	if c.Op == service.ConsumerCreate && c.Topic == "" {
-		c.Prefix = true
-	}
 	return svc.ChangeConsumer(ctx, group, c)
 }
 

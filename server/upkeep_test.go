@@ -95,7 +95,7 @@ func TestUpkeepPassesAFullBudget(t *testing.T) {
 		rpc, sameConnection := n.rpc()
 		n.web = sameConnection
 		n.do("")
-		noError(t, n.node.ChangeConsumer(t.Context(), "desk", service.ConsumerChange{Op: service.ConsumerCreate, Consumer: "mail", Prefix: true}))
+		noError(t, n.node.ChangeConsumer(t.Context(), "desk", service.ConsumerChange{Op: service.ConsumerCreate, Consumer: "mail"}))
 		n.do("emit paid 1")
 		// Commands whose bodies do not come take all open requests, and all bytes, that the connection may have.
 		for i := range 700 {

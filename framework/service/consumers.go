@@ -67,7 +67,7 @@ const (
 type ConsumerChange struct {
 	Op       ConsumerOp `json:"op"`
 	Consumer string     `json:"consumer"`
-	// Topic selects the events. With Prefix, it selects all topics that begin with it.
+	// Topic selects the events. With Prefix, it selects all topics that begin with it. An empty Topic selects all.
 	Topic  string  `json:"topic,omitempty"`
 	Prefix bool    `json:"prefix,omitempty"`
 	Event  EventID `json:"event,omitzero"`
