@@ -2,6 +2,7 @@ package framework
 
 import (
 	"context"
+	"strings"
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -26,6 +27,12 @@ type coordinator struct {
 type memberError struct {
 	node string
 	error
+}
+
+// refusedBy quotes a node's reason for refusing an operation that has not begun.
+func refusedBy(node, verb string, reason error) error {
+	const unchanged = "; nothing was changed" // the node may have said so too
+	return engine.ErrInvalid.Because("node %s %s: %s"+unchanged, node, verb, strings.TrimSuffix(reason.Error(), unchanged))
 }
 
 // everyMember calls f for every other member, in parallel. The result "late" lists the

@@ -57,7 +57,7 @@ func (co *coordinator) stageOnMembers(ctx context.Context, g *replica.Group, q *
 }
 
 func (e *memberError) ofBackup() error {
-	return engine.ErrInvalid.Because("node %s refuses the backup: %s; nothing was changed", e.node, e.error)
+	return refusedBy(e.node, "refuses the backup", e.error)
 }
 
 // trySuspended lets one follower at a time try a payload in place of its own state, until one has loaded it. It

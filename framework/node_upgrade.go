@@ -179,7 +179,7 @@ func refusedUpgrade(node string, err error) error {
 	if engine.HappenedOf(err) == engine.No && engine.AsError(err).Code != engine.CodeInvalid {
 		return err
 	}
-	return engine.ErrInvalid.Because("node %s cannot change to it: %s; nothing was changed", node, err)
+	return refusedBy(node, "cannot change to it", err)
 }
 
 // tryOnMembers makes every member try the machine. The machine must have the same name and

@@ -3,7 +3,6 @@ package engine
 import (
 	"errors"
 	"fmt"
-	"strings"
 	"time"
 )
 
@@ -154,8 +153,7 @@ var (
 // Because returns a copy of the error with another message.
 func (e *Error) Because(format string, args ...any) *Error {
 	c := *e
-	const unchanged = "; nothing was changed" // a quoted error may have said so already
-	c.Message = strings.ReplaceAll(fmt.Sprintf(format, args...), unchanged+unchanged, unchanged)
+	c.Message = fmt.Sprintf(format, args...)
 	return &c
 }
 
