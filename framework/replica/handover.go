@@ -57,6 +57,11 @@ func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
 	if !ok {
 		return
 	}
+	if why == reasonPlace { // this replica may lead just because that one has failed, and its last status is still good
+		if _, answers := l.group.askMember(ctx, to); !answers {
+			return
+		}
+	}
 	h.pause = min(max(2*h.pause, handOverPauseMin), handOverPauseMax)
 	failed = !l.group.handOver(ctx, to, string(why))
 	h.after = time.Now().Add(h.pause)
@@ -91,8 +96,12 @@ const keptStallFactor = 10
 // A reason says why a replica should not lead.
 type reason string
 
-// reasonSlowDisk is the only reason for which the node paces its handovers.
-const reasonSlowDisk reason = "its disk is slow"
+const (
+	// reasonSlowDisk is the only reason for which the node paces its handovers.
+	reasonSlowDisk reason = "its disk is slow"
+	// reasonPlace is the only one with which this replica serves its clients as well as any.
+	reasonPlace reason = "another node should lead the group"
+)
 
 // whyNotLead returns why this replica should not lead, "" if it may. The function "accepts"
 // reports whether another replica may lead in its place. If "accepts" is nil, every replica
@@ -139,7 +148,7 @@ func (l *leader) whyNotLead(s *engine.Status) (why reason, accepts func(service.
 	case may == nil || may(l.cfg.Self):
 		return "", nil
 	default:
-		return "another node should lead the group", func(r service.ReplicaStatus) bool { return may(r.Node) && r.Condition == service.Fit }
+		return reasonPlace, func(r service.ReplicaStatus) bool { return may(r.Node) && r.Condition == service.Fit }
 	}
 }
 

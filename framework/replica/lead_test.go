@@ -68,6 +68,26 @@ func TestLeaderWithoutAMachineTransfersLeadership(t *testing.T) {
 	})
 }
 
+func TestLeadershipReturnsToItsPlaceOnlyWhenThatAnswers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var isBack atomic.Bool
+		r := newLeader(t, map[engine.NodeID]service.ReplicaStatus{"b": running(5), "c": running(5)}, func(r *rig) {
+			r.cfg.MayLead = func(id engine.NodeID) bool { return id == "b" }
+			r.cfg.FreshPeerState = func(context.Context, engine.NodeID) (service.ReplicaStatus, bool) { return running(5), isBack.Load() }
+			r.engine.OnTransfer = func(int) error { r.engine.Lead(false); return nil }
+		})
+		time.Sleep(ContactBound)
+		if got := r.engine.Transferred(); len(got) != 0 {
+			t.Fatalf("transferred leadership to %v, which does not answer", got)
+		}
+		isBack.Store(true)
+		time.Sleep(time.Minute)
+		if got := r.engine.Transferred(); !slices.Equal(got, []engine.NodeID{"b"}) {
+			t.Errorf("transferred leadership to %v", got)
+		}
+	})
+}
+
 func TestFailedLeadershipTransferIsRetried(t *testing.T) {
 	for name, err := range map[string]error{"with an error": errors.New("no"), "silently": nil} {
 		t.Run(name, func(t *testing.T) {
