@@ -208,14 +208,18 @@ func (y *year) tokens() {
 	y.rotateGossipKey()
 }
 
-// docs/operating/restore-group.md: a ledger and a store are restored to a point in time, under another name.
+// docs/operating/restore-group.md: a ledger, a store and the shop are restored to a point in time, under another name.
 func (y *year) restore() {
 	at := y.now()
 	time.Sleep(uploadWithin)
-	for _, group := range []string{y.anyOf(ledgers), y.anyOf(stores)} {
+	for _, group := range []string{y.anyOf(ledgers), y.anyOf(stores), "shop"} {
 		restored := y.newName("restored")
 		y.must("backup", "restore", "backups", "--group", group, "--until", y.began.Add(at).Format(time.RFC3339Nano), "--as", restored)
-		y.audit(restored, group, at)
+		if group == "shop" {
+			y.auditOrders(restored, y.storedOrders(restored), at)
+		} else {
+			y.audit(restored, group, at)
+		}
 		y.must("group", "destroy", restored, "--confirm", restored)
 	}
 }
