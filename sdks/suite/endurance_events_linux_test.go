@@ -66,6 +66,8 @@ func (y *year) upgrade() {
 // Each ledger gets three times what it can execute.
 func (y *year) spike() {
 	const cost, duration = 40 * time.Millisecond, 25 * time.Second
+	y.traffic.inSpike.Store(true)
+	defer y.traffic.inSpike.Store(false)
 	var requests sync.WaitGroup
 	start, users := time.Now(), y.traffic.services
 	for i := range int(3 * duration / cost) {

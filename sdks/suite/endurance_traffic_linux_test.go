@@ -19,6 +19,8 @@ const (
 	readEvery = 5
 	// requestTimeout is the default in Python and TypeScript.
 	requestTimeout = 10 * time.Second
+	// A success that takes longer than slowRequest is logged, so that a pause can be traced to its cause.
+	slowRequest = 3 * time.Second
 )
 
 // A user is a process with one client.
@@ -33,6 +35,7 @@ type traffic struct {
 	// Services send all the time. Jobs send only between events, so no request tells them of a change.
 	services, jobs []user
 	lastKey        atomic.Int64
+	inSpike        atomic.Bool
 	violated       func(string)
 	// pause stops the services, and waits for their requests.
 	pause func()
@@ -129,6 +132,9 @@ func (tr *traffic) send(u user, key string, r request) reply {
 	r.Timeout = requestTimeout.Seconds()
 	begin := tr.now()
 	a := u.begin(r)()
+	if took := tr.now() - begin; a.Code == "" && took > slowRequest && !tr.inSpike.Load() {
+		fmt.Fprintf(tr.chronicle, "slow: %s of %s to %s (%.1f s)\n", r.Op, u.name, r.Group, took.Seconds())
+	}
 	tr.record(func(h *endurance.History) {
 		h.Requests = append(h.Requests, endurance.Request{
 			Span: tr.since(begin), Client: u.name, Group: r.Group, Key: key, Code: a.Code, Happened: a.Happened, Message: a.Message,
