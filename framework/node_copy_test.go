@@ -10,6 +10,7 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -45,12 +46,13 @@ func (r *rollRig) restart(i int, work func()) {
 	r.nodes[i] = r.start(r.nodes[i].name)
 }
 
+// problems leaves out the notes, except that of a new group whose replicas have not all started.
 func (r *rollRig) problems(of *rigNode) []service.Problem {
 	h, err := of.ClusterHealth(r.ctx(10 * time.Second))
 	if err != nil {
 		r.t.Fatal(err)
 	}
-	return slices.DeleteFunc(h.Problems, func(p service.Problem) bool { return p.Severity == service.Note })
+	return slices.DeleteFunc(h.Problems, func(p service.Problem) bool { return p.Severity == service.Note && p.Name != health.Forming })
 }
 
 func (r *rollRig) expectWell() {
