@@ -127,21 +127,39 @@ func (f *feeding) maintain() {
 	plan.OneOf(f.r, f.transfer, f.takeSnapshot, f.rebuildReplica, f.shrinkReplica)(ctx, f.r, f.name, plan.OneOf(f.r, f.computers...).Name)
 }
 
+// restore returns the group to a backup that lacks events which a consumer has stored.
 func (f *feeding) restore() {
-	f.try(commandf(func(ctx context.Context, cl *client.Client) error {
-		var file bytes.Buffer
-		if _, err := cl.Group(f.name).SaveSnapshot(ctx, &file); err != nil {
-			return err
-		}
-		time.Sleep(5 * time.Second)
-		if f.r.IntN(4) == 0 { // the operator comes before the processes
-			defer f.consumers.Pause()()
-			defer f.meddle()
-		}
-		f.w.Ledger.Expect(ledger.Restore, f.name)
-		_, err := cl.Group(f.name).RestoreSnapshot(ctx, &file)
+	var file bytes.Buffer
+	save := commandf(func(ctx context.Context, cl *client.Client) error {
+		file.Reset()
+		_, err := cl.Group(f.name).SaveSnapshot(ctx, &file)
 		return err
-	}, "group snapshot save %s, and restore", f.name))
+	}, "group snapshot save %s", f.name)
+	if !f.try(save) {
+		return
+	}
+	f.awaitNewEvent()
+	if f.r.IntN(4) == 0 { // the operator comes before the processes
+		defer f.consumers.Pause()()
+		defer f.meddle()
+	}
+	f.try(commandf(func(ctx context.Context, cl *client.Client) error {
+		f.w.Ledger.Expect(ledger.Restore, f.name)
+		_, err := cl.Group(f.name).RestoreSnapshot(ctx, bytes.NewReader(file.Bytes()))
+		return err
+	}, "group snapshot restore %s", f.name))
+}
+
+// awaitNewEvent waits until a consumer has stored an event that does not exist yet. It gives up after a minute,
+// because the consumers may have been deleted.
+func (f *feeding) awaitNewEvent() {
+	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
+	defer cancel()
+	for newest := f.w.Ledger.Feed.Len(); world.Sleep(ctx, 5*time.Second); {
+		if f.consumers.HasStoredAfter(newest) {
+			return
+		}
+	}
 }
 
 // fill sends twice as much as the limit has room for, to a consumer that no process runs.

@@ -148,6 +148,13 @@ func (c *Crew) anySink(r *rand.Rand) *sink {
 	return plan.OneOf(r, c.sinks...)
 }
 
+// HasStoredAfter reports whether any consumer has stored an event with a higher serial number.
+func (c *Crew) HasStoredAfter(serial int) bool {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return slices.ContainsFunc(c.sinks, func(s *sink) bool { return s.hasStoredAfter(serial) })
+}
+
 // Pause keeps all processes down until the result is called.
 func (c *Crew) Pause() (end func()) {
 	c.w.Say("fault", "the consumers' processes are down")

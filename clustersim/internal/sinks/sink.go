@@ -87,6 +87,12 @@ func (s *sink) position() service.EventID {
 	return s.last().id
 }
 
+func (s *sink) hasStoredAfter(serial int) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.furthest != nil && s.furthest.Serial > serial
+}
+
 // last returns the zero row for an empty store. The caller holds mu.
 func (s *sink) last() row {
 	if len(s.rows) == 0 {
