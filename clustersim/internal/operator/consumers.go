@@ -131,7 +131,6 @@ func (f *feeding) maintain() {
 func (f *feeding) restore() {
 	var file bytes.Buffer
 	save := commandf(func(ctx context.Context, cl *client.Client) error {
-		file.Reset()
 		_, err := cl.Group(f.name).SaveSnapshot(ctx, &file)
 		return err
 	}, "group snapshot save %s", f.name)
@@ -145,7 +144,7 @@ func (f *feeding) restore() {
 	}
 	f.try(commandf(func(ctx context.Context, cl *client.Client) error {
 		f.w.Ledger.Expect(ledger.Restore, f.name)
-		_, err := cl.Group(f.name).RestoreSnapshot(ctx, bytes.NewReader(file.Bytes()))
+		_, err := cl.Group(f.name).RestoreSnapshot(ctx, &file)
 		return err
 	}, "group snapshot restore %s", f.name))
 }
