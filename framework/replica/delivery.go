@@ -157,8 +157,9 @@ func (f *fetch) run(ctx context.Context) (service.Delivery, error) {
 		}
 		var d service.Delivery
 		wait, leaseLeft := time.Until(f.until), f.leader.consumerLeases.Left(table, c.Turn, time.Now())
+		isOver := leaseLeft == 0 || f.leader.consumerStalls.Observe(table, c, time.Now())
 		switch isActive := f.holds(c.Turn); {
-		case mayClaim && f.Turn == 0 && (isActive && c.Turn.Lease != f.Lease || !isActive && leaseLeft == 0):
+		case mayClaim && f.Turn == 0 && (isActive && c.Turn.Lease != f.Lease || !isActive && isOver):
 			if err := f.claim(ctx, c.Turn); err != nil {
 				return service.Delivery{}, err
 			}

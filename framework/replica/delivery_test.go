@@ -265,6 +265,33 @@ func TestProcessesThatCannotRenewDrainTheBacklog(t *testing.T) {
 	}
 }
 
+func TestStalledProcessIsReplaced(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		fetch := func(process string) bool {
+			d, err := r.fetch(service.Fetch{Process: process, LeaseOnly: true, Lease: 2 * time.Second, Wait: time.Second})
+			r.must(err)
+			return d.Turn != 0
+		}
+		expectTurn := func(what, active, waiting string, want time.Duration) {
+			t.Helper()
+			began := time.Now()
+			for fetch(active) && !fetch(waiting) && time.Since(began) < 3*time.Minute {
+			}
+			if got := time.Since(began).Truncate(10 * time.Second); got != want {
+				t.Fatalf("%s, %s was active for %s; want %s", what, active, got, want)
+			}
+		}
+		expectTurn("without events", "ann", "bob", 3*time.Minute)
+		r.say(0, "emit a 1")
+		first := r.g.Status().Consumers[0].Newest
+		r.say(0, "emit b 1")
+		expectTurn("at an event", "ann", "bob", time.Minute)
+		expectTurn("at the same event", "bob", "ann", 2*time.Minute)
+		r.changeConsumer(service.ConsumerAck, first)
+		expectTurn("after a quick acknowledgement", "ann", "bob", time.Minute)
+	})
+}
+
 func TestWaitingFetchEnds(t *testing.T) {
 	for name, c := range map[string]struct {
 		event func(*talkRig)

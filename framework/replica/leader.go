@@ -43,6 +43,7 @@ type leader struct {
 	clockWarning atomic.Value                       // a string; "" unless this node's clock differs from the other voters'
 
 	consumerLeases consumers.Leases
+	consumerStalls consumers.Stalls
 
 	// Only the office's goroutine uses these.
 	race   health.Race
