@@ -25,17 +25,14 @@ func (lb *leaderBalancer) run(ctx context.Context) {
 		return
 	}
 	for notify.Sleep(ctx, balanceEvery*lb.cfg.Tick) {
-		if g, _ := lb.leadershipToGive(); g != nil {
-			g.AskPeers(ctx) // the status of a quiet group's replica is seconds old
-		}
-		if g, to := lb.leadershipToGive(); g != nil {
+		if g, to := lb.leadershipToGive(ctx); g != nil {
 			g.HandOver(ctx, to, "its node leads fewer groups")
 		}
 	}
 }
 
 // leadershipToGive returns a group that this node leads, and a member that should lead it instead.
-func (lb *leaderBalancer) leadershipToGive() (*replica.Group, engine.NodeID) {
+func (lb *leaderBalancer) leadershipToGive(ctx context.Context) (*replica.Group, engine.NodeID) {
 	led, v := lb.replicas.led(), lb.views.Get()
 	ledBy := func(id engine.NodeID) int {
 		info := lb.others.Heard.Node(id)
@@ -49,10 +46,19 @@ func (lb *leaderBalancer) leadershipToGive() (*replica.Group, engine.NodeID) {
 		if g == nil || live == nil || live.KeepsLeading() { // between its trials, an upgrade is in no report
 			continue
 		}
-		status := health.Group(v.State, g, r.knownReports())
-		if to := (plan.Group{State: v.State, Group: g, Status: &status}).LessBusyLeader(len(led), ledBy); to != "" {
-			return live, to
+		choose := func() engine.NodeID {
+			status := health.Group(v.State, g, r.knownReports())
+			return plan.Group{State: v.State, Group: g, Status: &status}.LessBusyLeader(len(led), ledBy)
 		}
+		to := choose()
+		if to == "" {
+			continue
+		}
+		// Its status is seconds old, and this node may lead more groups just because that one has failed.
+		if _, answers := lb.others.FreshReplica(ctx, r.id, to); !answers || choose() != to || live.KeepsLeading() {
+			break
+		}
+		return live, to
 	}
 	return nil, ""
 }

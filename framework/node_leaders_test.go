@@ -1,7 +1,10 @@
 package framework_test
 
 import (
+	"bytes"
 	"fmt"
+	"log/slog"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -62,5 +65,40 @@ func TestLeadersAreBalanced(t *testing.T) {
 			}
 			return led[nodes[0].id] <= 3 && led[nodes[1].id] > 0 && led[nodes[2].id] > 0
 		})
+	})
+}
+
+// handOverCount counts the handovers that a node's log announces.
+type handOverCount struct{ atomic.Int32 }
+
+func (c *handOverCount) Write(line []byte) (int, error) {
+	c.Add(int32(bytes.Count(line, []byte("handing leadership over"))))
+	return len(line), nil
+}
+
+func TestBalanceSparesANodeThatHasJustFailed_extended(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var handOvers handOverCount
+		r := newRig(t, newSharedWorld().driver())
+		r.tune = func(c *NodeConfig) {
+			if c.Name == "n1" {
+				c.BalanceLeaders, c.Logger = true, slog.New(slog.NewTextHandler(&handOvers, nil))
+			}
+		}
+		nodes := r.form(3)
+		const groups = 6
+		for i := range groups {
+			r.create(nodes[0], fmt.Sprint("g", i), 3)
+		}
+		for i := range groups {
+			r.eventually("n1 leads", func() bool { return nodes[0].Transfer(r.ctx(5*time.Second), fmt.Sprint("g", i), "n1") == nil })
+		}
+		defer r.cluster.Cut([]string{"n1"}, []string{"n2", "n3"})() // this engine does not notice
+		time.Sleep(100 * time.Millisecond)
+		handOvers.Store(0)
+		time.Sleep(5 * time.Second)
+		if n := handOvers.Load(); n > 0 {
+			t.Errorf("%d handovers to nodes that do not answer", n)
+		}
 	})
 }
