@@ -45,6 +45,14 @@ const withCurl = `for version in --http1.1 --http2; do
 	"$@" https://%[2]s/ && "$@" -X PUT -d hello https://%[2]s/v1/groups/kv/kv/greeting || exit
 done`
 
+// withRepeats checks that a compare-and-set gets a key, that no other write does, and that the client's own key stays.
+const withRepeats = `put() { curl -fsS -D - -o /dev/null --cacert %[1]s -H "Authorization: Bearer $(cat client/token)" -X PUT -d ann "$@"; }
+seat=https://%[2]s/v1/groups/kv/kv/seat
+put "${seat}1?cas=0" | grep -i 'diarchy-idempotent: true' &&
+	! put "${seat}1" | grep -i diarchy-idempotent &&
+	put "${seat}2?cas=0" -H 'Idempotency-Key: own' &&
+	put "${seat}2?cas=0" -H 'Idempotency-Key: own' | grep -i 'diarchy-duplicate: true'`
+
 var terminatingHAProxy = balancer{"haproxy-http", "vsr", "haproxy.cfg for TLS termination", "public.pem", runHAProxy, reloadHAProxy, "Former worker"}
 
 var balancers = []balancer{
@@ -71,6 +79,9 @@ func TestProxies(t *testing.T) {
 			f.until("", append([]string{"kv", "put", "greeting", "hello", "--group", "kv"}, through...)...)
 
 			check(t, f.script(fmt.Sprintf(withCurl, b.ca, addr)).Run())
+			if b.name == "nginx" {
+				check(t, f.script(fmt.Sprintf(withRepeats, b.ca, addr)).Run())
+			}
 
 			load := &steadyLoad{t: t}
 			defer load.stop()
