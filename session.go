@@ -207,6 +207,7 @@ const (
 // may have executed it.
 func (n *Node) persist(ctx context.Context, executes bool, call func() error) (inDoubt bool, err error) {
 	var short time.Duration // the pauses after ErrNoRoom and ErrTooManyKeys
+	began := time.Now()
 	deadline, _ := ctx.Deadline()
 	for backoff := pauseMin; ; backoff = min(2*backoff, pauseMax) {
 		err := call()
@@ -219,7 +220,7 @@ func (n *Node) persist(ctx context.Context, executes bool, call func() error) (i
 		}
 		pause, worthwhile := pacing.Jitter(backoff), true
 		if e.RetryAfter > 0 {
-			pause, worthwhile = pacing.AfterRejection(e.RetryAfter, deadline)
+			pause, worthwhile = pacing.AfterRejection(e.RetryAfter, began, deadline)
 		}
 		if (e.Code == engine.CodeNoRoom || e.Code == engine.CodeTooManyKeys) && !inDoubt {
 			short += pause

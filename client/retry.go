@@ -39,6 +39,7 @@ type try struct {
 	// answeredBy is the address at which the call has succeeded.
 	answeredBy string
 
+	began     time.Time
 	nodeIndex uint32
 	tries     int
 	hops      int  // successive redirects to a leader that were followed without a pause
@@ -70,7 +71,7 @@ const followReadMax = 3 * time.Second
 const hopsMax = 3
 
 func (c *Client) newTry(g *Group, toLeader, retrySafe bool) *try {
-	return &try{g: g, toLeader: toLeader, retrySafe: retrySafe, nodeIndex: c.nextNode.Load()}
+	return &try{g: g, toLeader: toLeader, retrySafe: retrySafe, began: time.Now(), nodeIndex: c.nextNode.Load()}
 }
 
 // pick chooses the next node to try. If noForward is true, that node must not forward the
@@ -178,7 +179,7 @@ func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *E
 	if e.RetryAfter > 0 {
 		deadline, _ := ctx.Deadline()
 		var worthwhile bool
-		if pause, worthwhile = pacing.AfterRejection(e.RetryAfter, deadline); !worthwhile {
+		if pause, worthwhile = pacing.AfterRejection(e.RetryAfter, t.began, deadline); !worthwhile {
 			return t.finalError(e)
 		}
 	}

@@ -19,9 +19,14 @@ func Reserve(timeout time.Duration) time.Duration { return min(timeout/4, 500*ti
 func Jitter(pause time.Duration) time.Duration { return pause + rand.N(pause/2+1) }
 
 // AfterRejection returns the pause before a request is sent again that an overloaded group has rejected. The deadline
-// is zero for none. The result is false if the pause would take more than half of the time that is left.
-// The caller is then better served by the rejection now.
-func AfterRejection(retryAfter time.Duration, deadline time.Time) (pause time.Duration, worthwhile bool) {
+// is zero for none. The result is false if the caller is better served by the rejection now: the pause would take more than
+// half of the time that is left, or leave less than a quarter of the timeout or retryReserveMax, whichever is less.
+func AfterRejection(retryAfter time.Duration, began, deadline time.Time) (pause time.Duration, worthwhile bool) {
 	pause = Jitter(retryAfter)
-	return pause, deadline.IsZero() || time.Until(deadline) > 2*pause
+	reserve := min(deadline.Sub(began)/4, retryReserveMax)
+	return pause, deadline.IsZero() || time.Until(deadline) > pause+max(pause, reserve)
 }
+
+// retryReserveMax leaves a response 125 ms for its way back. With much less, a short delay would turn a rejection into an
+// unknown outcome.
+const retryReserveMax = 2 * time.Second

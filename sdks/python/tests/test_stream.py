@@ -191,6 +191,12 @@ class StreamTest(unittest.IsolatedAsyncioTestCase):
         self.assertEqual(await self.fate(self.group.propose("a")), ("busy", "no"))
         self.assertEqual(self.node.sent(), [[b"a"], [b"a"]])
 
+    async def test_rejection_near_the_deadline_is_final(self):
+        await self.open()
+        self.node.failures = [{"code": "busy", "retry_after_ms": 1}]
+        with mock.patch.object(_retry, "_RETRY_RESERVE_MAX", 200), mock.patch.object(_retry.Attempts, "left", 60):
+            self.assertEqual(await self.fate(self.group.propose("a", timeout=1000)), ("busy", "no"))
+
     async def test_redirect_does_not_hide_why_the_time_ran_out(self):
         await self.open()
         redirect = {"code": "not_leader", "leader": "n2"}

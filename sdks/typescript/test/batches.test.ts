@@ -147,6 +147,19 @@ test("a rejection is final if its pause does not fit, and leaves an earlier doub
   assert.equal(errors.length, 0);
 });
 
+test("a rejection near the deadline is final", async (t) => {
+  const errors = [new NodeError(create(pb.ErrorSchema, { code: "busy", happened: pb.Happened.NO, retryAfterMs: 1 }))];
+  const link = { ask: () => Promise.reject(errors.shift() ?? new Error("one attempt too many")) };
+  const cluster = { isUsable: () => true, after: () => "", connect: () => link } as unknown as Cluster;
+  const limit = new Limit(10_000);
+  t.mock.getter(limit, "leftMs", () => 625);
+  const attempts = new Attempts({ cluster, group: "g", address: "" }, limit, { writes: true });
+  await assert.rejects(
+    attempts.ask(() => Promise.resolve()),
+    { code: "busy", happened: "no" },
+  );
+});
+
 test("a group that is not read, or a long command, holds up no other", async (t) => {
   const { send, flood, accept } = await start(t);
   void flood({ group: "slow" });

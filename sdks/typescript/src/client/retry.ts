@@ -24,6 +24,7 @@ export const OUTLASTED = new Set(["group_down", "machine_halted", ...BRIEFLY]); 
 const UNREACHED = new Set(["other_cluster", "superseded", "unavailable"]);
 const UNREACHED_MAX = 20; // attempts in a row, before a watch is reported
 const BRIEFLY_FOR_MS = 2000;
+const RETRY_RESERVE_MAX_MS = 2000; // with much less left, a retry could turn a rejection into an unknown outcome
 const REDIRECTS_MAX = 3; // without a pause
 const ATTEMPT_MAX_MS = 600_000;
 const FORWARD_FOR_MS = 5000; // before the client asks again who leads
@@ -212,7 +213,8 @@ export class Attempts {
     let pauseMs = Math.min(5 * 2 ** this.#failures, 500) * (0.5 + Math.random() / 2);
     if (error instanceof NodeError && error.retryAfterMs > 0) {
       pauseMs = error.retryAfterMs * (1 + Math.random() / 2);
-      if (this.#limit.leftMs <= 2 * pauseMs) throw this.#final(error); // too little would be left for the group's queue
+      const reserveMs = Math.max(pauseMs, Math.min(this.#limit.totalMs / 4, RETRY_RESERVE_MAX_MS));
+      if (this.#limit.leftMs <= pauseMs + reserveMs) throw this.#final(error); // too little would be left for the group's queue
     }
     await sleep(Math.min(pauseMs, this.#limit.leftMs), this.#limit.signal, this.#cluster.closed);
     if (this.#limit.leftMs <= 0) throw this.#final(this.#cause, "the time ran out: ");

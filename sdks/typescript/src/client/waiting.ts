@@ -68,12 +68,14 @@ export function milliseconds(name: string, ms: number, least = 0, most = Infinit
 /** How long one request may take, with all its steps and retries. */
 export class Limit {
   readonly signal: AbortSignal | undefined;
+  readonly totalMs: number;
   readonly #deadline: number;
 
   constructor(ms: number, signal?: AbortSignal) {
     if (signal !== undefined && typeof signal?.addEventListener !== "function") {
       throw new TypeError("signal is no AbortSignal: of an AbortController, pass its signal");
     }
+    this.totalMs = ms;
     this.#deadline = performance.now() + ms;
     this.signal = signal;
   }

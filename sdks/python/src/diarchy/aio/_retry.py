@@ -25,6 +25,7 @@ OUTLASTED = {"group_down", "machine_halted", *BRIEFLY}  # these end a program's 
 _UNREACHED = {"other_cluster", "superseded", "unavailable"}
 _UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
 _BRIEFLY_FOR = 2.0
+_RETRY_RESERVE_MAX = 2.0  # with much less left, a retry could turn a rejection into an unknown outcome
 _REDIRECTS_MAX = 3  # without a pause
 _ATTEMPT_MAX = 600.0
 _DIRECT_TIMEOUT_MIN = 0.01  # a direct request that times out costs its connection
@@ -87,7 +88,8 @@ class Attempts:
         self.sent = time.monotonic()  # the start of the last attempt
         self._route, self._cluster = route, route.cluster
         self._writes, self._upkeep, self._keyed = writes, upkeep, keyed
-        self._deadline = self.sent + (route.cluster.timeout if timeout is None else timeout)
+        self._timeout = route.cluster.timeout if timeout is None else timeout
+        self._deadline = self.sent + self._timeout
         self._address = route.address
         self._forward = False  # the client does not reach the leader, but another node may
         self._failures = 0
@@ -297,7 +299,8 @@ class Attempts:
         pause = min(0.005 * 2 ** min(self._failures, 7), 0.5) * random.uniform(0.5, 1)
         if isinstance(error, NodeError) and error.retry_after:
             pause = error.retry_after * random.uniform(1, 1.5)
-            if self.left <= 2 * pause:  # too little would be left for the group's queue
+            reserve = min(self._timeout / 4, _RETRY_RESERVE_MAX)
+            if self.left <= pause + max(pause, reserve):  # too little would be left for the group's queue
                 raise self._final(error) from None
         await asyncio.sleep(min(pause, self.left))
         if self.left <= 0:
