@@ -113,6 +113,10 @@ type Opened struct {
 	// never during Apply or Restore. It must be cheap.
 	FailingTimers func() FailingTimers `json:"-"`
 
+	// NoticeFailure is for machines that continue after a notice's handler has failed. It describes such a failure in the
+	// last batch for an operator, or returns "". The host calls it like FailingTimers.
+	NoticeFailure func() string `json:"-"`
+
 	// Commands and Queries, if set, generate examples of what clients send. The tests of
 	// fsmtest and 'diarchy plugin verify' run these examples. Without examples the tests can
 	// only try random bytes. A node calls them for the form on its page, on an empty machine of their own.

@@ -112,6 +112,7 @@ func withoutTexts(r service.ReplicaStatus) service.ReplicaStatus {
 	leaveOut(&m.Err)
 	leaveOut(&m.Lost)
 	leaveOut(&m.Timers.Failure)
+	leaveOut(&m.NoticeFailure)
 	if m.Upgrade != nil {
 		m.Upgrade = new(*m.Upgrade)
 		leaveOut(&m.Upgrade.Err)

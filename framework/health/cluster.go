@@ -168,7 +168,7 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 }
 
 // ofOneMachine are the problems that quote a group's machine. Their text is not true of another group.
-var ofOneMachine = []string{"overloaded", "skipped", "snapshots-fail", "timers-fail", backupUnloadable, keyRemoved, libraryUnsafe}
+var ofOneMachine = []string{"notice-failed", "overloaded", "skipped", "snapshots-fail", "timers-fail", backupUnloadable, keyRemoved, libraryUnsafe}
 
 // merge makes one problem of all with the same cause, and puts the worst first.
 func merge(all []service.Problem) []service.Problem {

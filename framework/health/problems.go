@@ -57,6 +57,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkSkips()
 	e.checkSnapshots()
 	e.checkTimers(leader)
+	e.checkNotices()
 	e.checkOverload()
 	e.checkArchive(leader)
 	e.checkLoaded(leader)

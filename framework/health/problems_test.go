@@ -146,6 +146,7 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.SnapshotFailure = &service.SnapshotFailure{} }), "snapshots-fail", status},
 		{"Lff", 3, leaderTimers(service.TimerStatus{Failing: 2}), "timers-fail", status},
 		{"Lff", 3, leaderTimers(service.TimerStatus{Lag: timerLagMax}), "timers-lag", status},
+		{"Lff", 3, ofC(func(s *service.ReplicaStatus) { s.Machine.NoticeFailure = "no such table" }), "notice-failed", status},
 		{"Lff", 3, overloaded("a", service.Overload{Commands: service.Rates{Offered: 150, Served: 50}}), "overloaded", status},
 		{"Lff", 3, overloaded("a", service.Overload{Commands: service.Rates{Offered: 70}, Queries: service.Rates{Offered: 70}}), "overloaded", status},
 		{"Lff", 3, overloaded("b", service.Overload{Queries: service.Rates{Offered: 150, Served: 50}}), "overloaded", status},

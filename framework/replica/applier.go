@@ -128,6 +128,7 @@ type shared struct {
 	state         machineState
 	usage         usage
 	timekeeper    *timekeeper
+	noticeFailure atomic.Pointer[noticeFailure]
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
 	exportSlot    chan struct{} // holds one token while an export is copied to the disk
 	changed       func()

@@ -47,6 +47,8 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	}
 	s.Overload, s.Consumers = g.a.valves.overload(g.a.life()), g.Consumers().status(l)
 	s.Machine.Timers = g.a.timekeeper.status()
+	clock, _ := g.cfg.now()
+	s.Machine.NoticeFailure = g.a.noticeFailure.Load().status(clock)
 	s.Machine.Trial, s.Machine.Kept = g.trials.Status(), g.a.kept.Load().status(s.Machine.UpgradedAt)
 	if s.Machine.Err == "" && g.LacksState() {
 		s.Machine.Err = errNoState.Error()

@@ -250,6 +250,8 @@ type MachineStatus struct {
 	SnapshotFailure *SnapshotFailure `json:"snapshot_failure,omitempty"`
 	// Timers is zero unless some fail or are overdue.
 	Timers TimerStatus `json:"timers,omitzero"`
+	// NoticeFailure describes the newest failure of a notice's handler, for an hour after that notice.
+	NoticeFailure string `json:"notice_failure,omitempty"`
 }
 
 // TimerStatus says what is wrong with a machine's timers.

@@ -23,6 +23,7 @@ func (m *Machine[C, R]) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 	if err := w.Begin(); err != nil {
 		return lost(err, fsm.InBatch, 0)
 	}
+	m.noticeFailure = ""
 	entries := b.Entries
 	if len(entries) == 0 {
 		entries = []fsm.Entry{{Time: b.Time}}
@@ -149,6 +150,7 @@ func (t turn[C, R]) notices(all []fsm.Notice) error {
 			return err
 		}
 		if failure != nil {
+			t.noticeFailure = fmt.Sprintf("caller %d: %.1000s", n.Caller, textOf(failure))
 			report(failure, fmt.Sprintf("the notice about caller %d has failed and had no effect, but its calls are dropped", n.Caller))
 		}
 	}

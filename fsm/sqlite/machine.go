@@ -102,6 +102,8 @@ type Machine[C, R any] struct {
 	// These follow the database between batches.
 	size   int64
 	timers timerState
+
+	noticeFailure string // in the last batch
 }
 
 // New returns an empty machine with one handler for all commands, in any encoding. Most programs use [NewTyped].
@@ -128,6 +130,7 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 		Name: c.Name, Version: c.Version, Commands: c.Commands, Queries: c.Queries,
 		Size: func() int64 { return m.size }, Select: m.store.Select, CheckFile: m.store.CheckFile,
 		FailingTimers: func() fsm.FailingTimers { return m.timers.failing },
+		NoticeFailure: func() string { return m.noticeFailure },
 		Capabilities: fsm.Capabilities{
 			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
 			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true, CanonicalSnapshots: true, TypedCalls: m.isTyped,

@@ -1275,6 +1275,8 @@ type ApplyReply struct {
 	// describes the newest failure for an operator. Only the last message has them.
 	TimersFailing uint64 `protobuf:"varint,8,opt,name=timers_failing,json=timersFailing,proto3" json:"timers_failing,omitempty"`
 	TimerFailure  []byte `protobuf:"bytes,9,opt,name=timer_failure,json=timerFailure,proto3" json:"timer_failure,omitempty"`
+	// notice_failure tells an operator why a notice of this batch has had no effect. Only the last message has it.
+	NoticeFailure []byte `protobuf:"bytes,10,opt,name=notice_failure,json=noticeFailure,proto3" json:"notice_failure,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1368,6 +1370,13 @@ func (x *ApplyReply) GetTimersFailing() uint64 {
 func (x *ApplyReply) GetTimerFailure() []byte {
 	if x != nil {
 		return x.TimerFailure
+	}
+	return nil
+}
+
+func (x *ApplyReply) GetNoticeFailure() []byte {
+	if x != nil {
+		return x.NoticeFailure
 	}
 	return nil
 }
@@ -3001,7 +3010,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x05topic\x18\x03 \x01(\fR\x05topic\x12\x12\n" +
 	"\x04data\x18\x04 \x01(\fR\x04data\x12\x10\n" +
 	"\x03err\x18\x05 \x01(\fR\x03err\x12\x1c\n" +
-	"\tcontinues\x18\x06 \x01(\bR\tcontinues\"\xe6\x02\n" +
+	"\tcontinues\x18\x06 \x01(\bR\tcontinues\"\x8d\x03\n" +
 	"\n" +
 	"ApplyReply\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x123\n" +
@@ -3013,7 +3022,9 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\aoutputs\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.OutputR\aoutputs\x12!\n" +
 	"\ftimers_fired\x18\a \x01(\rR\vtimersFired\x12%\n" +
 	"\x0etimers_failing\x18\b \x01(\x04R\rtimersFailing\x12#\n" +
-	"\rtimer_failure\x18\t \x01(\fR\ftimerFailure\"t\n" +
+	"\rtimer_failure\x18\t \x01(\fR\ftimerFailure\x12%\n" +
+	"\x0enotice_failure\x18\n" +
+	" \x01(\fR\rnoticeFailure\"t\n" +
 	"\fQueryRequest\x12\x12\n" +
 	"\x04data\x18\x01 \x01(\fR\x04data\x12\x14\n" +
 	"\x05index\x18\x02 \x01(\x04R\x05index\x12\x12\n" +

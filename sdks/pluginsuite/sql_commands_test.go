@@ -248,6 +248,11 @@ func keepsCalls(t *testing.T, path probeProgram) {
 
 	p.run("", `insert into on_notice values ('["delete from t", {"throw":"error"}]')`)
 	p.tick("", 1, fsm.Notice{Kind: fsm.AllCallersEnded})
+	if got := p.opened.NoticeFailure(); !matches(got, "caller 0: …thrown…") {
+		t.Errorf("the notice's failure is %q", got)
+	}
+	p.tick("", 1)
+	same(t, "the failure in the next batch", p.opened.NoticeFailure(), "")
 	p.ask("1 0", "select id from t", do{"count": "q"})
 	waiting()
 }

@@ -54,7 +54,7 @@ type Client struct {
 	// size is the size of the machine's state, from the newest reply that can change it.
 	size atomic.Int64
 	// failing is from the newest batch. Only the goroutine that finishes batches uses it.
-	failing fsm.FailingTimers
+	failing handlerFailures
 	// onProgress, if set, is called whenever the plugin tells that timers have fired.
 	onProgress func()
 	// queries sends queries over a second lane. It is nil if queries use gRPC.
@@ -137,13 +137,10 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 	if c.size.Store(r.GetStateBytes()); r.GetCapabilities().GetQuota() {
 		size = c.size.Load
 	}
-	var failing func() fsm.FailingTimers
-	if r.GetCapabilities().GetTicks() {
-		failing = func() fsm.FailingTimers { return c.failing }
-	}
+	failing, noticeFailure := c.failing.accessors(r.GetCapabilities())
 	return fsm.Opened{
 		Name: r.GetName(), Version: r.GetVersion(), Host: r.GetHost(), Waiting: r.GetWaiting(), Size: size, FailingTimers: failing,
-		SnapshotCopies: int(min(r.GetSnapshotCopies(), snapshotCopiesMax)),
+		SnapshotCopies: int(min(r.GetSnapshotCopies(), snapshotCopiesMax)), NoticeFailure: noticeFailure,
 
 		Commands:  c.examples(r.GetCapabilities().GetCommands(), &fsmpb.ExamplesRequest{}),
 		Queries:   c.examples(r.GetCapabilities().GetQueries(), &fsmpb.ExamplesRequest{Queries: true}),

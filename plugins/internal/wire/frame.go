@@ -42,6 +42,7 @@ const (
 	replyTimersFired   = 7<<3 | tagVarint
 	replyTimersFailing = 8<<3 | tagVarint
 	replyTimerFailure  = 9<<3 | tagBytes
+	replyNoticeFailure = 10<<3 | tagBytes
 
 	resultValue = 1<<3 | tagBytes
 	resultErr   = 2<<3 | tagBytes
@@ -121,13 +122,14 @@ type resultsOut struct {
 	state   int64  // size of the machine's state
 	outputs []output
 	fired   int // timers, since the last message that has told of some
-	failing fsm.FailingTimers
+	failing handlerFailures
 	bytes   int // size of the results and outputs, encoded as fields
 }
 
 func (f *resultsOut) size() int {
 	n := f.bytes + sizeVarintField(f.batch) + sizeBytesField(len(f.failure)) + sizeVarintField(uint64(f.state)) +
-		sizeVarintField(uint64(f.fired)) + sizeVarintField(uint64(f.failing.Count)) + sizeBytesField(len(f.failing.Newest))
+		sizeVarintField(uint64(f.fired)) + sizeVarintField(uint64(f.failing.timers.Count)) + sizeBytesField(len(f.failing.timers.Newest)) +
+		sizeBytesField(len(f.failing.notice))
 	if f.last {
 		n += 2
 	}
@@ -153,8 +155,9 @@ func (f *resultsOut) appendTo(b []byte) []byte {
 		b = f.outputs[i].appendTo(b)
 	}
 	b = appendVarintField(b, replyTimersFired, uint64(f.fired))
-	b = appendVarintField(b, replyTimersFailing, uint64(f.failing.Count))
-	return appendBytesField(b, replyTimerFailure, f.failing.Newest)
+	b = appendVarintField(b, replyTimersFailing, uint64(f.failing.timers.Count))
+	b = appendBytesField(b, replyTimerFailure, f.failing.timers.Newest)
+	return appendBytesField(b, replyNoticeFailure, f.failing.notice)
 }
 
 func sizeResult(r *fsm.Result) int {
@@ -295,7 +298,7 @@ type resultsIn struct {
 	failure *fsmpb.Failure
 	state   int64
 	fired   int // timers that the newest message has told of
-	failing fsm.FailingTimers
+	failing handlerFailures
 	spare   []fsm.Output // room for the first outputs of further results
 	// keepsAll is for a caller that wants all outputs in their results, however many they are.
 	keepsAll bool
@@ -328,9 +331,11 @@ func (f *resultsIn) fill(data mem.BufferSlice) error {
 		case replyTimersFired:
 			f.fired = int(min(v.num, math.MaxInt32))
 		case replyTimersFailing:
-			f.failing.Count = int64(min(v.num, math.MaxInt64))
+			f.failing.timers.Count = int64(min(v.num, math.MaxInt64))
 		case replyTimerFailure:
-			f.failing.Newest = string(v.bytes[:min(len(v.bytes), timerFailureBytesMax)])
+			f.failing.timers.Newest = string(v.bytes[:min(len(v.bytes), handlerFailureBytesMax)])
+		case replyNoticeFailure:
+			f.failing.notice = string(v.bytes[:min(len(v.bytes), handlerFailureBytesMax)])
 		case replyFailure:
 			f.failure = new(fsmpb.Failure)
 			return proto.Unmarshal(v.bytes, f.failure)

@@ -5,8 +5,6 @@ import "time"
 const (
 	// progressEvery is how often a plugin tells of the timers that fire in a long batch.
 	progressEvery = 50 * time.Millisecond
-	// timerFailureBytesMax is how much of a timer's failure is sent, and kept.
-	timerFailureBytesMax = 4096
 )
 
 // progress sends what the machine tells fsm.TimersFired. A short batch needs no message for that.

@@ -25,11 +25,10 @@ func (r *replier) deliver(n int) error {
 }
 
 // finish sends the remaining results, and what describes the state.
-func (r *replier) finish(stateBytes int64, failing fsm.FailingTimers) error {
+func (r *replier) finish(stateBytes int64, failing handlerFailures) error {
 	if err := r.addUpTo(len(r.results)); err != nil {
 		return err
 	}
-	failing.Newest = failing.Newest[:min(len(failing.Newest), timerFailureBytesMax)]
 	r.next.last, r.next.state, r.next.failing = true, stateBytes, failing
 	return r.flush()
 }

@@ -45,6 +45,7 @@ type Server struct {
 	takeOver                fsm.TakeOver             // likewise
 	size                    func() int64             // likewise
 	failing                 func() fsm.FailingTimers // likewise
+	noticeFailure           func() string            // likewise
 	checkFile               fsm.CheckFile            // likewise
 
 	// Open also sets these. They decide in which portions a batch is executed.
@@ -75,6 +76,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 	s.commands, s.queries, s.next, s.invariant, s.selects, s.size = o.Commands, o.Queries, o.Next, o.Invariant, o.Select, o.Size
 	s.durable, s.resultBytes, s.failing = o.Capabilities.Durable, int(r.GetResultBytes()), o.FailingTimers
 	s.checkFile = o.CheckFile
+	s.noticeFailure = o.NoticeFailure
 	s.takeOver = o.TakeOver
 	if s.events.Lane != nil {
 		go s.serveLane(s.events.Lane)
@@ -180,7 +182,7 @@ func resultsFor(reused []fsm.Result, n int) []fsm.Result {
 // batch whole, because it stores it in one transaction.
 func (s *Server) execute(
 	ctx context.Context, in *batchIn, results []fsm.Result, deliver portion.Deliver,
-) (size int64, failing fsm.FailingTimers, err error) {
+) (size int64, failing handlerFailures, err error) {
 	s.state.Lock()
 	defer s.state.Unlock()
 	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host, Notices: in.notices, Late: in.late}
@@ -192,8 +194,8 @@ func (s *Server) execute(
 	if c, ok := errors.AsType[*fsm.Crash](err); ok && c.Stack != "" {
 		fmt.Fprintf(log.Writer(), "%s\n\n%s", c.Text, c.Stack) // as the runtime would, so the node makes one record of it
 	}
-	if err == nil && s.failing != nil {
-		failing = s.failing()
+	if err == nil {
+		failing = handlerFailuresOf(s.failing, s.noticeFailure)
 	}
 	return s.stateBytes(err), failing, err
 }

@@ -56,6 +56,8 @@ export class Runner<M extends Machine = Machine> {
   readonly sql: SqlFeatures | undefined;
   /** Of the present batch. */
   late: Late = { wait: false, fire: 0 };
+  /** Why a notice of the present batch has had no effect. */
+  noticeFailure = "";
   /** Counts the timers that were set before the step in which they fired. */
   fired = 0;
   // The names of the fields, since their values may be replaced.

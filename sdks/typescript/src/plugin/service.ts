@@ -115,6 +115,7 @@ export class Service {
     let reply = create(pb.ApplyReplySchema, { batch });
     let size = 0;
     this.#runner.late = { wait: lateWait, fire: lateFire };
+    this.#runner.noticeFailure = "";
     [this.#runner.fired, this.#toldAt] = [0, performance.now()];
     for (const [place, entry] of entries.entries()) {
       const source = entry.index === 0 ? pb.Crash_Source.NOTICE : pb.Crash_Source.COMMAND;
@@ -137,6 +138,7 @@ export class Service {
     }
     this.#machine.onCommit?.(Buffer.from(host));
     for (const result of reply.results.slice(-1)) result.due = this.#runner.due;
+    reply.noticeFailure = toBytes(this.#runner.noticeFailure);
     const { count, newest } = this.#runner.failing;
     yield { ...reply, last: true, stateBytes: this.#size(), timersFailing: count, timerFailure: toBytes(newest) };
   }

@@ -18,6 +18,7 @@ class Runner:
     def __init__(self, machine: Machine) -> None:
         self.machine = machine
         self.late = Late()  # of the present batch
+        self.notice_failure = ""  # likewise
         self.fired = 0  # timers that were set before the step in which they fired
         kind: type = type(machine)
         if not machine.name:

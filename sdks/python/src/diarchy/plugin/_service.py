@@ -86,6 +86,7 @@ class Service:
         """Sends results as they are made, because thousands of them can be large."""
         reply, size, notices = pb.ApplyReply(batch=request.batch), 0, _notices(request)
         self._runner.late, self._runner.fired = Late(request.late_wait, request.late_fire), 0
+        self._runner.notice_failure = ""
         self._told_at = time.monotonic()
         for place, entry in enumerate(entries):
             for field, length, part in self._parts(place, Step(entry, notices)):
@@ -102,6 +103,7 @@ class Service:
             reply.last, reply.results[-1].due, reply.state_bytes = True, self._runner.due(), self._machine.state_bytes()
             reply.timers_failing, newest = self._runner.failing()
             reply.timer_failure = newest.encode(errors="replace")
+            reply.notice_failure = self._runner.notice_failure.encode(errors="replace")
         yield reply
 
     def _parts(self, place: int, step: Step) -> Iterator[_Part]:

@@ -131,11 +131,9 @@ export class SqlRunner extends Runner<Hooks> {
     writer.begin();
     const told = new Notice(notice.kind, notice.caller, notice.call, dropCalls(writer.own, notice));
     const result = this.#atomically(() => this.machine.onNotice?.(told));
-    if (result instanceof Thrown)
-      this.#report(
-        result.error,
-        `the notice about caller ${notice.caller} has failed and had no effect, but its calls are dropped`,
-      );
+    if (!(result instanceof Thrown)) return;
+    this.noticeFailure = `caller ${notice.caller}: ${described(result.error).slice(0, 1000)}`;
+    this.#report(result.error, `the notice about caller ${notice.caller} has failed and had no effect, but its calls are dropped`);
   }
 
   protected override onCommand(entry: Entry): Outcome {

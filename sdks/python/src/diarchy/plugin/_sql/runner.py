@@ -86,6 +86,7 @@ class SqlRunner(Runner):
         writer.begin()
         notice = dataclasses.replace(notice, withdrawn=drop_calls(writer, notice))
         if error := self._attempt(step, lambda: self.machine.on_notice(notice)):
+            self.notice_failure = f"caller {notice.caller}: {described(error):.1000}"
             self._report(
                 error, f"the notice about caller {notice.caller} has failed and had no effect, but its calls are dropped"
             )
