@@ -4,6 +4,8 @@ import (
 	"testing"
 	"testing/synctest"
 	"time"
+
+	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
 func TestRejectionNearTheDeadlineIsFinal(t *testing.T) {
