@@ -5,8 +5,6 @@ package sink
 import (
 	"context"
 	"encoding/json"
-	"fmt"
-	"io"
 	"time"
 	"unicode/utf8"
 
@@ -39,18 +37,6 @@ func encode(e consuming.Event) []byte {
 	m.Data, m.DataBase64 = nil, e.Data
 	b, _ := json.Marshal(m) // only Data can fail
 	return b
-}
-
-// WriteLines writes a line for each event.
-func WriteLines(w io.Writer, b *consuming.Batch) error {
-	var lines []byte
-	for _, e := range b.Events {
-		lines = append(append(lines, encode(e)...), '\n')
-	}
-	if _, err := w.Write(lines); err != nil {
-		return fmt.Errorf("write the events, which will be delivered again: %w", err)
-	}
-	return ack(b, b.Last)
 }
 
 // ackGrace lets a process that is told to stop acknowledge what it has delivered.
