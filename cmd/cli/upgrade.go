@@ -71,6 +71,7 @@ func printReleases(cmd *cobra.Command, s *pb.ReleaseStatusResponse) error {
 	for _, n := range s.GetNodes() {
 		r := releaseRow{n.GetName(), n.GetId(), n.GetVersion(), n.GetReachable(), n.GetLevel(), notNil(n.GetNeededBy())}
 		value.Nodes = append(value.Nodes, r)
+		value.Newest = max(value.Newest, r.Level) // the node that has answered may run an earlier release
 		stop, can := "yes", "up to "+strconv.Itoa(int(r.Level))
 		switch {
 		case !r.Reachable:
@@ -84,10 +85,10 @@ func printReleases(cmd *cobra.Command, s *pb.ReleaseStatusResponse) error {
 		return err
 	}
 	out := cmd.OutOrStdout()
-	if s.GetLevel() == s.GetNewest() {
+	if s.GetLevel() == value.Newest {
 		fmt.Fprintf(out, "\nThe cluster is at feature level %d, the newest.\n", s.GetLevel())
 	} else {
-		fmt.Fprintf(out, "\nThe cluster is at feature level %d of %d. Until it rises, nodes can go back to their earlier release.\n", s.GetLevel(), s.GetNewest())
+		fmt.Fprintf(out, "\nThe cluster is at feature level %d of %d. Until it rises, nodes can go back to their earlier release.\n", s.GetLevel(), value.Newest)
 	}
 	for _, why := range s.GetHeld() {
 		fmt.Fprintf(out, "- %s\n", why)
