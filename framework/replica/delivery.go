@@ -160,6 +160,9 @@ func (f *fetch) run(ctx context.Context) (service.Delivery, error) {
 		isOver := leaseLeft == 0 || f.leader.consumerStalls.Observe(table, c, time.Now())
 		switch isActive := f.holds(c.Turn); {
 		case mayClaim && f.Turn == 0 && (isActive && c.Turn.Lease != f.Lease || !isActive && isOver):
+			if !isActive && leaseLeft > 0 {
+				f.g.cfg.Logger.Warn("replacing a consumer's process that acknowledges nothing", "consumer", f.Consumer, "process", c.Turn.Process, "by", f.Process)
+			}
 			if err := f.claim(ctx, c.Turn); err != nil {
 				return service.Delivery{}, err
 			}
