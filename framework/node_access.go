@@ -78,7 +78,7 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 	ctx, cancel := withDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
 	n.catalogue.renew(ctx)
-	if err := n.views.Get().NeedsLevel("access rules", level.AccessRules); err != nil {
+	if err := n.views.Get().NeedsLevel("an access rule", level.AccessRules); err != nil {
 		return err
 	}
 	if c.Grant.Owner != "" || c.Grant.RateLimit != nil {
@@ -87,7 +87,7 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 		}
 	}
 	if slices.ContainsFunc(c.Grant.Rules, service.AccessRule.IsNarrow) {
-		if err := n.views.Get().NeedsLevel("access rules for commands, queries and consumers", level.NarrowRights); err != nil {
+		if err := n.views.Get().NeedsLevel("an access rule for commands, queries and consumers", level.NarrowRights); err != nil {
 			return err
 		}
 	}
