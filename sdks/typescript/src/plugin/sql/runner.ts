@@ -133,7 +133,10 @@ export class SqlRunner extends Runner<Hooks> {
     const result = this.#atomically(() => this.machine.onNotice?.(told));
     if (!(result instanceof Thrown)) return;
     this.noticeFailure = `caller ${notice.caller}: ${described(result.error).slice(0, 1000)}`;
-    this.#report(result.error, `the notice about caller ${notice.caller} has failed and had no effect, but its calls are dropped`);
+    this.#report(
+      result.error,
+      `the notice about caller ${notice.caller} has failed and had no effect, but its calls are dropped`,
+    );
   }
 
   protected override onCommand(entry: Entry): Outcome {
