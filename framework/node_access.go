@@ -82,7 +82,7 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 		return err
 	}
 	if c.Grant.Owner != "" || c.Grant.RateLimit != nil {
-		if err := n.views.Get().NeedsLevel("rate limits and replacements of tokens", level.GrantSettings); err != nil {
+		if err := n.views.Get().NeedsLevel("a rate limit or the replacement of a token", level.GrantSettings); err != nil {
 			return err
 		}
 	}
