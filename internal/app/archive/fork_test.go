@@ -12,6 +12,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/memstore"
 )
 
@@ -199,29 +200,79 @@ func TestALeaderLearnsOfAForkWithItsNextPiece_extended(t *testing.T) {
 	})
 }
 
+// copyStore returns another store with the same objects.
+func (r *rig) copyStore() memstore.Store {
+	copied := memstore.New()
+	for _, key := range r.store.Keys("") {
+		content := r.store.Swap(key, nil)
+		r.store.Swap(key, content)
+		copied.Swap(key, content)
+	}
+	return copied
+}
+
+// takePiecesOf moves the pieces of a copy into the store. It stops the writers first, so that they do not fork.
+func (r *rig) takePiecesOf(other *rig) {
+	for _, n := range r.nodes {
+		n.stop()
+	}
+	for _, key := range other.keys("log") {
+		r.store.Swap(key, other.store.Swap(key, nil))
+	}
+}
+
 // Two copies have appended at the same moment, or were of a release that did not look.
 func TestARestoreDoesNotJoinTwoPasts_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		r.propose("a")
 		r.rest()
-		start, elsewhere := r.image(), memstore.New()
-		for _, key := range r.store.Keys("") {
-			content := r.store.Swap(key, nil)
-			r.store.Swap(key, content)
-			elsewhere.Swap(key, content)
-		}
+		start, elsewhere := r.image(), r.copyStore()
 		real, other := start(r.store), start(elsewhere)
 		real.propose("b")
 		real.rest()
 		other.propose(slices.Repeat([]string{"x"}, 30)...)
 		other.rest()
-		for _, n := range real.nodes {
-			n.stop()
-		}
-		for _, key := range other.keys("log") {
-			r.store.Swap(key, elsewhere.Swap(key, nil))
-		}
+		real.takePiecesOf(other)
 		real.expectRefusal(latest, "another past")
+	})
+}
+
+// Each copy uploads one piece, and both end at the same position. So either would do for a restore.
+func TestARestoreDoesNotPickOneOfTwoPasts_extended(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.propose("a")
+		r.rest()
+		start, elsewhere := r.image(), r.copyStore()
+		comeBack, comeBackElsewhere := r.store.Leave(), elsewhere.Leave()
+		real, other := start(r.store), start(elsewhere)
+		logEnd := func(r *rig) int {
+			s, err := r.leader().Node.LocalStatus("g")
+			r.must(err)
+			return int(s.Last)
+		}
+		eventually.True(t, "the logs are equally long", func() bool {
+			lead := logEnd(real) - logEnd(other)
+			real.propose(slices.Repeat([]string{"b"}, 1+max(-lead, 0))...)
+			time.Sleep(3 * time.Second) // or both would record their digests in the same simulated nanosecond
+			other.propose(slices.Repeat([]string{"x"}, 1+max(lead, 0))...)
+			time.Sleep(3 * time.Second)
+			return logEnd(real) == logEnd(other)
+		})
+		comeBack()
+		comeBackElsewhere()
+		real.rest()
+		real.takePiecesOf(other)
+		real.expectRefusal(latest, "another past")
+		real.expect(number(1), "a@1")
+	})
+}
+
+// Two leaders of one past may upload the same entries. A restore needs only one of their pieces.
+func TestARestoreSkipsAPieceThatRepeatsAnother_extended(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		r.propose("a")
+		r.store.Swap(strings.TrimSuffix(r.awaitLastPiece(), "-0")+"-1", []byte("unreadable"))
+		r.expect(latest, "a@1")
 	})
 }
 

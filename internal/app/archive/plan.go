@@ -236,6 +236,9 @@ func (l Line) planFrom(ctx context.Context, s state, until service.Until, m mark
 			goesOn = false // what was passed over ends no later
 			continue
 		}
+		if !isPast(p.End, until) && next.Position == p.End.Position && next.LogPoint != p.End {
+			p.pieces = append(p.pieces, next) // it adds no entry, but Export must find out whether it is of another past
+		}
 		if next.Position > p.End.Position {
 			if goesOn, passes = true, passes || isPast(next.LogPoint, until); next.decides != 0 && next.decides <= p.End.Position {
 				p.ahead = append(p.ahead, next)
