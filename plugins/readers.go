@@ -27,6 +27,8 @@ const (
 	spareFor = time.Minute
 	// retryAfter is how long no reader is started after one has not started.
 	retryAfter = 10 * time.Second
+	// Queries wait for the first reader for this part of the start timeout.
+	firstWaitShare = 15
 )
 
 var errWriterEnded = fmt.Errorf("%w: its process has ended", fsm.ErrLost)
@@ -40,7 +42,9 @@ var errWriterEnded = fmt.Errorf("%w: its process has ended", fsm.ErrLost)
 // killed, and all of them are asked again, singly: a query changes nothing. A stalled reader with one query is left
 // alone until that query's caller has gone.
 //
-// If no reader starts, the writer answers, as it does for a host that knows no readers.
+// If no reader starts, the writer answers, as it does for a host that knows no readers. It also stands in for a first
+// reader that is late, as when a busy node takes over many groups. It then gets one query at a time, so that at most one
+// slow query holds up commands. Later readers are started because of slow queries, so it does not stand in for them.
 type readers struct {
 	writer *process
 	dir    string
@@ -57,6 +61,9 @@ type readers struct {
 	paused      bool
 	singlyUntil time.Time
 	retryAt     time.Time
+	hadReader   bool
+	firstLateAt time.Time // zero until the first reader is needed
+	inWriter    int       // reads that the writer has yet to answer
 }
 
 // A reader's fields are guarded by readers.mu. It has no reads once it has left readers.running.
@@ -177,7 +184,7 @@ func (p *readers) dispatch() {
 		case r != nil:
 			r.machine.QueryAsync(ctx, queries, func(i int, answer []byte, err error) { p.answered(r, reads[i], answer, err) })
 		case p.life.Err() == nil:
-			p.writer.machine.QueryAsync(ctx, queries, func(i int, answer []byte, err error) { reads[i].answer(answer, err) })
+			p.writer.machine.QueryAsync(ctx, queries, func(i int, answer []byte, err error) { p.answeredByWriter(reads[i], answer, err) })
 		default:
 			for _, each := range reads {
 				each.answer(nil, errWriterEnded)
@@ -186,7 +193,7 @@ func (p *readers) dispatch() {
 	}
 }
 
-// assign takes the next reads out of the queue. No reader means that there will be none for them.
+// assign takes the next reads out of the queue. No reader means that they are for the writer.
 func (p *readers) assign() (r *reader, reads []*read) {
 	for len(p.waiting) > 0 && hasEnded(p.waiting[0]) {
 		p.waiting = p.waiting[1:]
@@ -196,8 +203,7 @@ func (p *readers) assign() (r *reader, reads []*read) {
 	}
 	now := time.Now()
 	if p.life.Err() != nil || len(p.running) == 0 && now.Before(p.retryAt) && !p.paused {
-		reads, p.waiting = p.waiting, nil
-		return nil, reads
+		return nil, p.takeForWriter(len(p.waiting))
 	}
 	if p.paused || p.wal.Held() != nil {
 		return nil, nil
@@ -206,6 +212,9 @@ func (p *readers) assign() (r *reader, reads []*read) {
 	i := slices.IndexFunc(p.running, func(r *reader) bool { return len(r.reads) == 0 || !singly && !r.isStalled() })
 	if i < 0 {
 		p.startIfNeeded()
+		if p.isFirstLate(now) && p.inWriter == 0 {
+			return nil, p.takeForWriter(1)
+		}
 		return nil, nil
 	}
 	n := len(p.waiting)
@@ -221,6 +230,29 @@ func (p *readers) assign() (r *reader, reads []*read) {
 	}
 	r.usedAt = now
 	return r, reads
+}
+
+// isFirstLate reports whether queries have waited long enough for the first reader. The caller holds mu.
+func (p *readers) isFirstLate(now time.Time) bool {
+	if p.firstLateAt.IsZero() {
+		p.firstLateAt = now.Add(p.writer.host.options.StartTimeout / firstWaitShare)
+	}
+	return !p.hadReader && now.After(p.firstLateAt)
+}
+
+// takeForWriter takes the n oldest reads out of the queue. The caller holds mu.
+func (p *readers) takeForWriter(n int) (reads []*read) {
+	reads, p.waiting = p.waiting[:n:n], p.waiting[n:]
+	p.inWriter += n
+	return reads
+}
+
+func (p *readers) answeredByWriter(one *read, answer []byte, err error) {
+	p.mu.Lock()
+	p.inWriter--
+	p.mu.Unlock()
+	p.dispatch()
+	one.answer(answer, err)
 }
 
 func (p *readers) answered(r *reader, one *read, answer []byte, err error) {
@@ -288,7 +320,7 @@ func (p *readers) run(ctx context.Context) {
 	case ctx.Err() != nil && err == nil:
 		p.kill(r)
 	case err == nil:
-		p.running = append(p.running, r)
+		p.running, p.hadReader = append(p.running, r), true
 	case ctx.Err() == nil:
 		p.retryAt = time.Now().Add(retryAfter)
 		p.writer.log.Warn("a process for queries has not started, so a slow query can hold up commands or other queries", "err", err)

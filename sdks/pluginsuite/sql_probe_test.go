@@ -5,7 +5,6 @@ package pluginsuite
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"log/slog"
@@ -81,8 +80,8 @@ type probe struct {
 	logFile string
 	cmd     *exec.Cmd
 	opened  fsm.Opened
-	// hasNoReaders: only one process at a time starts.
-	hasNoReaders bool
+	// beforeReader, if set, can delay or fail the start of each reader.
+	beforeReader func() error
 	// These are for the next entry.
 	index, caller uint64
 	now, quota    int64
@@ -108,15 +107,22 @@ func (path probeProgram) start(t *testing.T, migrations all, env ...string) *pro
 	return p
 }
 
+// prepare makes a probe whose queries wait for their reader, however busy the computer is.
 func (path probeProgram) prepare(t testing.TB, dir string, migrations all, env ...string) *probe {
+	return path.prepareWith(t, time.Hour, dir, migrations, env...)
+}
+
+func (path probeProgram) prepareWith(t testing.TB, startTimeout time.Duration, dir string, migrations all, env ...string) *probe {
 	p := &probe{t: t, dir: dir, index: 1, caller: 1, now: probeEpoch}
 	spec := plugins.Spec{Name: "m", Path: string(path), AllowUnpinned: true, Env: probeEnv(migrations, env...)}
 	spec.Launch = func(cmd *exec.Cmd) error {
 		// The later ones are its readers. The host repeats a start that has failed on a busy file.
 		if p.cmd == nil || p.cmd.Process == nil {
 			p.cmd = cmd
-		} else if p.hasNoReaders {
-			return errors.New("no further process may start")
+		} else if p.beforeReader != nil {
+			if err := p.beforeReader(); err != nil {
+				return err
+			}
 		}
 		return cmd.Start()
 	}
@@ -125,7 +131,7 @@ func (path probeProgram) prepare(t testing.TB, dir string, migrations all, env .
 	check(t, err)
 	t.Cleanup(func() { log.Close() })
 	logger := slog.New(slog.NewTextHandler(log, nil))
-	host, err := plugins.New(plugins.Options{RunDir: shortDir(t), Specs: []plugins.Spec{spec}, Logger: logger})
+	host, err := plugins.New(plugins.Options{RunDir: shortDir(t), Specs: []plugins.Spec{spec}, Logger: logger, StartTimeout: startTimeout})
 	check(t, err)
 	t.Cleanup(func() { host.Close() })
 	p.factory, err = host.Factory("m")

@@ -86,11 +86,30 @@ func dropsAbandonedQueries(t *testing.T, path probeProgram) {
 
 func answersWithoutReaders(t *testing.T, path probeProgram) {
 	p := path.prepare(t, t.TempDir(), nil)
-	p.hasNoReaders = true
+	p.beforeReader = func() error { return errors.New("no further process may start") }
 	check(t, p.open())
 	for i := range 3 {
 		p.run("", "insert into t (id) values (null)")
 		p.ask(fmt.Sprint(i+1), "select count(*) from t")
+	}
+}
+
+func answersBeforeALateReader(t *testing.T, path probeProgram) {
+	p := path.prepareWith(t, 0, t.TempDir(), nil)
+	mayStart := make(chan struct{})
+	defer close(mayStart)
+	p.beforeReader = func() error {
+		<-mayStart
+		return nil
+	}
+	check(t, p.open())
+	p.run("", "insert into t (id) values (null)")
+	const queries = 3
+	answers := make(chan string, queries)
+	p.Machine.(asyncQuerier).QueryAsync(eventually.Context(t), slices.Repeat([]fsm.Query{queryOf("select count(*) from t")}, queries),
+		func(_ int, answer []byte, err error) { answers <- fmt.Sprint(string(answer), " ", err) })
+	for range queries {
+		same(t, "the answer while no reader has started", <-answers, "1 <nil>")
 	}
 }
 
