@@ -1,6 +1,7 @@
 package consumers
 
 import (
+	"cmp"
 	"maps"
 	"sync"
 	"time"
@@ -36,6 +37,9 @@ func (s *Stalls) Observe(t *Table, c *Consumer, now time.Time) (isStalled bool) 
 		s.attempts = map[string]attempt{}
 	}
 	a := s.attempts[c.name]
+	if cmp.Or(cmp.Compare(c.Turn.ID, a.turn), c.position.Compare(a.position)) < 0 {
+		return false // another fetch has seen a newer table
+	}
 	if a.turn != c.Turn.ID || a.position != c.position {
 		a = attempt{turn: c.Turn.ID, position: c.position, previous: a.lasted}
 	}
