@@ -59,7 +59,7 @@ var (
 	ofCommands = []string{pb.CodeRefused, pb.CodeOverQuota, pb.CodeSkipped, pb.CodeNoRoom, pb.CodeKeyReused, pb.CodeTooManyKeys, pb.CodeOutcomeUnknown, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofCalls    = []string{pb.CodeRefused, pb.CodeWaiting, pb.CodeGivenUp, pb.CodeSessionExpired, pb.CodeResultGone}
 	ofStreams  = []string{pb.CodeCompacted, pb.CodeOtherHistory}
-	ofTurns    = []string{pb.CodeNoSuchConsumer, pb.CodeConsumerReplaced, pb.CodeConsumerRewound}
+	ofTurns    = []string{pb.CodeNoSuchConsumer, pb.CodeConsumerReplaced, pb.CodeConsumerRewound, pb.CodeCompacted}
 )
 
 // operations has every route, by its method and path.
@@ -116,7 +116,7 @@ var operations = map[string]operation{
 			"lease":      {aDuration, "How long the caller stays active without another fetch: 10s unless given, 1s to 1h."},
 			"lease_only": {aFlag, "Return as soon as the caller is active, without events."},
 		},
-		answers: gives("The events. `turn` is 0 if another process is active.", asJSON(eventBatch{})), errors: slices.Concat(ofTurns, []string{pb.CodeCompacted}),
+		answers: gives("The events. `turn` is 0 if another process is active.", asJSON(eventBatch{})), errors: ofTurns,
 	},
 	"POST " + ackRoute: {
 		tag: "consumers", id: "ackEvents", summary: "Acknowledge events", answers: givesNothing("The events will not be delivered again."), errors: ofTurns,
@@ -132,7 +132,7 @@ var operations = map[string]operation{
 	"POST " + resumeRoute: {
 		tag: "consumers", id: "resumeConsumer", summary: "Resume a consumer after a restore, revert or recovery",
 		params:  map[string]parameter{"last_event": {aText, "From the error `consumer_rewound`. With it, a further restore cannot go unnoticed."}},
-		answers: givesNothing("The consumer delivers events again."), errors: []string{pb.CodeNoSuchConsumer, pb.CodeConsumerRewound},
+		answers: givesNothing("The consumer delivers events again."), errors: []string{pb.CodeNoSuchConsumer, pb.CodeConsumerRewound, pb.CodeCompacted},
 	},
 
 	"GET /v1/groups/{group}/kv/{key...}": {

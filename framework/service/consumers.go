@@ -26,7 +26,8 @@ type Consumers interface {
 	// acknowledges nothing, and may be repeated. Further errors, of which the last two have Error.LastEvent:
 	//   - ErrConsumerReplaced: Fetch.Turn has ended.
 	//   - ErrConsumerRewound: a restore, revert or recovery has stopped the consumer, or has undone Fetch.After.
-	//   - ErrCompacted: events after Fetch.After were acknowledged already, so the caller's store has lost them.
+	//   - ErrCompacted: events after Fetch.After were acknowledged already, so the caller's store has lost them. Or a
+	//     corrected restore has stopped the consumer, and has brought back acknowledged events that the store has undone.
 	FetchEvents(ctx context.Context, group string, f Fetch) (Delivery, error)
 }
 
@@ -52,12 +53,13 @@ const (
 	ConsumerCreate ConsumerOp = iota + 1
 	// ConsumerDelete also drops the consumer's backlog.
 	ConsumerDelete
-	// ConsumerAck drops the events through Event, which the caller has processed. It returns ErrConsumerRewound like a
-	// fetch, and ErrConsumerReplaced if Turn is set and has ended.
+	// ConsumerAck drops the events through Event, which the caller has processed. For a stopped consumer, it fails like a
+	// fetch. It returns ErrConsumerReplaced if Turn is set and has ended.
 	ConsumerAck
 	// ConsumerSkip drops the events through Event, which nobody has processed. A fetch after an earlier event goes on behind them.
 	ConsumerSkip
 	// ConsumerResume lets a rewound consumer go on. If Event is set, it must be ConsumerStatus.Survived.
+	// It must not be set if the store needs a rebuild, or the result is ErrCompacted.
 	ConsumerResume
 	// ConsumerRelease ends Turn, so that another process takes over at once.
 	ConsumerRelease

@@ -35,7 +35,10 @@ var lanes = [][]struct {
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}},
 	{{"cloned process", clonedProcess}, {"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
 	{{"deferred by key", deferredByKey}, {"evicted with key", evictedWithKey}, {"repeat by key", repeatByKey}},
-	{{"consumer", consumer}, {"consumer takeover", consumerTakeover}, {"consumer after a restore", consumerAfterRestore}, {"consumer undoes", consumerUndoes}},
+	{
+		{"consumer", consumer}, {"consumer takeover", consumerTakeover}, {"consumer after a restore", consumerAfterRestore},
+		{"consumer undoes", consumerUndoes}, {"consumer after a corrected restore", consumerAfterCorrectedRestore},
+	},
 	{{"old site", oldSite}, {"replaced server", replacedServer}, {"watch without nodes", watchWithoutNodes}, {"failover elsewhere", failoverElsewhere}},
 	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},
 	{

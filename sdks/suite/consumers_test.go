@@ -148,6 +148,42 @@ func consumerUndoes(t *testing.T, c *cluster) {
 	slow.batch(next.Position, "d") // its earlier error must not undo "c"
 }
 
+func consumerAfterCorrectedRestore(t *testing.T, c *cluster) {
+	d, desk := c.connect(t), c.witness.Group("desk")
+	save := func() (restore func()) {
+		var backup bytes.Buffer
+		_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
+		check(t, err)
+		return func() {
+			_, err := desk.RestoreSnapshot(eventually.Context(t), &backup)
+			check(t, err)
+		}
+	}
+	undoing := mail("consume", "")
+	undoing.Number, undoing.TTL, undoing.Expect = 1, longLease, "undo"
+	d.createMail()
+	d.emit("a")
+	restoreEarly := save()
+	d.emit("b")
+	d.do(undoing)
+	gone := d.batch(d.batch("", "a").Position, "b").Position
+	d.do(mail("ack", ""))
+	restoreLate := save()
+	restoreEarly()
+	d.emit("c")
+	stored := d.batch(gone, "c").Position
+	restoreLate()
+	equal(t, "the last event that is gone", d.fails(mail("batch", stored), "compacted", "no").Position, gone)
+	list, err := desk.Consumers(eventually.Context(t))
+	check(t, err)
+	equal(t, mark.Unsafe+"the consumer waits for the rebuild", list[0].Rewound, true)
+
+	d.do(mail("resume", ""))
+	d.emit("d")
+	d.do(undoing)
+	d.batch("", "d")
+}
+
 // onlyConsumes takes a client whose token has only the right to consume.
 func onlyConsumes(admin, d *driver) {
 	admin.createMail()

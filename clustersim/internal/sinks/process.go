@@ -154,6 +154,9 @@ func (k *worker) acknowledge(ctx context.Context, turn uint64, id service.EventI
 // failed does what the manual says about an error that has come at a position.
 func (k *worker) failed(ctx context.Context, position service.EventID, code, lastEvent string, err error) {
 	k.rejected(position, code, err)
+	if code == pb.CodeCompacted {
+		k.resumeRebuilt(ctx)
+	}
 	if code != pb.CodeConsumerRewound {
 		return
 	}
@@ -169,4 +172,14 @@ func (k *worker) failed(ctx context.Context, position service.EventID, code, las
 		k.fail(RewindIsTrue, "was told to undo all after %s, but the group still has %s", survived, undone)
 	}
 	_ = k.crew.change(ctx, k.r, k.sink, service.ConsumerChange{Op: service.ConsumerResume, Event: survived}) // or the error comes again
+}
+
+// resumeRebuilt resumes the consumer if a corrected restore has stopped it. Its store has just started again.
+func (k *worker) resumeRebuilt(ctx context.Context) {
+	status, err := k.crew.status(ctx, k.r, k.sink)
+	if err != nil || !status.Rewound || status.Survived.Compare(status.Position) >= 0 {
+		return
+	}
+	k.update(func() { k.isResumed = true })
+	k.crew.order(ctx, k.r, k.sink, "resume", service.ConsumerChange{Op: service.ConsumerResume})
 }

@@ -79,7 +79,7 @@ func (t *Table) Apply(change *Change, at Moment) error {
 	case service.ConsumerSkip:
 		t.advance(c, change.Event)
 	case service.ConsumerResume:
-		if c.isRewound && (change.Event.IsZero() || change.Event == c.survived) {
+		if c.isRewound && (change.Event.IsZero() || change.Event == c.survived && !c.needsRebuild()) {
 			c.isRewound, c.forks = false, append(slices.Clip(c.forks), fork{c.survived, at.Time})
 		}
 		return c.Check(0)

@@ -195,7 +195,7 @@ func TestCorrectedRestoreNamesWhatBothHistoriesHave(t *testing.T) {
 		g.Table = loaded(t, slices.Clone(backup))
 		g.Replace(&present, g.now)
 		g.now.Number += 100
-		if got := engine.AsError(g.list[0].Check(0)).LastEvent; got != want.String() {
+		if got := g.list[0].survived; got != want {
 			t.Fatalf("%s has survived, want %s", got, want)
 		}
 	}
@@ -211,7 +211,11 @@ func TestCorrectedRestoreNamesWhatBothHistoriesHave(t *testing.T) {
 	other := g.emit("a", nil)
 	restore(g.Capture(), other)
 	restore(late, first)
-	g.do(service.ConsumerResume, "a", first)
+	resume := service.ConsumerChange{Op: service.ConsumerResume, Consumer: "a", Event: first}
+	if err := g.try(resume); !errors.Is(err, engine.ErrCompacted) || !g.list[0].isRewound {
+		t.Errorf("a process that has only undone events resumes: %v", err)
+	}
+	g.do(service.ConsumerResume, "a", service.EventID{})
 	if _, err := next(&g.Table, service.Fetch{Consumer: "a", After: first}); !errors.Is(err, engine.ErrCompacted) {
 		t.Errorf("a sink that lacks the second event: %v", err)
 	}
