@@ -12,6 +12,8 @@ const (
 	// dumpQuiet: if the process continues after a dump, the dump is complete once the
 	// output has paused this long.
 	dumpQuiet = time.Second
+	// dumpTimeMax ends a dump whose process goes on writing. Otherwise none of its further output would be logged.
+	dumpTimeMax = 5 * time.Second
 )
 
 // dumpBegins lists how a crash report begins: the panics and signals of Go programs, and the

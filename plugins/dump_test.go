@@ -1,9 +1,37 @@
 package plugins
 
 import (
+	"log/slog"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
+	"time"
 )
+
+func TestOutputIsLoggedThoughItNeverPausesAfterACrashReport(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		o := &output{log: slog.New(slog.DiscardHandler)}
+		defer o.end()
+		var reports, lines atomic.Int64
+		listener := func(_ string, isCrash bool) {
+			if isCrash {
+				reports.Add(1)
+			} else {
+				lines.Add(1)
+			}
+		}
+		o.listener.Store(&listener)
+		o.stderr([]byte("Traceback (most recent call last):"))
+		for range 4 * dumpTimeMax / dumpQuiet {
+			time.Sleep(dumpQuiet / 2)
+			o.stderr([]byte("still working"))
+		}
+		if reports.Load() != 1 || lines.Load() == 0 {
+			t.Errorf("%d reports and %d other lines are logged", reports.Load(), lines.Load())
+		}
+	})
+}
 
 func TestTheAuthorsPartOfACrash(t *testing.T) {
 	staged := "/data/run/p0/" + strings.Repeat("a", 64)

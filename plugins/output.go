@@ -39,8 +39,9 @@ type output struct {
 	// dump collects a crash report, which becomes one log record. If the process does not
 	// end, the report counts as complete after a pause in the output. The timer "quiet"
 	// measures this pause.
-	dump  strings.Builder
-	quiet *time.Timer
+	dump      strings.Builder
+	dumpBegan time.Time
+	quiet     *time.Timer
 	// died is the crash report at the end of the output, in one line.
 	died string
 }
@@ -97,6 +98,9 @@ func (o *output) keep(line string) bool {
 		o.remember(line)
 		return false
 	}
+	if o.dump.Len() == 0 {
+		o.dumpBegan = time.Now()
+	}
 	if o.dump.Len() < dumpBytesMax {
 		o.dump.WriteString(line + "\n")
 	}
@@ -109,7 +113,7 @@ func (o *output) keep(line string) bool {
 			}
 		})
 	}
-	o.quiet.Reset(dumpQuiet)
+	o.quiet.Reset(min(dumpQuiet, dumpTimeMax-time.Since(o.dumpBegan)))
 	return true
 }
 

@@ -8,10 +8,12 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
+	"strings"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 
 func failsAsAWhole(t *testing.T, path probeProgram) {
@@ -253,6 +255,10 @@ func keepsCalls(t *testing.T, path probeProgram) {
 	}
 	p.tick("", 1)
 	same(t, "the failure in the next batch", p.opened.NoticeFailure(), "")
+	p.tick("", 1, fsm.Notice{Kind: fsm.CallerEnded, Caller: 8}, fsm.Notice{Kind: fsm.CallerEnded, Caller: 9})
+	eventually.True(t, "each failure has its own record in the log", func() bool {
+		return strings.Contains(readFile(t, p.logFile), `msg="the notice about caller 9 `)
+	})
 	p.ask("1 0", "select id from t", do{"count": "q"})
 	waiting()
 }

@@ -1,6 +1,8 @@
 """The service Machine of docs/reference/plugin-protocol.md: messages in, messages out. Its methods have the protocol's names."""
 
+import json
 import platform
+import sys
 import tempfile
 import threading
 import time
@@ -267,6 +269,13 @@ def failure(error: Exception, thrown: Any = None) -> Any:
     if not isinstance(error, Refused):
         traceback.print_exception(error)  # into the node's log
     return pb.Failure(message=described(error), crash=thrown, damaged=is_damage(error))
+
+
+def log(message: str, error: Exception) -> None:
+    """Writes one record into the node's log, which would join plain tracebacks. It splits lines at 64 KiB."""
+    stack = "".join(traceback.format_exception(error))
+    sys.stderr.write(json.dumps({"level": "error", "msg": message[:1000], "stack": stack[-4000:]}) + "\n")
+    sys.stderr.flush()
 
 
 def described(error: Exception) -> str:

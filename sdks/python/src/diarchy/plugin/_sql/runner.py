@@ -2,8 +2,6 @@
 
 import dataclasses
 import sqlite3
-import sys
-import traceback
 from collections.abc import Callable, Iterable
 
 from ..._errors import LATER, Refused
@@ -13,7 +11,7 @@ from .._entry import Entry
 from .._guard import NotDeterministic
 from .._machine import Machine, Step, methods, outcome
 from .._runner import Runner
-from .._service import described
+from .._service import described, log
 from .._timers import Timers
 from .machine import SqlMachine
 from .waiting import Later, Row, add_call, drop_calls, first_punctual_timer, first_timer
@@ -147,7 +145,7 @@ class SqlRunner(Runner):
         ):
             what += " (recursive triggers are on: limit one that updates its own table with UPDATE OF)"
         if self._thrown is None:
-            print(f"{what}:\n{''.join(traceback.format_exception(error))}", end="", file=sys.stderr, flush=True)
+            log(f"{what}: {described(error)}", error)
         else:
             error.add_note(f"on a node: {what}")
             self._thrown.append(error)
