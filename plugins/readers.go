@@ -27,8 +27,8 @@ const (
 	spareFor = time.Minute
 	// retryAfter is how long no reader is started after one has not started.
 	retryAfter = 10 * time.Second
-	// Queries wait for the first reader for this part of the start timeout.
-	firstWaitShare = 15
+	// A reader is late after this part of the start timeout.
+	lateShare = 15
 )
 
 var errWriterEnded = fmt.Errorf("%w: its process has ended", fsm.ErrLost)
@@ -42,9 +42,9 @@ var errWriterEnded = fmt.Errorf("%w: its process has ended", fsm.ErrLost)
 // killed, and all of them are asked again, singly: a query changes nothing. A stalled reader with one query is left
 // alone until that query's caller has gone.
 //
-// If no reader starts, the writer answers, as it does for a host that knows no readers. It also stands in for a first
-// reader that is late, as when a busy node takes over many groups. It then gets one query at a time, so that at most one
-// slow query holds up commands. Later readers are started because of slow queries, so it does not stand in for them.
+// If no reader starts, the writer answers, as it does for a host that knows no readers. It also stands in while the only
+// reader is late, as when a busy node takes over many groups, unless there have just been slow queries. It then gets one
+// query at a time, so that no backlog is left in it when the reader is there.
 type readers struct {
 	writer *process
 	dir    string
@@ -61,8 +61,7 @@ type readers struct {
 	paused      bool
 	singlyUntil time.Time
 	retryAt     time.Time
-	hadReader   bool
-	firstLateAt time.Time // zero until the first reader is needed
+	standInAt   time.Time // when the writer stands in for the reader that is being started; zero for never
 	inWriter    int       // reads that the writer has yet to answer
 }
 
@@ -212,7 +211,7 @@ func (p *readers) assign() (r *reader, reads []*read) {
 	i := slices.IndexFunc(p.running, func(r *reader) bool { return len(r.reads) == 0 || !singly && !r.isStalled() })
 	if i < 0 {
 		p.startIfNeeded()
-		if p.isFirstLate(now) && p.inWriter == 0 {
+		if !p.standInAt.IsZero() && now.After(p.standInAt) && p.inWriter == 0 {
 			return nil, p.takeForWriter(1)
 		}
 		return nil, nil
@@ -230,14 +229,6 @@ func (p *readers) assign() (r *reader, reads []*read) {
 	}
 	r.usedAt = now
 	return r, reads
-}
-
-// isFirstLate reports whether queries have waited long enough for the first reader. The caller holds mu.
-func (p *readers) isFirstLate(now time.Time) bool {
-	if p.firstLateAt.IsZero() {
-		p.firstLateAt = now.Add(p.writer.host.options.StartTimeout / firstWaitShare)
-	}
-	return !p.hadReader && now.After(p.firstLateAt)
 }
 
 // takeForWriter takes the n oldest reads out of the queue. The caller holds mu.
@@ -303,6 +294,9 @@ func (p *readers) startIfNeeded() {
 	default:
 		ctx, cancel := context.WithCancel(p.life)
 		p.cancelStart = cancel
+		if now := time.Now(); len(p.running) == 0 && now.After(p.singlyUntil) {
+			p.standInAt = now.Add(p.writer.host.options.StartTimeout / lateShare)
+		}
 		p.ending.Go(func() {
 			defer cancel()
 			p.run(ctx)
@@ -315,12 +309,12 @@ func (p *readers) run(ctx context.Context) {
 	started, err := p.writer.startReader(ctx, p.dir)
 	r := &reader{process: started, reads: map[*read]struct{}{}, usedAt: time.Now()}
 	p.mu.Lock()
-	p.cancelStart = nil
+	p.cancelStart, p.standInAt = nil, time.Time{}
 	switch {
 	case ctx.Err() != nil && err == nil:
 		p.kill(r)
 	case err == nil:
-		p.running, p.hadReader = append(p.running, r), true
+		p.running = append(p.running, r)
 	case ctx.Err() == nil:
 		p.retryAt = time.Now().Add(retryAfter)
 		p.writer.log.Warn("a process for queries has not started, so a slow query can hold up commands or other queries", "err", err)
