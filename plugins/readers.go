@@ -43,8 +43,8 @@ var errWriterEnded = fmt.Errorf("%w: its process has ended", fsm.ErrLost)
 // alone until that query's caller has gone.
 //
 // If no reader starts, the writer answers, as it does for a host that knows no readers. It also stands in while the only
-// reader is late, as when a busy node takes over many groups, unless there have just been slow queries. It then gets one
-// query at a time, so that no backlog is left in it when the reader is there.
+// reader is late, as when a busy node takes over many groups, unless a query has just been slow or fatal. It then gets
+// one query at a time, so that no backlog is left in it when the reader is there.
 type readers struct {
 	writer *process
 	dir    string
@@ -258,6 +258,7 @@ func (p *readers) answered(r *reader, one *read, answer []byte, err error) {
 		err = fmt.Errorf("the process for queries has ended during this one: %v", err)
 		clear(r.reads)
 		p.kill(r)
+		p.singlyUntil = time.Now().Add(singlyFor) // keeps its caller's retry from the writer
 	default:
 		delete(r.reads, one)
 		r.checks = 0
@@ -309,6 +310,9 @@ func (p *readers) run(ctx context.Context) {
 	started, err := p.writer.startReader(ctx, p.dir)
 	r := &reader{process: started, reads: map[*read]struct{}{}, usedAt: time.Now()}
 	p.mu.Lock()
+	if !p.standInAt.IsZero() && time.Now().After(p.standInAt) {
+		p.writer.log.Warn("a process for queries was slow to start, so the plugin's main process has answered them meanwhile")
+	}
 	p.cancelStart, p.standInAt = nil, time.Time{}
 	switch {
 	case ctx.Err() != nil && err == nil:
@@ -344,6 +348,7 @@ func (p *process) startReader(ctx context.Context, dir string) (*process, error)
 		return nil, err
 	}
 	r.isReader.Store(true)
+	r.child.output.listener.Store(new(p.child.output.tell))
 	if err := r.start(ctx); err != nil {
 		return nil, err
 	}

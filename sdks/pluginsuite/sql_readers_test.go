@@ -11,6 +11,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -111,6 +112,19 @@ func answersBeforeALateReader(t *testing.T, path probeProgram) {
 	for range queries {
 		same(t, "the answer while no reader has started", <-answers, "1 <nil>")
 	}
+}
+
+func showsFailedQueries(t *testing.T, path probeProgram) {
+	p := path.start(t, nil)
+	var isShown atomic.Bool
+	p.Machine.(interface{ OnOutput(func(string, bool)) }).OnOutput(func(text string, _ bool) {
+		if strings.Contains(text, "thrown") {
+			isShown.Store(true)
+		}
+	})
+	_, err := p.Query(t.Context(), queryOf(throw))
+	failsWith(t, err, "thrown")
+	eventually.True(t, "the author is shown the exception", isShown.Load)
 }
 
 // keepReading repeats a read until the returned function is called, which returns after the last.

@@ -90,6 +90,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"abandoned queries are dropped":           dropsAbandonedQueries,
 	"queries go on if no reader starts":       answersWithoutReaders,
 	"queries go on if a reader is late":       answersBeforeALateReader,
+	"a query's exception is shown":            showsFailedQueries,
 	"a query sees one batch":                  seesOneBatch,
 	"reads in a row let the WAL start anew":   letsTheWALStartAnew,
 	"no nested text loses the machine":        survivesNestedTexts,
