@@ -138,8 +138,9 @@ class Service:
             if len(value) > _RESULT_BYTES_MAX:
                 raise Refused(f"answer too large ({len(value)} > {_RESULT_BYTES_MAX})")
         except Exception as error:
-            why = failure(error)
+            why = pb.Failure(message=described(error), damaged=is_damage(error))
             if not isinstance(error, Refused):  # or clients would take it for one
+                log("a query has failed", error)
                 why.message = f"{FAILED} in this query: {why.message}"
             return pb.QueryReply(id=request.id, failure=why)
         return pb.QueryReply(id=request.id, value=value)
@@ -273,9 +274,14 @@ def failure(error: Exception, thrown: Any = None) -> Any:
 
 def log(message: str, error: Exception) -> None:
     """Writes one record into the node's log, which would join plain tracebacks. It splits lines at 64 KiB."""
-    stack = "".join(traceback.format_exception(error))
-    sys.stderr.write(json.dumps({"level": "error", "msg": message[:1000], "stack": stack[-4000:]}) + "\n")
+    stack = "".join(_shortened(part, 1000) for part in traceback.format_exception(error))
+    record = {"level": "error", "msg": _shortened(f"{message}: {described(error)}", 1000), "stack": _shortened(stack, 4000)}
+    sys.stderr.write(json.dumps(record) + "\n")
     sys.stderr.flush()
+
+
+def _shortened(text: str, length: int) -> str:
+    return text if len(text) <= length else f"{text[: length // 2]} […] {text[-length // 2 :]}"
 
 
 def described(error: Exception) -> str:
@@ -283,7 +289,8 @@ def described(error: Exception) -> str:
     if isinstance(error, Refused):
         text = reason(error)
     else:
-        text = traceback.format_exception_only(error)[-1].strip()
+        lines = traceback.format_exception_only(error)  # a syntax error's place is indented before it, and notes follow
+        text = next((line for line in lines if not line.startswith(" ")), lines[-1]).strip()
         libraries = str(Path(__file__).parent), str(Path(traceback.__file__).parent)
         if own := [f for f in traceback.extract_tb(error.__traceback__) if not f.filename.startswith(libraries)]:
             text += f" ({Path(own[-1].filename).name}:{own[-1].lineno}: {own[-1].line})"

@@ -145,7 +145,7 @@ class SqlRunner(Runner):
         ):
             what += " (recursive triggers are on: limit one that updates its own table with UPDATE OF)"
         if self._thrown is None:
-            log(f"{what}: {described(error)}", error)
+            log(what, error)
         else:
             error.add_note(f"on a node: {what}")
             self._thrown.append(error)
