@@ -18,7 +18,7 @@ import (
 )
 
 func TestConsumerCommands_extended(t *testing.T) {
-	const rewound = `consumer mail of group g has stopped\. .* survived is \d{16}-.*'diarchy consumer resume g mail'`
+	const rewound = `consumer mail of group g has stopped\. Undo .* after \d{16}-.*'diarchy consumer resume g mail'`
 	steps := [][2]string{
 		{"consumer create g mail --topic paid/ --prefix", "rejects commands .* 64 MiB"},
 		{"consumer create g mail", "Error: .* selects other topics"},

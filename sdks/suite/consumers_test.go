@@ -155,7 +155,7 @@ func consumerAfterCorrectedRestore(t *testing.T, c *cluster) {
 		_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
 		check(t, err)
 		return func() {
-			_, err := desk.RestoreSnapshot(eventually.Context(t), &backup)
+			_, err := desk.RestoreSnapshot(eventually.Context(t), bytes.NewReader(backup.Bytes()))
 			check(t, err)
 		}
 	}
@@ -174,14 +174,18 @@ func consumerAfterCorrectedRestore(t *testing.T, c *cluster) {
 	stored := d.batch(gone, "c").Position
 	restoreLate()
 	equal(t, "the last event that is gone", d.fails(mail("batch", stored), "compacted", "no").Position, gone)
+	restoreLate()
+	d.do(undoing)
+	d.fails(mail("batch", stored), "compacted", "no")
+	d.emit("d") // the rebuilt sink has its effect
 	list, err := desk.Consumers(eventually.Context(t))
 	check(t, err)
 	equal(t, mark.Unsafe+"the consumer waits for the rebuild", list[0].Rewound, true)
 
 	d.do(mail("resume", ""))
-	d.emit("d")
+	d.emit("e")
 	d.do(undoing)
-	d.batch("", "d")
+	d.batch(list[0].Newest, "e")
 }
 
 // onlyConsumes takes a client whose token has only the right to consume.

@@ -34,22 +34,22 @@ type fork struct {
 	time  int64 // of the resumption, which tells forks apart
 }
 
-// lastCommon returns the last event of a rewound backup's consumer that the present one's sink can have too. That is
-// an earlier one if the backup is of a history that the sink has left, as when a restore is corrected.
-func (c *Consumer) lastCommon(present *Consumer) service.EventID {
-	last, same := c.survived, 0
+// takeSink gives a rewound backup's consumer the sink of the present one. If the backup is of a history that the sink has
+// left, as when a restore is corrected, an earlier event has survived. The sink's forks remain for further restores.
+func (c *Consumer) takeSink(present *Consumer) {
+	same := 0
 	for same < min(len(c.forks), len(present.forks)) && c.forks[same] == present.forks[same] {
 		same++
 	}
 	if same == len(present.forks) {
-		return last
+		return
 	}
 	for _, f := range slices.Concat(c.forks[same:], present.forks[same:]) {
-		if f.after.Compare(last) < 0 {
-			last = f.after
+		if f.after.Compare(c.survived) < 0 {
+			c.survived = f.after
 		}
 	}
-	return last
+	c.forks = present.forks
 }
 
 // A Turn is the time for which one process is active. The zero value stands for no process.
@@ -69,7 +69,7 @@ func (c *Consumer) startAt(id service.EventID) {
 }
 
 // needsRebuild reports whether a corrected restore has stopped the consumer. No undoing makes its sink whole then.
-func (c *Consumer) needsRebuild() bool { return c.isRewound && c.survived.Compare(c.acked) < 0 }
+func (c *Consumer) needsRebuild() bool { return c.isRewound && c.survived.Compare(c.position) < 0 }
 
 // Check returns an error unless a process may work in the given turn. The turn 0 stands for any.
 func (c *Consumer) Check(turn uint64) error {
@@ -77,7 +77,7 @@ func (c *Consumer) Check(turn uint64) error {
 	case c.needsRebuild(): // after ErrConsumerRewound, a process would undo and resume
 		return withEvent(c.position, engine.ErrCompacted.Because(
 			"a restore has stopped consumer %q, and brought back commands that an earlier one had undone. Their events, after %s and through %s, cannot be delivered again: "+
-				"rebuild the store from the group's state, clear its position, then run 'diarchy consumer resume'", c.name, c.survived, c.acked))
+				"rebuild the store as 'diarchy explain consumer-rewound' describes, then run 'diarchy consumer resume'", c.name, c.survived, c.position))
 	case c.isRewound:
 		return withEvent(c.survived, engine.ErrConsumerRewound.Because(
 			"a restore, revert or recovery has stopped consumer %q. Its last event that has survived is %s: undo the effects of later ones, then run 'diarchy consumer resume'",
@@ -101,7 +101,7 @@ func (c *Consumer) checkStored(id service.EventID) error {
 		return nil
 	case id.Compare(c.acked) < 0:
 		return withEvent(c.position, engine.ErrCompacted.Because(
-			"consumer %q no longer has the events after %s, through %s: they were acknowledged, or came before its creation. Rebuild the store from the group's state, and clear its position",
+			"consumer %q no longer has the events after %s, through %s: they were acknowledged, or came before its creation. Rebuild the store as 'diarchy explain consumer-rewound' describes",
 			c.name, id, c.position))
 	}
 	return c.unknownEvent(id)

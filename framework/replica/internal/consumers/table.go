@@ -128,7 +128,7 @@ func (t *Table) Replace(present *Table, taken Moment) {
 	for _, c := range present.list {
 		if i, found := t.search(c.name); found {
 			t.list[i].topic, t.list[i].isPrefix = c.topic, c.isPrefix
-			t.list[i].survived = t.list[i].lastCommon(&c)
+			t.list[i].takeSink(&c)
 		} else {
 			c.isRewound = false
 			c.startAt(t.nextID(taken))

@@ -209,7 +209,11 @@ func TestCorrectedRestoreNamesWhatBothHistoriesHave(t *testing.T) {
 	restore(early, first)
 	g.do(service.ConsumerResume, "a", first)
 	other := g.emit("a", nil)
-	restore(g.Capture(), other)
+	branch := g.Capture()
+	restore(branch, other)
+	restore(late, first)
+	restore(branch, other) // the sink is still there
+	restore(late, first)
 	restore(late, first)
 	resume := service.ConsumerChange{Op: service.ConsumerResume, Consumer: "a", Event: first}
 	if err := g.try(resume); !errors.Is(err, engine.ErrCompacted) || !g.list[0].isRewound {

@@ -3,12 +3,12 @@ package rewind
 
 import "fmt"
 
-// Advice takes the ids of the consumer's last surviving event and of its position.
+// Advice takes the ids of the consumer's last surviving event and of its position. The usual remedy comes first,
+// because status shortens long problems.
 func Advice(group, consumer, survived, position string) string {
-	repair := "undo the effects of later ones"
+	repair := "Undo the effects of the events after " + survived
 	if survived < position {
-		repair = "rebuild its destination, since the events through " + position + " cannot be delivered again"
+		repair = "It cannot deliver all events again. Rebuild its destination as 'diarchy explain consumer-rewound' describes"
 	}
-	return fmt.Sprintf("Its last event that has survived is %[3]s. If this group is a copy beside the original, run 'diarchy consumer delete %[1]s %[2]s --force'. "+
-		"Otherwise %[4]s, then run 'diarchy consumer resume %[1]s %[2]s'", group, consumer, survived, repair)
+	return fmt.Sprintf("%s, then run 'diarchy consumer resume %s %s'. In a copy beside the original, delete the consumer instead", repair, group, consumer)
 }
