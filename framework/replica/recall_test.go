@@ -14,7 +14,10 @@ import (
 // Such a state has the position before the upgrade's entry, and that entry's time. Every release has written them.
 func TestStateFromAPendingUpgradeIsOfTheGroupsOwnPast(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		v, ctx := newTwoVersions(t, atLevel(level.Max)), t.Context()
+		v, ctx := newTwoVersions(t, func(r *rig) {
+			atLevel(level.Max)(r)
+			r.engine.KeepLog = true // the spool may lack the first entries
+		}), t.Context()
 		feed := v.g.Feed(SpoolLimits{SegmentBytes: 1 << 20, Bytes: 1 << 20})
 		defer feed.Close()
 		v.expectAdd(1, 1)
@@ -48,7 +51,7 @@ func TestStateFromAPendingUpgradeIsOfTheGroupsOwnPast(t *testing.T) {
 			}
 		}
 		expectRecalls("during the upgrade")
-		v.engine.FailSnapshots(errors.New("so that the log stays"))
+		v.engine.FailSnapshots(errors.New("so that the state stays the newest snapshot"))
 		v.engine.Release()
 		v.must(<-upgraded)
 		expectRecalls("after the upgrade")
