@@ -69,7 +69,7 @@ func (c *Consumer) startAt(id service.EventID) {
 }
 
 // needsRebuild reports whether a corrected restore has stopped the consumer. No undoing makes its sink whole then.
-func (c *Consumer) needsRebuild() bool { return c.isRewound && c.survived.Compare(c.position) < 0 }
+func (c *Consumer) needsRebuild() bool { return c.isRewound && c.survived.Compare(c.acked) < 0 }
 
 // Check returns an error unless a process may work in the given turn. The turn 0 stands for any.
 func (c *Consumer) Check(turn uint64) error {
@@ -77,7 +77,7 @@ func (c *Consumer) Check(turn uint64) error {
 	case c.needsRebuild(): // after ErrConsumerRewound, a process would undo and resume
 		return withEvent(c.position, engine.ErrCompacted.Because(
 			"a restore has stopped consumer %q, and brought back commands that an earlier one had undone. Their events, after %s and through %s, cannot be delivered again: "+
-				"rebuild the store as 'diarchy explain consumer-rewound' describes, then run 'diarchy consumer resume'", c.name, c.survived, c.position))
+				"rebuild the store as 'diarchy explain consumer-rewound' describes, then run 'diarchy consumer resume'", c.name, c.survived, c.acked))
 	case c.isRewound:
 		return withEvent(c.survived, engine.ErrConsumerRewound.Because(
 			"a restore, revert or recovery has stopped consumer %q. Its last event that has survived is %s: undo the effects of later ones, then run 'diarchy consumer resume'",

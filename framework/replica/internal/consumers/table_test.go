@@ -225,6 +225,18 @@ func TestCorrectedRestoreNamesWhatBothHistoriesHave(t *testing.T) {
 	}
 }
 
+func TestSkipAfterARestoreNeedsNoRebuild(t *testing.T) {
+	g := &group{t: t}
+	g.do(service.ConsumerCreate, "a", service.EventID{})
+	survived := g.emit("a", nil)
+	g.Rewind()
+	g.do(service.ConsumerSkip, "a", g.emit("a", nil))
+	if err := g.list[0].Check(0); !errors.Is(err, engine.ErrConsumerRewound) {
+		t.Errorf("got %v", err)
+	}
+	g.do(service.ConsumerResume, "a", survived)
+}
+
 func TestCreateRefusesConflictsAndTooMany(t *testing.T) {
 	g := &group{t: t}
 	for i := range 2 * service.ConsumersMax {
