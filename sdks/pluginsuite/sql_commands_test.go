@@ -8,7 +8,6 @@ import (
 	"math/rand/v2"
 	"regexp"
 	"slices"
-	"strings"
 	"testing"
 	"time"
 
@@ -257,7 +256,7 @@ func keepsCalls(t *testing.T, path probeProgram) {
 	same(t, "the failure in the next batch", p.opened.NoticeFailure(), "")
 	p.tick("", 1, fsm.Notice{Kind: fsm.CallerEnded, Caller: 8}, fsm.Notice{Kind: fsm.CallerEnded, Caller: 9})
 	eventually.True(t, "each failure has its own record in the log", func() bool {
-		return strings.Contains(readFile(t, p.logFile), `msg="the notice about caller 9 `)
+		return regexp.MustCompile(`msg="[\d/: ]*the notice about caller 9 `).MatchString(readFile(t, p.logFile))
 	})
 	p.ask("1 0", "select id from t", do{"count": "q"})
 	waiting()
