@@ -222,6 +222,14 @@ func firesTimers(t *testing.T, path probeProgram) {
 	p.ask("refuser|1 thrower|1", "select key, failures from diarchy_timers order by key")
 }
 
+func logsEachFailedNotice(t *testing.T, path probeProgram) {
+	p := path.start(t, nil)
+	p.run("", `insert into on_notice values ('["select no_such_column"]')`)
+	p.tick("", 1, fsm.Notice{Kind: fsm.CallerEnded, Caller: 8}, fsm.Notice{Kind: fsm.CallerEnded, Caller: 9})
+	second := regexp.MustCompile(`msg="[\d/: ]*the notice about caller 9 `)
+	eventually.True(t, "each failure has its own record in the log", func() bool { return second.MatchString(readFile(t, p.logFile)) })
+}
+
 func keepsCalls(t *testing.T, path probeProgram) {
 	p := path.start(t, nil)
 	for _, caller := range []uint64{1, 1, 2, 2, 3, 3} {
@@ -254,10 +262,6 @@ func keepsCalls(t *testing.T, path probeProgram) {
 	}
 	p.tick("", 1)
 	same(t, "the failure in the next batch", p.opened.NoticeFailure(), "")
-	p.tick("", 1, fsm.Notice{Kind: fsm.CallerEnded, Caller: 8}, fsm.Notice{Kind: fsm.CallerEnded, Caller: 9})
-	eventually.True(t, "each failure has its own record in the log", func() bool {
-		return regexp.MustCompile(`msg="[\d/: ]*the notice about caller 9 `).MatchString(readFile(t, p.logFile))
-	})
 	p.ask("1 0", "select id from t", do{"count": "q"})
 	waiting()
 }

@@ -91,6 +91,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"queries go on if no reader starts":       answersWithoutReaders,
 	"queries go on if a reader is late":       answersBeforeALateReader,
 	"a query's exception is shown":            showsFailedQueries,
+	"each failed notice is logged":            logsEachFailedNotice,
 	"a query sees one batch":                  seesOneBatch,
 	"reads in a row let the WAL start anew":   letsTheWALStartAnew,
 	"no nested text loses the machine":        survivesNestedTexts,
