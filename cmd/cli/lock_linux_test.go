@@ -65,6 +65,7 @@ func TestLock_extended(t *testing.T) {
 	t.Run("a process that cannot be killed", n.survivor)
 	t.Run("a daemon outlives its command", n.daemon)
 	t.Run("a signal ends a waiter", n.signalledWaiter)
+	t.Run("a signal ends the command first", n.commandEndsFirst)
 	t.Run("terminal", n.terminal)
 	t.Run("the terminal after a loss", n.terminalAfterLoss)
 }
@@ -222,6 +223,24 @@ func (n lockNode) signalledWaiter(t *testing.T) {
 	}
 	_ = holder.cmd.Process.Kill()
 	endsWith(t, n.lock(t, "w -- true"), 0, "") // not after an hour
+}
+
+// A signal for the job can end the command and its keeper before the first process has handled it. When that
+// process continues, it finds both at once, and sees the keeper's end first in about one run of twenty.
+func (n lockNode) commandEndsFirst(t *testing.T) {
+	for i := range 60 {
+		s := heededSignals[i%len(heededSignals)].(syscall.Signal)
+		p := n.lock(t, "f -- sh -c", "echo keeper $PPID; exec sleep 1000")
+		keeper := printedPID(t, p, "keeper")
+		_ = p.cmd.Process.Signal(syscall.SIGSTOP)
+		awaitState(t, p.cmd.Process.Pid, "T")
+		_ = offspring.SignalGroup(p.cmd.Process.Pid, s)
+		awaitState(t, keeper, "")
+		_ = p.cmd.Process.Signal(syscall.SIGCONT)
+		if p.wait(t); p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != s {
+			t.Fatalf("after %q the job has ended with %q, and said %q", s, p.cmd.ProcessState, p.output())
+		}
+	}
 }
 
 func (n lockNode) stateBytes(t *testing.T) int {

@@ -6,6 +6,7 @@ import (
 	"os"
 	"os/exec"
 	"os/signal"
+	"slices"
 	"syscall"
 	"time"
 )
@@ -112,16 +113,36 @@ func (j *Job) Finish(code int) {
 	if j.front != 0 { // the front does it, and would take a keeper that ends by a signal for killed
 		return
 	}
-	j.interrupted()
 	s := syscall.Signal(code - 128)
 	// Go would answer SIGQUIT with its stacks. The first process of a container is immune to its own signals.
-	if !j.caught[s] || s != syscall.SIGINT && s != syscall.SIGTERM && s != syscall.SIGHUP || os.Getpid() == 1 {
+	if s != syscall.SIGINT && s != syscall.SIGTERM && s != syscall.SIGHUP || os.Getpid() == 1 || !j.received(s) {
 		return
 	}
 	signal.Reset(s)
 	if self, err := os.FindProcess(os.Getpid()); err == nil && self.Signal(s) == nil {
-		time.Sleep(time.Second) // another thread may be the one that gets the signal
+		time.Sleep(signalWithin) // another thread may be the one that gets the signal
 	}
+}
+
+// signalWithin is how long a signal that was sent to this process may take to arrive, on a busy host.
+const signalWithin = time.Second
+
+// received reports whether this process was sent s, which seems to have ended another process of the job. A signal
+// for the whole job can end that one first, and Go cannot tell that a signal is in flight. So received waits for it.
+func (j *Job) received(s syscall.Signal) bool {
+	if !slices.Contains(forwarded, os.Signal(s)) {
+		return false
+	}
+	for timeout := time.After(signalWithin); !j.caught[s]; {
+		select {
+		case caught := <-j.signals:
+			j.note(caught)
+		case <-timeout:
+			j.interrupted()
+			return j.caught[s]
+		}
+	}
+	return true
 }
 
 // interrupted notes the signals that have come, and returns the exit code for one that asks for the end, or 0.

@@ -74,8 +74,7 @@ func (j *Job) runKeeper() (End, error) {
 			end := End{Code: exitCode(err)}
 			if !keeper.ProcessState.Exited() {
 				end.Survivors = killAll(func(p process) bool { return !foreign[p.id] })
-				j.interrupted()
-				end.Abandoned = !j.caught[syscall.Signal(end.Code-128)] // else the signal came before the keeper listened
+				end.Abandoned = !j.received(syscall.Signal(end.Code - 128)) // else the signal came before the keeper listened
 			}
 			return end, nil
 		}
