@@ -211,7 +211,7 @@ func (p *readers) assign() (r *reader, reads []*read) {
 	i := slices.IndexFunc(p.running, func(r *reader) bool { return len(r.reads) == 0 || !singly && !r.isStalled() })
 	if i < 0 {
 		p.startIfNeeded()
-		if !p.standInAt.IsZero() && now.After(p.standInAt) && p.inWriter == 0 {
+		if p.writerStandsIn(now) && p.inWriter == 0 {
 			return nil, p.takeForWriter(1)
 		}
 		return nil, nil
@@ -229,6 +229,11 @@ func (p *readers) assign() (r *reader, reads []*read) {
 	}
 	r.usedAt = now
 	return r, reads
+}
+
+// writerStandsIn reports whether the writer answers for a reader that is late. The caller holds mu.
+func (p *readers) writerStandsIn(now time.Time) bool {
+	return !p.standInAt.IsZero() && now.After(p.standInAt)
 }
 
 // takeForWriter takes the n oldest reads out of the queue. The caller holds mu.
@@ -310,7 +315,7 @@ func (p *readers) run(ctx context.Context) {
 	started, err := p.writer.startReader(ctx, p.dir)
 	r := &reader{process: started, reads: map[*read]struct{}{}, usedAt: time.Now()}
 	p.mu.Lock()
-	if !p.standInAt.IsZero() && time.Now().After(p.standInAt) {
+	if p.writerStandsIn(time.Now()) {
 		p.writer.log.Warn("a process for queries was slow to start, so the plugin's main process has answered them meanwhile")
 	}
 	p.cancelStart, p.standInAt = nil, time.Time{}
