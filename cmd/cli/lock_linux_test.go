@@ -49,6 +49,13 @@ func endsWith(t *testing.T, p *started, code int, says string) {
 	}
 }
 
+// fatalSignal waits for a process, and returns the signal that has ended it, or -1.
+func fatalSignal(t *testing.T, p *started) syscall.Signal {
+	t.Helper()
+	p.wait(t)
+	return p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal()
+}
+
 func TestLock_extended(t *testing.T) {
 	t.Parallel()
 	a := addresses(t, 3)
@@ -216,7 +223,7 @@ func (n lockNode) signalledWaiter(t *testing.T) {
 		waiter := n.lock(t, "w --session-timeout 1h --value "+strings.Repeat("x", valueBytes)+" -- true")
 		eventually.True(t, "the waiter is in the group's state", func() bool { return n.stateBytes(t) > valueBytes })
 		_ = waiter.cmd.Process.Signal(s)
-		if waiter.wait(t); waiter.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != s || waiter.output() != "" {
+		if fatalSignal(t, waiter) != s || waiter.output() != "" {
 			t.Errorf("after %q the waiter has ended with %q, and said %q", s, waiter.cmd.ProcessState, waiter.output())
 		}
 		eventually.True(t, "the waiter has left", func() bool { return n.stateBytes(t) < valueBytes })
@@ -237,7 +244,7 @@ func (n lockNode) commandEndsFirst(t *testing.T) {
 		_ = offspring.SignalGroup(p.cmd.Process.Pid, s)
 		awaitState(t, keeper, "")
 		_ = p.cmd.Process.Signal(syscall.SIGCONT)
-		if p.wait(t); p.cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() != s {
+		if fatalSignal(t, p) != s {
 			t.Fatalf("after %q the job has ended with %q, and said %q", s, p.cmd.ProcessState, p.output())
 		}
 	}

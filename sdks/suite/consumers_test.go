@@ -95,19 +95,28 @@ func consumerTakeover(t *testing.T, c *cluster) {
 	check(t, first.close()) // its renewals must not keep it running
 }
 
-func consumerAfterRestore(t *testing.T, c *cluster) {
-	d, desk := c.connect(t), c.witness.Group("desk")
-	d.createMail()
-	d.emit("a")
+// saveDesk takes a backup of the group "desk", which can be restored several times.
+func (c *cluster) saveDesk(t *testing.T) (restore func()) {
+	desk := c.witness.Group("desk")
 	var backup bytes.Buffer
 	_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
 	check(t, err)
+	return func() {
+		_, err := desk.RestoreSnapshot(eventually.Context(t), bytes.NewReader(backup.Bytes()))
+		check(t, err)
+	}
+}
+
+func consumerAfterRestore(t *testing.T, c *cluster) {
+	d := c.connect(t)
+	d.createMail()
+	d.emit("a")
+	restore := c.saveDesk(t)
 	d.emit("b")
 	d.consume(1, longLease)
 	survived := d.batch("", "a").Position
 	lost := d.batch(survived, "b").Position
-	_, err = desk.RestoreSnapshot(eventually.Context(t), &backup)
-	check(t, err)
+	restore()
 	equal(t, mark.Unsafe+"the last event", d.fails(mail("batch", lost), "consumer_rewound", "no").Position, survived)
 	d.fails(mail("resume", lost), "consumer_rewound", "no")
 	d.do(mail("resume", survived))
@@ -118,30 +127,29 @@ func consumerAfterRestore(t *testing.T, c *cluster) {
 	d.batch(survived, "c")
 }
 
+// consumeWithUndo starts a loop whose undo behaves as how says.
+func (d *driver) consumeWithUndo(how string) {
+	r := mail("consume", "")
+	r.Number, r.TTL, r.Expect = 1, longLease, how
+	d.do(r)
+}
+
 func consumerUndoes(t *testing.T, c *cluster) {
-	slow, fast, desk := c.connect(t), c.connect(t), c.witness.Group("desk")
-	consume := func(d *driver, how string) {
-		r := mail("consume", "")
-		r.Number, r.TTL, r.Expect = 1, longLease, how
-		d.do(r)
-	}
+	slow, fast := c.connect(t), c.connect(t)
 	fast.createMail()
 	fast.emit("a")
-	var backup bytes.Buffer
-	_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
-	check(t, err)
+	restore := c.saveDesk(t)
 	fast.emit("b")
-	consume(slow, "undo")
+	slow.consumeWithUndo("undo")
 	survived := slow.batch("", "a").Position
 	lost := slow.batch(survived, "b").Position
-	_, err = desk.RestoreSnapshot(eventually.Context(t), &backup)
-	check(t, err)
+	restore()
 	equal(t, "the process is active after a restore", slow.do(mail("ack", "")).OK, false)
-	consume(fast, "stuck")
+	fast.consumeWithUndo("stuck")
 	fast.fails(mail("batch", lost), "consumer_rewound", "no")
 
 	fast.emit("cd")
-	consume(fast, "undo")
+	fast.consumeWithUndo("undo")
 	next := fast.batch(lost, "c")
 	equal(t, mark.Unsafe+"the position after the undo", next.Key, survived)
 	fast.do(mail("leave", ""))
@@ -150,32 +158,21 @@ func consumerUndoes(t *testing.T, c *cluster) {
 
 func consumerAfterCorrectedRestore(t *testing.T, c *cluster) {
 	d, desk := c.connect(t), c.witness.Group("desk")
-	save := func() (restore func()) {
-		var backup bytes.Buffer
-		_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
-		check(t, err)
-		return func() {
-			_, err := desk.RestoreSnapshot(eventually.Context(t), bytes.NewReader(backup.Bytes()))
-			check(t, err)
-		}
-	}
-	undoing := mail("consume", "")
-	undoing.Number, undoing.TTL, undoing.Expect = 1, longLease, "undo"
 	d.createMail()
 	d.emit("a")
-	restoreEarly := save()
+	restoreEarly := c.saveDesk(t)
 	d.emit("b")
-	d.do(undoing)
+	d.consumeWithUndo("undo")
 	gone := d.batch(d.batch("", "a").Position, "b").Position
 	d.do(mail("ack", ""))
-	restoreLate := save()
+	restoreLate := c.saveDesk(t)
 	restoreEarly()
 	d.emit("c")
 	stored := d.batch(gone, "c").Position
 	restoreLate()
 	equal(t, "the last event that is gone", d.fails(mail("batch", stored), "compacted", "no").Position, gone)
 	restoreLate()
-	d.do(undoing)
+	d.consumeWithUndo("undo")
 	d.fails(mail("batch", stored), "compacted", "no")
 	d.emit("d") // the rebuilt sink has its effect
 	list, err := desk.Consumers(eventually.Context(t))
@@ -184,7 +181,7 @@ func consumerAfterCorrectedRestore(t *testing.T, c *cluster) {
 
 	d.do(mail("resume", ""))
 	d.emit("e")
-	d.do(undoing)
+	d.consumeWithUndo("undo")
 	d.batch(list[0].Newest, "e")
 }
 
