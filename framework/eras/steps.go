@@ -30,6 +30,13 @@ func (l *Log) State() State {
 	return s
 }
 
+// IsSealed reports whether the era of a term is known to have ended. That is known before the host hears of the seal's position.
+// It is true of every term while the present era has ended, and the next is not prepared.
+func (l *Log) IsSealed(t engine.Term) bool {
+	e := l.row.Load().now
+	return t < e.TermBase() || e.sealed() != 0
+}
+
 // Prepare starts the engine of the next era. The replica must have only one era.
 func (l *Log) Prepare(ctx context.Context, next Era) error {
 	return l.takeStep(ctx, func(ctx context.Context) error {

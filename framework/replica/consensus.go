@@ -205,6 +205,8 @@ func (c *consensus) transfer(ctx context.Context, to engine.NodeID) error {
 
 func (c *consensus) status() engine.Status { return c.log.Status() }
 
+func (c *consensus) isSealed(t engine.Term) bool { return c.log.IsSealed(t) }
+
 func (c *consensus) changed() <-chan struct{} { return c.log.Changed() }
 
 func (c *consensus) close(ctx context.Context) error { return c.log.Close(ctx) }

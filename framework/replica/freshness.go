@@ -18,16 +18,20 @@ import (
 // every committed entry. So the replica has caught up once it has applied as far as some leader's log went after the start.
 // That leader's commit position would not do, because it is too low just after an election. The end of its log may never be
 // committed, so each new leader is asked again.
+//
+// A replica that restarts during a switch of engines begins in the old engine, which may elect a leader again. If that
+// leader's log turns out to be sealed, its end does not count: the group has gone on in the new engine.
 type freshness struct {
 	*member
 	office   *office
 	caughtUp atomic.Bool // never reset
 
-	mu       sync.Mutex
-	known    bool            // a leader has been seen
-	term     engine.Term     // of the last one
-	target   engine.Position // the lowest end of their logs
-	haltedAt engine.Position // where the last one was halted, or 0
+	mu         sync.Mutex
+	known      bool            // a leader has been seen
+	term       engine.Term     // of the last one
+	target     engine.Position // the lowest end of their logs
+	targetTerm engine.Term     // of the leader whose log that is
+	haltedAt   engine.Position // where the last one was halted, or 0
 }
 
 // The pause between two looks at the leader doubles within these bounds.
@@ -69,7 +73,7 @@ func (f *freshness) run(ctx context.Context) {
 
 func (f *freshness) askLeader(ctx context.Context, s *engine.Status) {
 	f.mu.Lock()
-	asked := f.known && f.term >= s.Term && f.haltedAt == f.ownHalt()
+	asked := f.hasTarget() && f.term >= s.Term && f.haltedAt == f.ownHalt()
 	f.mu.Unlock()
 	if asked || s.Leader == "" || s.Leader == f.cfg.Self || f.cfg.FreshPeerState == nil {
 		return
@@ -88,11 +92,15 @@ func (f *freshness) askLeader(ctx context.Context, s *engine.Status) {
 func (f *freshness) noteLeader(term engine.Term, last, haltedAt engine.Position) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if !f.known || last < f.target {
-		f.target = last
+	if !f.hasTarget() || last < f.target {
+		f.target, f.targetTerm = last, term
 	}
 	f.known, f.term, f.haltedAt = true, term, haltedAt
 }
+
+// hasTarget reports whether the target counts. Ask after reading the progress, which may have just reached a seal.
+// The caller holds mu.
+func (f *freshness) hasTarget() bool { return f.known && !f.consensus.isSealed(f.targetTerm) }
 
 // ownHalt returns the position before which this replica's state machine stands halted, or 0.
 func (f *freshness) ownHalt() engine.Position {
@@ -114,7 +122,7 @@ func (f *freshness) hasCaughtUp() bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.known && f.progress.position() >= f.target && !f.awaitsRestore() {
+	if f.progress.position() >= f.target && f.hasTarget() && !f.awaitsRestore() {
 		f.caughtUp.Store(true)
 	}
 	return f.caughtUp.Load()
@@ -131,8 +139,9 @@ func (f *freshness) servesStale() bool {
 }
 
 // lacksInherited reports whether a leader has yet to apply entries that its predecessors may have acknowledged.
+// The leader of a sealed log never gets them all.
 func (f *freshness) lacksInherited(l *leader) bool {
-	return f.progress.position() < l.inherited && f.ownHalt() == 0
+	return (f.progress.position() < l.inherited || f.consensus.isSealed(l.term)) && f.ownHalt() == 0
 }
 
 // awaitInherited waits until lacksInherited is false, or the term has ended. The leader may be nil.
@@ -147,7 +156,7 @@ func (f *freshness) awaitInherited(ctx context.Context, l *leader) error {
 		if ctx.Err() != nil {
 			return engine.ErrDeadline.Because("the new leader has not applied its log in time: %v", ctx.Err())
 		}
-		if l.hasEnded() {
+		if l.hasEnded() || f.consensus.isSealed(l.term) {
 			return errNewLeader
 		}
 		round, cancel := context.WithTimeout(ctx, leadEvery)

@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 )
 
 // restartAsFollower returns the status that the leader gives. While that is nil, the leader does not answer.
@@ -94,6 +95,61 @@ func TestNewLeaderReadsWhatItsPredecessorsHaveAcknowledged(t *testing.T) {
 			time.AfterFunc(100*time.Millisecond, r.engine.AnnounceAll)
 			if a, err := r.g.Query(r.ctx(), service.ReadQuery{Consistency: c}); err != nil || a.Token != written {
 				t.Errorf("a %s read is answered from %v, want %v: %v", c, a.Token, written, err)
+			}
+		})
+	}
+}
+
+// switchAndWrite leaves a switch of engines unfinished, with a command in the new engine. After a restart, neither
+// engine knows what is committed. prepare starts the new one again.
+func (r *rig) switchAndWrite() (next *fakeengine.Engine, prepare func()) {
+	next = &fakeengine.Engine{}
+	prepare = func() {
+		r.must(r.g.PrepareEra(r.ctx(), EraConfig{Era: service.Era{Number: 1, ID: 1}, Driver: next.Driver()}))
+	}
+	r.mustAdd(7, service.Session{})
+	prepare()
+	r.must(r.g.SealEra(r.ctx()))
+	r.mustAdd(1, service.Session{})
+	r.engine.CommitUnknown, next.CommitUnknown = true, true
+	return next, prepare
+}
+
+func TestFollowerDoesNotCatchUpWithASealedLog(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, nil)
+		next, prepare := r.switchAndWrite()
+		inNewEra, seal := r.g.Status(), r.g.Eras().Now.Base
+		next.Lead(false)
+		inNewEra.Term++
+		leader := r.restartAsFollower()
+		leader.Store(&service.ReplicaStatus{Role: "leader", Term: 1, Last: seal})
+		r.expectStaleReads("the old engine has a leader again", engine.ErrNotLeader)
+		r.engine.AnnounceAll()
+		r.expectStaleReads("the replica has applied the seal", engine.ErrNotLeader)
+		prepare()
+		leader.Store(&inNewEra)
+		r.expectStaleReads("the replica is in the new era", engine.ErrNotLeader)
+		next.AnnounceAll()
+		r.expectStaleReads("the replica has applied the new engine's log", nil)
+	})
+}
+
+func TestLeaderOfASealedLogAnswersNoRead(t *testing.T) {
+	for _, c := range []service.Consistency{service.FromLeader, service.Stale} {
+		synctest.Test(t, func(t *testing.T) {
+			r := newRig(t, nil)
+			_, prepare := r.switchAndWrite()
+			seal := r.g.Eras().Now.Base
+			r.close()
+			r.engine.Last = seal
+			r.engine.Hold()
+			r.open()
+			prepare()
+			synctest.Wait()
+			time.AfterFunc(100*time.Millisecond, r.engine.AnnounceAll)
+			if a, err := r.g.Query(r.ctx(), service.ReadQuery{Consistency: c}); !errors.Is(err, engine.ErrNotLeader) {
+				t.Errorf("a %s read is answered from %v: %v", c, a.Token, err)
 			}
 		})
 	}
