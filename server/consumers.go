@@ -131,7 +131,8 @@ func (p *rpc) changeConsumer(ctx context.Context, group string, c service.Consum
 func consumerPB(c service.ConsumerStatus) *pb.Consumer {
 	return &pb.Consumer{
 		Name: c.Name, Topic: c.Topic, Prefix: c.Prefix, Events: int64(c.Events), Bytes: int64(c.Bytes), Age: int64(c.Age),
-		Position: c.Position.String(), Newest: c.Newest.String(), Process: c.Process, Rewound: c.Rewound, Survived: c.Survived.String(),
+		Position: c.Position.String(), Newest: c.Newest.String(), Process: c.Process,
+		Rewound: c.Rewound, Survived: c.Survived.String(), NeedsRebuild: c.NeedsRebuild,
 	}
 }
 

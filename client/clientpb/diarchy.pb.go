@@ -10996,7 +10996,9 @@ type Consumer struct {
 	// A restore, revert or recovery has stopped the consumer until ResumeConsumer.
 	Rewound bool `protobuf:"varint,10,opt,name=rewound,proto3" json:"rewound,omitempty"`
 	// Its last event that has survived the latest of these.
-	Survived      string `protobuf:"bytes,11,opt,name=survived,proto3" json:"survived,omitempty"`
+	Survived string `protobuf:"bytes,11,opt,name=survived,proto3" json:"survived,omitempty"`
+	// It is rewound, and its destination lacks events that cannot be delivered again. Fetches fail with compacted.
+	NeedsRebuild  bool `protobuf:"varint,12,opt,name=needs_rebuild,json=needsRebuild,proto3" json:"needs_rebuild,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11106,6 +11108,13 @@ func (x *Consumer) GetSurvived() string {
 		return x.Survived
 	}
 	return ""
+}
+
+func (x *Consumer) GetNeedsRebuild() bool {
+	if x != nil {
+		return x.NeedsRebuild
+	}
+	return false
 }
 
 type ListConsumersRequest struct {
@@ -12652,7 +12661,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x11SetAccessResponse\")\n" +
 	"\x13RemoveAccessRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
-	"\x14RemoveAccessResponse\"\x90\x02\n" +
+	"\x14RemoveAccessResponse\"\xb5\x02\n" +
 	"\bConsumer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x16\n" +
@@ -12665,7 +12674,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\aprocess\x18\t \x01(\tR\aprocess\x12\x18\n" +
 	"\arewound\x18\n" +
 	" \x01(\bR\arewound\x12\x1a\n" +
-	"\bsurvived\x18\v \x01(\tR\bsurvived\",\n" +
+	"\bsurvived\x18\v \x01(\tR\bsurvived\x12#\n" +
+	"\rneeds_rebuild\x18\f \x01(\bR\fneedsRebuild\",\n" +
 	"\x14ListConsumersRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"K\n" +
 	"\x15ListConsumersResponse\x122\n" +

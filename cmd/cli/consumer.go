@@ -73,17 +73,18 @@ func consumerListCommand() *cobra.Command {
 }
 
 type consumerRow struct {
-	Name     string        `json:"name"`
-	Topic    string        `json:"topic"`
-	Prefix   bool          `json:"prefix"`
-	Events   int64         `json:"events"`
-	Bytes    int64         `json:"bytes"`
-	Age      time.Duration `json:"age"`
-	Position string        `json:"position"`
-	Newest   string        `json:"newest"`
-	Process  string        `json:"process,omitempty"`
-	Rewound  bool          `json:"rewound"`
-	Survived string        `json:"survived,omitempty"`
+	Name         string        `json:"name"`
+	Topic        string        `json:"topic"`
+	Prefix       bool          `json:"prefix"`
+	Events       int64         `json:"events"`
+	Bytes        int64         `json:"bytes"`
+	Age          time.Duration `json:"age"`
+	Position     string        `json:"position"`
+	Newest       string        `json:"newest"`
+	Process      string        `json:"process,omitempty"`
+	Rewound      bool          `json:"rewound"`
+	Survived     string        `json:"survived,omitempty"`
+	NeedsRebuild bool          `json:"needs_rebuild,omitempty"`
 }
 
 func consumerRows(list []*pb.Consumer) []consumerRow {
@@ -91,7 +92,8 @@ func consumerRows(list []*pb.Consumer) []consumerRow {
 	for i, c := range list {
 		rows[i] = consumerRow{
 			Name: c.Name, Topic: c.Topic, Prefix: c.Prefix, Events: c.Events, Bytes: c.Bytes, Age: time.Duration(c.Age),
-			Position: c.Position, Newest: c.Newest, Process: c.Process, Rewound: c.Rewound, Survived: c.Survived,
+			Position: c.Position, Newest: c.Newest, Process: c.Process,
+			Rewound: c.Rewound, Survived: c.Survived, NeedsRebuild: c.NeedsRebuild,
 		}
 	}
 	return rows

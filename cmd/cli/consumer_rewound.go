@@ -57,7 +57,7 @@ func (t *target) reportRewound(ctx context.Context, cmd *cobra.Command, groups .
 func writeRewound(w io.Writer, group string, list []*pb.Consumer) {
 	for _, c := range list {
 		if c.Rewound {
-			fmt.Fprintf(w, "warning: consumer %s of group %s has stopped. %s\n", c.Name, group, rewind.Advice(group, c.Name, c.Survived, c.Position))
+			fmt.Fprintf(w, "warning: consumer %s of group %s has stopped. %s\n", c.Name, group, rewind.Advice(group, c.Name, c.Survived, c.NeedsRebuild))
 		}
 	}
 }

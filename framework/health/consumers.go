@@ -31,7 +31,7 @@ func (e *examination) checkConsumers() {
 		switch {
 		case c.Rewound:
 			e.add(service.Warning, "consumer-rewound", "", "a restore, revert or recovery has stopped consumer %s. %s", c.Name,
-				rewind.Advice(e.Name, c.Name, c.Survived.String(), c.Position.String())).Command = list
+				rewind.Advice(e.Name, c.Name, c.Survived.String(), c.NeedsRebuild)).Command = list
 		case c.Age > consumerLagMax:
 			e.add(service.Warning, "consumer-lags", "", "consumer %s has a backlog of %s, whose oldest event has waited for %s; %s",
 				c.Name, sizeText(int64(c.Bytes)), c.Age.Round(time.Second), describeProcess(&c)).Command = list

@@ -35,3 +35,15 @@ func TestProblemsOfConsumers(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForARewoundConsumer(t *testing.T) {
+	for want, needsRebuild := range map[string]bool{"Undo": false, "Rebuild": true} {
+		// A skip has moved the position past the surviving event.
+		c := service.ConsumerStatus{Rewound: true, Survived: service.EventID{Number: 1}, Position: service.EventID{Number: 2}, NeedsRebuild: needsRebuild}
+		e := examination{GroupStatus: &service.GroupStatus{Replicas: []service.ReplicaStatus{{Role: "leader", Consumers: []service.ConsumerStatus{c}}}}}
+		e.checkConsumers()
+		if len(e.found) != 1 || !strings.Contains(e.found[0].Text, want) {
+			t.Errorf("got %v, want the advice %q", e.found, want)
+		}
+	}
+}

@@ -59,7 +59,7 @@ const (
 	// ConsumerSkip drops the events through Event, which nobody has processed. A fetch after an earlier event goes on behind them.
 	ConsumerSkip
 	// ConsumerResume lets a rewound consumer go on. If Event is set, it must be ConsumerStatus.Survived.
-	// It must not be set if the store needs a rebuild, or the result is ErrCompacted.
+	// It must not be set with ConsumerStatus.NeedsRebuild, or the result is ErrCompacted.
 	ConsumerResume
 	// ConsumerRelease ends Turn, so that another process takes over at once.
 	ConsumerRelease
@@ -162,6 +162,8 @@ type ConsumerStatus struct {
 	// last event that the latest of these has kept.
 	Rewound  bool    `json:"rewound,omitempty"`
 	Survived EventID `json:"survived,omitzero"`
+	// NeedsRebuild says that a rewound consumer's destination lacks events that cannot be delivered again.
+	NeedsRebuild bool `json:"needs_rebuild,omitempty"`
 }
 
 // Consumers returns the group's consumers as its leader knows them, or else the replica that has applied most.

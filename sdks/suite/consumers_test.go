@@ -177,7 +177,7 @@ func consumerAfterCorrectedRestore(t *testing.T, c *cluster) {
 	d.emit("d") // the rebuilt sink has its effect
 	list, err := desk.Consumers(eventually.Context(t))
 	check(t, err)
-	equal(t, mark.Unsafe+"the consumer waits for the rebuild", list[0].Rewound, true)
+	equal(t, mark.Unsafe+"the consumer waits for the rebuild", list[0].Rewound && list[0].NeedsRebuild, true)
 
 	d.do(mail("resume", ""))
 	d.emit("e")

@@ -177,7 +177,7 @@ func (k *worker) failed(ctx context.Context, position service.EventID, code, las
 // resumeRebuilt resumes the consumer if a corrected restore has stopped it. Its store has just started again.
 func (k *worker) resumeRebuilt(ctx context.Context) {
 	status, err := k.crew.status(ctx, k.r, k.sink)
-	if err != nil || !status.Rewound || status.Survived.Compare(status.Position) >= 0 {
+	if err != nil || !status.NeedsRebuild {
 		return
 	}
 	k.update(func() { k.isResumed = true })

@@ -153,7 +153,8 @@ func (c *Consumer) Next(f *service.Fetch) (events []service.DeliveredEvent, _ er
 func (c *Consumer) Status(now time.Time) service.ConsumerStatus {
 	s := service.ConsumerStatus{
 		Name: c.name, Topic: c.topic, Prefix: c.isPrefix, Events: c.backlog.count, Bytes: c.backlog.bytes,
-		Position: c.position, Newest: c.newest, Process: c.Turn.Process, Rewound: c.isRewound, Survived: c.survived,
+		Position: c.position, Newest: c.newest, Process: c.Turn.Process,
+		Rewound: c.isRewound, Survived: c.survived, NeedsRebuild: c.needsRebuild(),
 	}
 	if s.Events > 0 {
 		s.Age = max(0, now.Sub(time.Unix(0, c.backlog.firstOf(0).time)))

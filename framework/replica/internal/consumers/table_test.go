@@ -216,7 +216,7 @@ func TestCorrectedRestoreNamesWhatBothHistoriesHave(t *testing.T) {
 	restore(late, first)
 	restore(late, first)
 	resume := service.ConsumerChange{Op: service.ConsumerResume, Consumer: "a", Event: first}
-	if err := g.try(resume); !errors.Is(err, engine.ErrCompacted) || !g.list[0].isRewound {
+	if err := g.try(resume); !errors.Is(err, engine.ErrCompacted) || !g.list[0].Status(time.Time{}).NeedsRebuild {
 		t.Errorf("a process that has only undone events resumes: %v", err)
 	}
 	g.do(service.ConsumerResume, "a", service.EventID{})
@@ -233,6 +233,9 @@ func TestSkipAfterARestoreNeedsNoRebuild(t *testing.T) {
 	g.do(service.ConsumerSkip, "a", g.emit("a", nil))
 	if err := g.list[0].Check(0); !errors.Is(err, engine.ErrConsumerRewound) {
 		t.Errorf("got %v", err)
+	}
+	if g.list[0].Status(time.Time{}).NeedsRebuild {
+		t.Error("the status asks for a rebuild")
 	}
 	g.do(service.ConsumerResume, "a", survived)
 }

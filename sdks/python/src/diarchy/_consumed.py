@@ -40,6 +40,7 @@ class Consumer:
     process: str  # the active one, or ""
     rewound: bool  # a restore, revert or recovery has stopped it
     survived: str  # its last event that the latest of these has kept
+    needs_rebuild: bool  # it is rewound, and its destination lacks events that cannot be delivered again
 
 
 class Events:

@@ -32,6 +32,8 @@ export interface Consumer {
   readonly rewound: boolean;
   /** Its last event that the latest of these has kept. */
   readonly survived: string;
+  /** It is rewound, and its destination lacks events that cannot be delivered again. */
+  readonly needsRebuild: boolean;
 }
 
 /** The base of Group. */
@@ -60,9 +62,9 @@ export abstract class Consumers {
   async consumers(options: RequestOptions = {}): Promise<Consumer[]> {
     const attempts = new Attempts(this.route, this.route.cluster.limit(options));
     const { consumers } = await attempts.ask((rpc, call) => rpc.listConsumers({ group: this.route.group }, call));
-    return consumers.map(({ name, topic, prefix, events, bytes, age, position, newest, process, rewound, survived }) => {
+    return consumers.map(({ name, topic, prefix, events, bytes, age, position, newest, process, rewound, survived, needsRebuild }) => {
       const backlog = { events: Number(events), bytes: Number(bytes), ageMs: Number(age / 1_000_000n) };
-      return { name, topic, prefix, ...backlog, position, newest, process, rewound, survived };
+      return { name, topic, prefix, ...backlog, position, newest, process, rewound, survived, needsRebuild };
     });
   }
 

@@ -69,7 +69,18 @@ class Consumers:
         answer = await self._scopes.run(lambda scope: Attempts(scope.route(self._name), timeout).ask("ListConsumers", request))
         return [
             Consumer(
-                c.name, c.topic, c.prefix, c.events, c.bytes, c.age / 1e9, c.position, c.newest, c.process, c.rewound, c.survived
+                name=c.name,
+                topic=c.topic,
+                prefix=c.prefix,
+                events=c.events,
+                bytes=c.bytes,
+                age=c.age / 1e9,
+                position=c.position,
+                newest=c.newest,
+                process=c.process,
+                rewound=c.rewound,
+                survived=c.survived,
+                needs_rebuild=c.needs_rebuild,
             )
             for c in answer.consumers
         ]
