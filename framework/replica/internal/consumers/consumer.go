@@ -37,6 +37,9 @@ type fork struct {
 // takeSink gives a rewound backup's consumer the sink of the present one. If the backup is of a history that the sink has
 // left, as when a restore is corrected, an earlier event has survived. The sink's forks remain for further restores.
 func (c *Consumer) takeSink(present *Consumer) {
+	if present.needsRebuild() { // the sink may already have been rebuilt from the present history
+		c.limitSurvived(present.survived)
+	}
 	same := 0
 	for same < min(len(c.forks), len(present.forks)) && c.forks[same] == present.forks[same] {
 		same++
@@ -45,11 +48,15 @@ func (c *Consumer) takeSink(present *Consumer) {
 		return
 	}
 	for _, f := range slices.Concat(c.forks[same:], present.forks[same:]) {
-		if f.after.Compare(c.survived) < 0 {
-			c.survived = f.after
-		}
+		c.limitSurvived(f.after)
 	}
 	c.forks = present.forks
+}
+
+func (c *Consumer) limitSurvived(id service.EventID) {
+	if id.Compare(c.survived) < 0 {
+		c.survived = id
+	}
 }
 
 // A Turn is the time for which one process is active. The zero value stands for no process.

@@ -212,7 +212,7 @@ func TestCorrectedRestoreNamesWhatBothHistoriesHave(t *testing.T) {
 	branch := g.Capture()
 	restore(branch, other)
 	restore(late, first)
-	restore(branch, other) // the sink is still there
+	restore(branch, first) // the sink may have been rebuilt, without the other event
 	restore(late, first)
 	restore(late, first)
 	resume := service.ConsumerChange{Op: service.ConsumerResume, Consumer: "a", Event: first}
