@@ -343,7 +343,7 @@ func (h *half) reset() {
 // connection that cannot be written to its reader, and retries without a pause until that has noticed.
 func (h *half) noteReset() {
 	h.mu.Lock()
-	onItsWay := h.ended != nil && (h.last == nil || len(h.unsent) > 0 || h.endDue.After(time.Now()) || h.isBlocked())
+	onItsWay := h.ended != nil && (h.last == nil || len(h.unsent) > 0 || h.lastDue.After(time.Now()) || h.isBlocked())
 	h.cond.Broadcast()
 	h.mu.Unlock()
 	if onItsWay {

@@ -203,6 +203,24 @@ func TestCloseDeliversSentData(t *testing.T) {
 	})
 }
 
+func TestResetDropsWhatASlowLinkSendsAfterClose(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := memnet.New(1)
+		a, b := mustConnect(t, n)
+		n.SetQualityAll(memnet.Quality{Bandwidth: 10_000})
+		mustWrite(t, a, "first")
+		mustWrite(t, a, "second") // waits for the connection's next turn
+		_ = a.Close()
+		mustRead(t, b, "first")
+		if _, err := b.Write([]byte("x")); !errors.Is(err, syscall.EPIPE) {
+			t.Fatalf("write to a closed end: %v, want EPIPE", err)
+		}
+		if _, err := b.Read(make([]byte, 1)); !errors.Is(err, syscall.ECONNRESET) {
+			t.Errorf("read after the failed write: %v, want ECONNRESET", err)
+		}
+	})
+}
+
 func TestCloseDuringACutIsNoticedAfterHeal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := memnet.New(1)
