@@ -62,10 +62,12 @@ export abstract class Consumers {
   async consumers(options: RequestOptions = {}): Promise<Consumer[]> {
     const attempts = new Attempts(this.route, this.route.cluster.limit(options));
     const { consumers } = await attempts.ask((rpc, call) => rpc.listConsumers({ group: this.route.group }, call));
-    return consumers.map(({ name, topic, prefix, events, bytes, age, position, newest, process, rewound, survived, needsRebuild }) => {
-      const backlog = { events: Number(events), bytes: Number(bytes), ageMs: Number(age / 1_000_000n) };
-      return { name, topic, prefix, ...backlog, position, newest, process, rewound, survived, needsRebuild };
-    });
+    return consumers.map(
+      ({ name, topic, prefix, events, bytes, age, position, newest, process, rewound, survived, needsRebuild }) => {
+        const backlog = { events: Number(events), bytes: Number(bytes), ageMs: Number(age / 1_000_000n) };
+        return { name, topic, prefix, ...backlog, position, newest, process, rewound, survived, needsRebuild };
+      },
+    );
   }
 
   /** Deletes a consumer and its backlog. */
