@@ -3,7 +3,6 @@
 package cli
 
 import (
-	"bytes"
 	"fmt"
 	"os"
 	"path/filepath"
@@ -15,15 +14,6 @@ import (
 	"github.com/diarchy/diarchy/internal/app/configtext"
 	"github.com/diarchy/diarchy/internal/base/certs"
 )
-
-// expectExit runs a command line in this process, and checks its exit code and a part of its output.
-func expectExit(t *testing.T, code int, text string, args ...string) {
-	t.Helper()
-	var out bytes.Buffer
-	if got := run(args, stdio{out: &out, err: &out}); got != code || !strings.Contains(out.String(), text) {
-		t.Errorf("%q: exit %d, want %d and %q:\n%s", args, got, code, text, &out)
-	}
-}
 
 func TestInitWritesADirectoryThatOnlyJoins(t *testing.T) {
 	dir, join := t.TempDir(), []string{"dns://nodes.test:7946", `exec://peers "a,b" ${X} %{Y}`}

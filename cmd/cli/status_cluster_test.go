@@ -17,6 +17,15 @@ import (
 	"github.com/diarchy/diarchy/server/servertest"
 )
 
+// expectExit runs a command line in this process, and checks its exit code and a part of its output.
+func expectExit(t *testing.T, code int, text string, args ...string) {
+	t.Helper()
+	var out bytes.Buffer
+	if got := run(args, stdio{out: &out, err: &out}); got != code || !strings.Contains(out.String(), text) {
+		t.Errorf("%q: exit %d, want %d and %q:\n%s", args, got, code, text, &out)
+	}
+}
+
 // judged is a node with a fixed judgement. Without a cluster in it, the node has none.
 type judged struct {
 	service.Service
