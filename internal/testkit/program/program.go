@@ -48,11 +48,11 @@ func NoteSources() error {
 	})
 }
 
-// Foreign reports whether an entry is a directory that other programs fill: a hidden one, or npm's. Tests that
+// Foreign reports whether an entry is a directory that other programs fill: a hidden one, npm's, or make's. Tests that
 // walk the module skip those.
 func Foreign(d fs.DirEntry) bool {
 	name := d.Name()
-	return d.IsDir() && (name == "node_modules" || strings.HasPrefix(name, ".") && name != "." && name != "..")
+	return d.IsDir() && (name == "node_modules" || name == "bin" || strings.HasPrefix(name, ".") && name != "." && name != "..")
 }
 
 // Root returns the module's directory, for the tests of any package.
