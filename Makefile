@@ -91,9 +91,11 @@ marked = $(call run-named,[A-Za-z0-9_]*_$(1),$(2))
 OTHER_MARKS = _long|_alone|_python|_typescript
 SKIP_OTHERS = -skip '$(OTHER_MARKS)'
 
+# Compiling is most of a first run. With fewer garbage collections, the compiler needs less time and more memory: 2.3 GB at most.
+FAST_COMPILER = -toolexec 'env GOGC=400'
 test: ## the quick tests of every package
-	$(GO) run -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
-	@$(call gate,$(PACKAGES) $(INSIDE),-p 4 -skip '_extended|$(OTHER_MARKS)|^TestShipped$$')
+	$(GO) run $(FAST_COMPILER) -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
+	@$(call gate,$(PACKAGES) $(INSIDE),$(FAST_COMPILER) -p 4 -skip '_extended|$(OTHER_MARKS)|^TestShipped$$')
 	@echo "left out: expensive tests and random searches (make test-extended test-simulated), Python and TypeScript (make test-python test-typescript)"
 
 test-extended: ## the gate's other Go tests: the expensive ones, and random searches

@@ -1,4 +1,5 @@
-package clientpb
+// The tests are external, so that the generated code is compiled only once.
+package clientpb_test
 
 import (
 	"flag"
@@ -9,6 +10,8 @@ import (
 	"testing"
 
 	"connectrpc.com/connect"
+
+	"github.com/diarchy/diarchy/client/clientpb"
 )
 
 var update = flag.Bool("update", false, "write the table into docs/reference/errors.md")
@@ -22,7 +25,7 @@ const (
 func render() string {
 	var b strings.Builder
 	b.WriteString("| Code | Did it happen? | gRPC | HTTP | Exit | The client library | Meaning |\n|---|---|---|---|---|---|---|\n")
-	for _, r := range Table {
+	for _, r := range clientpb.Table {
 		fmt.Fprintf(&b, "| `%s` | %s | %s | %d | %d | %s | %s |\n", r.Code, r.Happened.Word(), grpcName(r.GRPC), r.HTTP, r.Exit, r.Retry, r.Meaning)
 	}
 	return b.String()
@@ -54,7 +57,7 @@ func TestDocsContainTheErrorTable(t *testing.T) {
 
 func TestErrorTableIsConsistent(t *testing.T) {
 	seen := map[string]bool{}
-	for _, r := range Table {
+	for _, r := range clientpb.Table {
 		if seen[r.Code] {
 			t.Errorf("%s stands twice", r.Code)
 		}
@@ -65,17 +68,17 @@ func TestErrorTableIsConsistent(t *testing.T) {
 		if r.Exit != 1 && r.Exit != 2 {
 			t.Errorf("%s: exit %d", r.Code, r.Exit)
 		}
-		if r.GRPC == connect.CodeUnavailable && r.Happened != no {
+		if r.GRPC == connect.CodeUnavailable && r.Happened != clientpb.Happened_HAPPENED_NO {
 			t.Errorf("%s: generic clients retry UNAVAILABLE, and it may have happened", r.Code)
 		}
-		if (r.Retry == Elsewhere || r.Retry == Later || r.Retry == Briefly) && r.Happened != no {
+		if (r.Retry == clientpb.Elsewhere || r.Retry == clientpb.Later || r.Retry == clientpb.Briefly) && r.Happened != clientpb.Happened_HAPPENED_NO {
 			t.Errorf("%s: asked again without a session, and it may have happened", r.Code)
 		}
-		if r.Retry == InSession && r.Happened != maybe {
+		if r.Retry == clientpb.InSession && r.Happened != clientpb.Happened_HAPPENED_MAYBE {
 			t.Errorf("%s: %v", r.Code, r.Retry)
 		}
 	}
-	if got := RowOf("from the future").Code; got != CodeInternal {
+	if got := clientpb.RowOf("from the future").Code; got != clientpb.CodeInternal {
 		t.Errorf("an unknown code is taken for %s", got)
 	}
 }
