@@ -8,6 +8,7 @@ import logging
 import random
 import secrets
 import signal
+import sys
 import time
 import unittest
 import uuid
@@ -312,6 +313,21 @@ class CommandTest(unittest.TestCase):
             first = next(replies)
             self.assertEqual(len(machine.x), 4)
             self.assertEqual(b"".join(output.topic for reply in (first, *replies) for output in reply.outputs), b"abcdef")
+
+
+class FailedQueryTest(unittest.TestCase):
+    def failure_of(self, on_query):
+        with contextlib.redirect_stderr(io.StringIO()):
+            return Service(holding(int, 0, on_query=on_query)()).Query(pb.QueryRequest()).failure.message
+
+    def test_sys_exit_fails_only_the_query(self):
+        self.assertIn("in this query: SystemExit: 2", self.failure_of(lambda *_: sys.exit(2)))
+
+    def test_a_long_message_keeps_its_location(self):
+        def on_query(self, _):
+            raise ValueError("x" * 100_000)
+
+        self.assertRegex(self.failure_of(on_query), r"x \[…\] x+ \(test_plugin.py:\d+: raise ValueError")
 
 
 def waiting(on_notice):

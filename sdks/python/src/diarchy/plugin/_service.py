@@ -137,7 +137,7 @@ class Service:
                 value = self._runner.query(Entry(request.index, request.time, request.data))
             if len(value) > _RESULT_BYTES_MAX:
                 raise Refused(f"answer too large ({len(value)} > {_RESULT_BYTES_MAX})")
-        except Exception as error:
+        except (Exception, SystemExit) as error:  # libraries such as argparse exit on bad input
             why = pb.Failure(message=described(error), damaged=is_damage(error))
             if not isinstance(error, Refused):  # or clients would take it for one
                 log("a query has failed", error)
@@ -272,7 +272,7 @@ def failure(error: Exception, thrown: Any = None) -> Any:
     return pb.Failure(message=described(error), crash=thrown, damaged=is_damage(error))
 
 
-def log(message: str, error: Exception) -> None:
+def log(message: str, error: BaseException) -> None:
     """Writes one record into the node's log, which would join plain tracebacks. It splits lines at 64 KiB."""
     stack = "".join(_shortened(part, 1000) for part in traceback.format_exception(error))
     record = {"level": "error", "msg": _shortened(f"{message}: {described(error)}", 1000), "stack": _shortened(stack, 4000)}
@@ -284,13 +284,13 @@ def _shortened(text: str, length: int) -> str:
     return text if len(text) <= length else f"{text[: length // 2]} […] {text[-length // 2 :]}"
 
 
-def described(error: Exception) -> str:
+def described(error: BaseException) -> str:
     """The error's text, with the author's line that it came from."""
     if isinstance(error, Refused):
         text = reason(error)
     else:
         lines = traceback.format_exception_only(error)  # a syntax error's place is indented before it, and notes follow
-        text = next((line for line in lines if not line.startswith(" ")), lines[-1]).strip()
+        text = _shortened(next((line for line in lines if not line.startswith(" ")), lines[-1]).strip(), 60000)
         libraries = str(Path(__file__).parent), str(Path(traceback.__file__).parent)
         if own := [f for f in traceback.extract_tb(error.__traceback__) if not f.filename.startswith(libraries)]:
             text += f" ({Path(own[-1].filename).name}:{own[-1].lineno}: {own[-1].line})"
