@@ -9,5 +9,5 @@ func Advice(group, consumer, survived string, needsRebuild bool) string {
 	if needsRebuild {
 		repair = "It cannot deliver all events again. Rebuild its destination as 'diarchy explain consumer-rewound' describes"
 	}
-	return fmt.Sprintf("%s, then run 'diarchy consumer resume %s %s'. In a copy beside the original, delete the consumer instead", repair, group, consumer)
+	return fmt.Sprintf("%s, then run 'diarchy consumer resume %s %s' before any further restore. In a copy beside the original, delete the consumer instead", repair, group, consumer)
 }
