@@ -110,6 +110,7 @@ func fillAndSave(t *testing.T, program string, count, size int) {
 		check(t, err)
 		check(t, w.Close())
 	})
+	debug.FreeOSMemory() // as a node does near its limit
 	restoring := peakOf(pid, func() {
 		check(t, m.Restore(t.Context(), fsm.SnapshotInfo{Name: opened.Name, Version: opened.Version, Size: -1}, flate.NewReader(&saved)))
 	})

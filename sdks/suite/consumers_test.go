@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
@@ -102,7 +103,10 @@ func (c *cluster) saveDesk(t *testing.T) (restore func()) {
 	_, err := desk.SaveSnapshot(eventually.Context(t), &backup)
 	check(t, err)
 	return func() {
-		_, err := desk.RestoreSnapshot(eventually.Context(t), bytes.NewReader(backup.Bytes()))
+		eventually.True(t, "a restore with a known outcome", func() bool { // the client does not retry one after a change of leader
+			_, err = desk.RestoreSnapshot(eventually.Context(t), bytes.NewReader(backup.Bytes()))
+			return err == nil || client.HappenedOf(err) != client.Maybe
+		})
 		check(t, err)
 	}
 }
