@@ -137,7 +137,7 @@ func (l *ledger) lastOp(n *node) (op vsr.Op) {
 // number of corrupted records.
 func (l *ledger) corruptOp(n *node, op vsr.Op, what string) (found int) {
 	l.T.Helper()
-	for _, r := range regionsOf(l.T, n.fs) {
+	for _, r := range regionsOf(l.T, n.idleDisk()) {
 		if r.what == fmt.Sprintf("op %d, %s", op, what) {
 			l.corrupt(n.fs, r)
 			found++
@@ -238,7 +238,7 @@ func (l *ledger) checkSnapshot(n *node, at engine.Position) {
 func (l *ledger) corruptSnapshot(n *node, what string) {
 	l.T.Helper()
 	var newest region
-	for _, r := range regionsOf(l.T, n.fs) {
+	for _, r := range regionsOf(l.T, n.idleDisk()) {
 		if path.Ext(r.file) == ".snap" && r.what == what {
 			newest = r
 		}

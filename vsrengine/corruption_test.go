@@ -282,13 +282,14 @@ func (c *damageCount) checkHealing(l *ledger, corrupted map[*node]region) {
 	l.Start()
 	for _, n := range l.Nodes {
 		r, ok := corrupted[n]
+		disk := n.idleDisk()
 		lines := logs[n].damage()
 		switch {
 		case len(lines) > 0 && !ok:
 			l.T.Errorf("%s is undamaged but reports %q", n.ID, lines)
 		case len(lines) > 0:
 			c.reported++
-		case ok && copiesEqual(n.fs, r):
+		case ok && copiesEqual(disk, r):
 			c.repaired++
 		case ok && isRedundant(r):
 			c.harmless++

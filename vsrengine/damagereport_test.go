@@ -52,7 +52,7 @@ func TestSnapshotFileGone(t *testing.T) {
 		l.checkAgreement()
 		n := l.Nodes[0]
 		l.mustSnapshot(n)
-		names, err := n.fs.ReadDir("replica/snap")
+		names, err := n.idleDisk().ReadDir("replica/snap")
 		if err != nil || len(names) != 1 {
 			t.Fatal(names, err)
 		}

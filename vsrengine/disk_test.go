@@ -132,7 +132,7 @@ func TestUnreadableWhileRunning(t *testing.T) {
 		l.stop(behind)
 		from := l.lastOp(lead) + 1
 		l.commit(80, lead, whole)
-		for _, r := range regionsOf(t, lead.fs) {
+		for _, r := range regionsOf(t, lead.idleDisk()) {
 			if r.what == fmt.Sprintf("op %d, body", from+1) {
 				lead.fs.Unreadable(r.file, int64(r.from), int64(r.n))
 			}

@@ -82,6 +82,13 @@ func (n *node) disk() storage.FS {
 	return n.fs
 }
 
+// idleDisk returns the replica's disk once the writes in progress have ended. Before that, a
+// test could see a temporary file, or only one of two copies written. No virtual time passes.
+func (n *node) idleDisk() *memfs.FS {
+	synctest.Wait()
+	return n.fs
+}
+
 // opener returns a function that starts engines of one driver. Each start calls disk.
 func opener(s seams, disk func() storage.FS) func(engine.Config) (*replica, error) {
 	driver := driverWith(s)

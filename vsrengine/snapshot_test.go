@@ -199,7 +199,7 @@ func TestDamagedSnapshotIsNotSent(t *testing.T) {
 }
 
 func snapshotFiles(n *node) (out []string) {
-	names, _ := n.fs.ReadDir("replica/snap")
+	names, _ := n.idleDisk().ReadDir("replica/snap")
 	for _, name := range names {
 		if path.Ext(name) == ".snap" {
 			out = append(out, path.Join("replica/snap", name))
@@ -392,7 +392,7 @@ func TestSnapshotWriteFails(t *testing.T) {
 			cancel()
 			requireSnapshot(t, n, at, []byte("good"))
 		}
-		if names, _ := n.fs.ReadDir("replica/snap"); len(names) != 1 {
+		if names, _ := n.idleDisk().ReadDir("replica/snap"); len(names) != 1 {
 			t.Errorf("files left behind: %v", names)
 		}
 	})
