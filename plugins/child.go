@@ -93,7 +93,7 @@ func newChild(s Spec, p staged, socketDir string, out *output, killer *oom.Kille
 		c.path, c.name, c.args = s.Interpreter[0], s.Interpreter[0], slices.Concat(s.Interpreter[1:], []string{p.path}, s.Args)
 	}
 	if c.onNode {
-		c.env = withNodeHeap(c.env, nodeHeapBytes(s.Limits.MemoryBytes, memlimit.OfSystem()))
+		c.env = withNodeHeap(withMallocSettings(c.env), nodeHeapBytes(s.Limits.MemoryBytes, memlimit.OfSystem()))
 	}
 	c.handshake, c.handshakeLine = io.Pipe()
 	return c

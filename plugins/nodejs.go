@@ -51,3 +51,14 @@ func withNodeHeap(env []string, heapBytes int64) []string {
 	}
 	return append(slices.Clone(env), options) // of equal keys, package exec passes the last
 }
+
+// withMallocSettings returns env with settings that make glibc return large buffers to the system once they are freed.
+// A value in env comes later, and so counts.
+//
+// By default glibc raises its threshold up to 32 MiB, and keeps smaller blocks in a heap that shrinks only from its end.
+// Node cannot call malloc_trim, so the buffers of a restore would stay, and the host would take them for state.
+// Those that come from a socket have up to 64 KiB. The pad keeps room for them at the end of the heap, which saves a
+// mapping for each read.
+func withMallocSettings(env []string) []string {
+	return slices.Concat([]string{"MALLOC_MMAP_THRESHOLD_=32768", "MALLOC_TOP_PAD_=1048576"}, env)
+}
