@@ -120,8 +120,8 @@ func fillAndSave(t *testing.T, program string, count, size int) {
 	}
 
 	execute(`{"clear":{}}`)
-	eventually.NoError(t, "a delete makes room", func() error {
-		if r := memlimit.Measure(); r.Free-r.Reserve < 64<<20 {
+	eventually.NoError(t, "a delete gives most of the room back", func() error {
+		if r := memlimit.Measure(); r.Free-r.Reserve < 192<<20 {
 			return fmt.Errorf("%+v", r)
 		}
 		return nil

@@ -9,7 +9,7 @@ import { runInNewContext } from "node:vm";
 export function reportMemory(): void {
   const file = process.env.DIARCHY_MEMORY_FILE;
   if (!file) return;
-  releaseMemory();
+  collectWithBuffers();
   const { heapUsed, external } = process.memoryUsage();
   writeFileSync(file, String(heapUsed + external));
 }
@@ -17,15 +17,28 @@ export function reportMemory(): void {
 /** A restore holds the snapshot as bytes and as text, and the state as plain values and as objects. */
 export const SNAPSHOT_COPIES = 3;
 
+/** From Node 22 on, V8 keeps the pages that an ordinary collection has emptied. Node 20 has no other full collection. */
+const KEEPS_EMPTY_PAGES = parseInt(process.versions.node) >= 22;
+
 /** Returns unused memory to the system. */
 export function releaseMemory(): void {
-  collectGarbage();
-  collectGarbage(); // it waits until the first has freed its buffers
+  if (KEEPS_EMPTY_PAGES) collector()({ type: "major", execution: "sync", flavor: "last-resort" });
+  else collectWithBuffers();
 }
 
-let gc: (() => void) | undefined;
+/** The second collection waits until the first has freed its buffers. */
+export function collectWithBuffers(): void {
+  collectGarbage();
+  collectGarbage();
+}
 
 export function collectGarbage(): void {
+  collector()();
+}
+
+let gc: NodeJS.GCFunction | undefined;
+
+function collector(): NodeJS.GCFunction {
   if (!gc) setFlagsFromString("--expose-gc");
-  (gc ??= runInNewContext("gc") as () => void)();
+  return (gc ??= runInNewContext("gc") as NodeJS.GCFunction);
 }

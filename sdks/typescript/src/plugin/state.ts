@@ -9,6 +9,7 @@ import { constants } from "node:buffer";
 
 import { Calls } from "./calls.js";
 import { asBuffer } from "./json.js";
+import { collectWithBuffers } from "./memory.js";
 import { Timers } from "./timers.js";
 
 /** The classes that may have instances in a state, by their names in snapshots. */
@@ -31,10 +32,19 @@ export function writeState(state: Fields, classes: Classes, lenient = false): Bu
 /** An instance of a class that is not listed has only its fields, and `mend` must take it out of the state. */
 export function readState(snapshot: Iterable<Buffer>, classes: Classes, mend: (state: Fields) => void): Fields {
   const reader = new Reader(classes);
-  const state = reader.read(JSON.parse(textOf(snapshot))) as Fields;
+  const state = reader.read(parsed(snapshot)) as Fields;
   mend(state);
   if (reader.hasStrangers) writeState(state, classes); // it throws at the first that is left
   return state;
+}
+
+/** Below this size a further copy costs less than a collection. */
+const LARGE_SNAPSHOT_CHARS = 8 << 20;
+
+function parsed(snapshot: Iterable<Buffer>): unknown {
+  const text = textOf(snapshot);
+  if (text.length > LARGE_SNAPSHOT_CHARS) collectWithBuffers(); // or the joined bytes may be one copy more than SNAPSHOT_COPIES
+  return JSON.parse(text);
 }
 
 /** The joined bytes are garbage once this returns. */
