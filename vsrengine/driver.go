@@ -123,6 +123,9 @@ func (e *replica) step(a *arrival) {
 	if a.message.Kind == vsr.HandOver { // another message may have begun that view change here already
 		e.handedOver = max(e.handedOver, a.message.Target)
 	}
+	if a.message.Kind == vsr.StartView && e.where.Phase == vsr.Retired && a.message.Members != nil {
+		e.greetVoters(a.message.Members)
+	}
 	e.keepIfEarly(a)
 	e.core.Step(a.message)
 }
@@ -247,6 +250,7 @@ func (e *replica) apply(entries []vsr.Entry) {
 	if k := len(entries); k > 0 {
 		e.appliedThrough = entries[k-1].Next() - 1
 		e.journal.SetExecuted(e.core.Executed())
+		e.forgetRemoved(entries)
 	}
 	n := 0
 	if len(e.backlog) == 0 {

@@ -232,3 +232,26 @@ func (e *replica) learnNodes(m *vsr.Membership, first bool) {
 		k.member = true
 	}
 }
+
+// greetVoters prepares the links to the voters of a group that this replica is about to join. The
+// core asks them before it adopts their membership.
+func (e *replica) greetVoters(m *vsr.Membership) {
+	for _, x := range m.Members {
+		if x.Role == vsr.Voter && x.ID != e.id && x.Name != "" && !e.peerOn(engine.NodeID(x.Name)).accepted {
+			e.sayHello(engine.NodeID(x.Name), false)
+		}
+	}
+}
+
+// forgetRemoved records the removals of learners among applied entries. The status alone could miss
+// one: the node may be added again, with an empty replica, before the status is refreshed.
+func (e *replica) forgetRemoved(entries []vsr.Entry) {
+	for i := range entries {
+		if entries[i].Kind != vsr.KindLearners {
+			continue
+		}
+		if m, err := vsr.DecodeMembership(&entries[i]); err == nil && membershipID(&m) > e.members.ID {
+			e.learnNodes(&m, false)
+		}
+	}
+}

@@ -132,7 +132,7 @@ func (c *logChoice) choose(r *Replica) bool {
 	c.commit = 0
 	for _, l := range c.logs[:c.n] {
 		c.commit = max(c.commit, l.Head-min(l.Head, p))
-		if c.agrees(l, low, r.view.Epoch()) {
+		if c.agrees(l, low, r.view.Epoch()) || r.cfg.Defect == DefectLaterCommit {
 			c.commit = max(c.commit, l.Commit, l.Snapshot)
 		}
 	}

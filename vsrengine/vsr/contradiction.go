@@ -109,6 +109,12 @@ func (r *Replica) contradictsLog(l *Log) bool {
 	return true
 }
 
+// contradictsView is contradictsLog for the log that a primary has sent.
+func (r *Replica) contradictsView(m *Message) bool {
+	l := m.Log
+	return r.contradictsLog(&Log{LogView: m.View, Begin: l.Begin, Head: l.Head, Commit: l.Commit, Headers: l.linked()})
+}
+
 // contradictsChoice is contradictsLog for the log that a candidate has chosen. It counts nothing as
 // committed, because c.commit may come from another log. The view does not begin then, and the next
 // candidate's StartView decides.

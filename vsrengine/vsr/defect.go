@@ -9,40 +9,44 @@ import (
 // replica with the defect does. Most comments begin with the number of a scenario (A, R) or
 // of a decision (D): see vsrengine/DESIGN.md.
 const (
-	DefectNone               Defect = iota
-	DefectTruncateOnPrepare         // A1: on a later view's Prepare, cut the log and enter that view
-	DefectAmnesia                   // A2: after a restart in memory mode, forget the view for which this replica may have voted
-	DefectOldAcks                   // A16: acknowledgements are kept across a view change
-	DefectLogViewVolatile           // A17: log_view is not durable before the first acknowledgement
-	DefectViewVolatile              // A18: the view is not durable before DoViewChange
-	DefectTwoLogs                   // A19: after a restart, send a new description of the log for the same view
-	DefectPrepareEarly              // A20: a primary prepares before its log_view is durable
-	DefectSlotByView                // A21: at start, drop uncommitted entries that were first prepared in an earlier view
-	DefectOldStartView              // A22: a replica in RecoveringHead accepts any StartView, even one that it did not request
-	DefectNackDamaged               // A23: a damaged entry counts as an entry that the replica never had
-	DefectFreshRead                 // A43: a new primary answers reads at once
-	DefectHeldPromise               // A47: an acknowledgement that waited for the disk is sent after its view has ended
-	DefectCompletionByOp            // A48: the completed write of an entry also counts for the entry that has replaced it
-	DefectLogViewEarly              // A50: the view record names the new log_view, but lacks the log's headers
-	DefectInstallDropsTail          // A51: installing a snapshot drops the log above the snapshot
-	DefectExactTargets              // A54: a request for a higher view does not count for lower views
-	DefectDeadExecute               // A63: execute a committed op with an entry that may not belong to the log of this view
-	DefectSelfRecovery              // A66: a recovering replica trusts its own old view
-	DefectNewVoterNack              // A67: the new epoch may remove the Reconfigure that created it
-	DefectInstallRewritesLog        // A69: after installing a snapshot during a view change, a restarted replica sends a different DoViewChange for the same view
-	DefectAbdicatedStartView        // A70: a restarted primary continues in its view
-	DefectNackBesideDamage          // A71: a log from a damaged journal counts as proof that its sender never had an entry
-	DefectEpochWithoutQuorum        // D10: the first primary of an epoch begins the epoch alone, without a quorum
-	DefectOldEpochVote              // R5: votes of another epoch count
-	DefectUncertainStartView        // a StartView names entries below a missing entry in its sender's log
-	DefectSkipFsync                 // acknowledge before the write is durable
-	DefectAckBeforeQuorum           // commit with one acknowledgement too few
-	DefectNackTooFew                // an op is cut because one replica lacks it
-	DefectSessionless               // the simulator's state machine saves snapshots without its sessions
-	DefectOldAnswer                 // D12: a read also counts the answers to the previous heartbeat
-	DefectAnyReadOp                 // D27: a backup does not compare the nonce of a ReadOp
-	DefectCountedNonce              // D27: the nonces of a backup's questions begin anew at each start
-	DefectAnyTwo                    // D27: a primary answers every member alone, even if the two are too few
+	DefectNone                   Defect = iota
+	DefectTruncateOnPrepare             // A1: on a later view's Prepare, cut the log and enter that view
+	DefectAmnesia                       // A2: after a restart in memory mode, forget the view for which this replica may have voted
+	DefectOldAcks                       // A16: acknowledgements are kept across a view change
+	DefectLogViewVolatile               // A17: log_view is not durable before the first acknowledgement
+	DefectViewVolatile                  // A18: the view is not durable before DoViewChange
+	DefectTwoLogs                       // A19: after a restart, send a new description of the log for the same view
+	DefectPrepareEarly                  // A20: a primary prepares before its log_view is durable
+	DefectSlotByView                    // A21: at start, drop uncommitted entries that were first prepared in an earlier view
+	DefectOldStartView                  // A22: a replica in RecoveringHead accepts any StartView, even one that it did not request
+	DefectNackDamaged                   // A23: a damaged entry counts as an entry that the replica never had
+	DefectFreshRead                     // A43: a new primary answers reads at once
+	DefectHeldPromise                   // A47: an acknowledgement that waited for the disk is sent after its view has ended
+	DefectCompletionByOp                // A48: the completed write of an entry also counts for the entry that has replaced it
+	DefectLogViewEarly                  // A50: the view record names the new log_view, but lacks the log's headers
+	DefectInstallDropsTail              // A51: installing a snapshot drops the log above the snapshot
+	DefectExactTargets                  // A54: a request for a higher view does not count for lower views
+	DefectDeadExecute                   // A63: execute a committed op with an entry that may not belong to the log of this view
+	DefectSelfRecovery                  // A66: a recovering replica trusts its own old view
+	DefectNewVoterNack                  // A67: the new epoch may remove the Reconfigure that created it
+	DefectInstallRewritesLog            // A69: after installing a snapshot during a view change, a restarted replica sends a different DoViewChange for the same view
+	DefectAbdicatedStartView            // A70: a restarted primary continues in its view
+	DefectNackBesideDamage              // A71: a log from a damaged journal counts as proof that its sender never had an entry
+	DefectEpochWithoutQuorum            // D10: the first primary of an epoch begins the epoch alone, without a quorum
+	DefectOldEpochVote                  // R5: votes of another epoch count
+	DefectUncertainStartView            // a StartView names entries below a missing entry in its sender's log
+	DefectSkipFsync                     // acknowledge before the write is durable
+	DefectAckBeforeQuorum               // commit with one acknowledgement too few
+	DefectNackTooFew                    // an op is cut because one replica lacks it
+	DefectSessionless                   // the simulator's state machine saves snapshots without its sessions
+	DefectOldAnswer                     // D12: a read also counts the answers to the previous heartbeat
+	DefectAnyReadOp                     // D27: a backup does not compare the nonce of a ReadOp
+	DefectCountedNonce                  // D27: the nonces of a backup's questions begin anew at each start
+	DefectAnyTwo                        // D27: a primary answers every member alone, even if the two are too few
+	DefectLaterCommit                   // A32: a candidate counts the commit of a snapshot of a later view for its own log
+	DefectLateJoin                      // D15: a joiner trusts any StartView that calls it a learner
+	DefectRecoveryBehindSnapshot        // a recovering replica adopts an answer that is older than the snapshot that it has installed
+	DefectStaleChange                   // installing a snapshot leaves the op of a superseded membership change behind
 	defectCount
 )
 
@@ -55,6 +59,7 @@ var defectNames = [defectCount]string{
 	"InstallDropsTail", "ExactTargets", "DeadExecute", "SelfRecovery", "NewVoterNack", "InstallRewritesLog",
 	"AbdicatedStartView", "NackBesideDamage", "EpochWithoutQuorum", "OldEpochVote", "UncertainStartView", "SkipFsync", "AckBeforeQuorum",
 	"NackTooFew", "Sessionless", "OldAnswer", "AnyReadOp", "CountedNonce", "AnyTwo",
+	"LaterCommit", "LateJoin", "RecoveryBehindSnapshot", "StaleChange",
 }
 
 func (d Defect) String() string {

@@ -37,7 +37,7 @@ var handlers = [phaseCount][kindCount]handler{
 	Retired: {
 		Prepare: onPrimaryWhileRetired, Commit: onPrimaryWhileRetired, StartView: onStartView,
 		Recovery: onRequestWhileRetired, GetView: onRequestWhileRetired, StartViewChange: onRequestWhileRetired,
-		SnapshotOffer: onSnapshotOffer, Chunk: onChunk,
+		RecoveryResponse: onConfirmation, SnapshotOffer: onSnapshotOffer, Chunk: onChunk,
 	},
 }
 

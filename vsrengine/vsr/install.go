@@ -179,7 +179,7 @@ func (r *Replica) wantsSnapshot(s *Snapshot) bool {
 	case Recovering, RecoveringHead:
 		return true
 	case Retired:
-		return r.role != 0 && len(r.voters) > 0
+		return r.role != 0 && !r.isJoiner()
 	}
 	return false
 }
@@ -304,8 +304,7 @@ func (r *Replica) install(s *Snapshot) {
 	}
 	switch r.phase {
 	case Recovering:
-		r.recovery.since, r.backup.unanswered = r.now, 0
-		r.tryFinishRecovery()
+		r.recoverFromSnapshot()
 	case ViewChange:
 		r.tryBeginView()
 	case Normal:
@@ -330,6 +329,7 @@ func (r *Replica) rebaseLog(s *Snapshot) {
 	}
 	r.dropUnchained(op, s.Header.Checksum)
 	r.log.trim(op + 1)
+	r.retrackChange()
 	r.ack = max(min(r.ack, r.log.head), op)
 }
 

@@ -31,7 +31,9 @@ func TestJoinFarAhead(t *testing.T) {
 	e := b.entry(5<<20, 9, vsr.KindUser, "k")
 	begin := vsr.Message{Kind: vsr.StartView, From: 1, View: view, Log: b.log(e), Members: &members}
 	begin.Log.LogView = view
-	out := step(begin)
+	begin.Nonce = step(begin).Send[0].Nonce // of the GetView
+	confirm := step(begin).Send[0]
+	out := step(vsr.Message{Kind: vsr.RecoveryResponse, From: confirm.To, View: view, Nonce: confirm.Nonce, Members: &members})
 	if len(out.Send) != 1 || out.Send[0].Kind != vsr.GetSnapshot || len(out.Persist) != 0 {
 		t.Fatalf("after a StartView far ahead: sent %+v, wrote %+v", out.Send, out.Persist)
 	}

@@ -28,7 +28,7 @@ const (
 	SnapshotOffer         // my newest snapshot is Snapshot
 	GetChunk              // send bytes of Snapshot from offset Seq on
 	Chunk                 // Data at offset Seq of Snapshot
-	Recovery              // memory mode: I restarted without a log; View is the lowest view I may join
+	Recovery              // memory mode: I restarted without a log; View is the lowest view I may join. From a joiner: which view are you in?
 	RecoveryResponse      // voter in Normal: my view; the primary adds Log
 	GetProof              // primary to a learner: do you durably hold every op up to Op, which has this Checksum?
 	Proof                 // learner: yes, I hold them

@@ -21,7 +21,7 @@ const (
 	NoteUnknown                  // names an op or snapshot that this replica does not have
 	NoteNonce                    // answers another request: the nonce is not the expected one
 	NoteDeadView                 // a StartView whose log lacks ops that this replica knows to be committed
-	NoteNotReady                 // asks for a proof that this replica cannot give yet
+	NoteNotReady                 // asks for a proof that this replica cannot give yet, or invites a joiner while the epoch is ending
 	NoteUnwanted                 // not asked for, or no longer needed
 	NoteDuplicateLog             // a second DoViewChange from one voter in one view
 	NoteTooFew                   // an answer to a Recovery, from a sender that is no voter or whose epoch has ended

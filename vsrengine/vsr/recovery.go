@@ -54,7 +54,7 @@ func (r *Replica) tickRecovering() {
 // onRecovery answers a member that restarted without its log. The message names the view in
 // the member's view record. The member may have voted for that view, so it can join no lower
 // one. If that view is above this replica's view, the group must move to that view or a
-// higher one, in which another member is the primary (D4).
+// higher one, in which another member is the primary (D4). A joiner asks too, in both modes: see join.go.
 func onRecovery(r *Replica, m *Message, p *peer) {
 	switch {
 	case p == nil || r.role != Voter:
@@ -159,15 +159,30 @@ func (r *Replica) chooseRecovery() {
 		if a == nil || a.View != best || a.Log == nil || a.From != lead || r.needsSnapshotFirst(a.Log.Head, lead) {
 			continue
 		}
+		if r.cfg.Defect != DefectRecoveryBehindSnapshot && r.contradictsView(a) {
+			r.drop(NoteDeadView)
+			return
+		}
 		rc := &r.recovery
 		rc.chosen, rc.since = true, r.now
 		r.view, r.logView = best, best
-		r.commit = max(a.Commit, a.Log.Commit)
+		r.commit = max(r.commit, a.Commit, a.Log.Commit)
 		r.adoptLog(a.Log.linked(), a.Log.Head)
 		r.beginHead = a.Log.Head
 		r.tryFinishRecovery()
 		return
 	}
+}
+
+// recoverFromSnapshot continues the recovery after a snapshot was installed. If no log is chosen yet,
+// it asks again: the answers so far may be older than the snapshot, whose members may differ too.
+func (r *Replica) recoverFromSnapshot() {
+	if !r.recovery.chosen && r.cfg.Defect != DefectRecoveryBehindSnapshot {
+		r.startRecovery()
+		return
+	}
+	r.recovery.since, r.backup.unanswered = r.now, 0
+	r.tryFinishRecovery()
 }
 
 // tryFinishRecovery ends the recovery once this replica has the whole log. Until then the
@@ -257,12 +272,15 @@ func (r *Replica) trouble() string {
 			return "the group is being recovered: waiting until every voter on the new list has been recovered and answers"
 		}
 	case Retired:
+		if r.admission.startView != nil {
+			return "not in the group yet: waiting for a majority of its voters to confirm their primary; check that this node reaches them"
+		}
 		if r.role != 0 {
 			return "not in the group yet: waiting for the first message from its primary"
 		}
 		return "removed from the group"
 	case Halted:
-		if len(r.voters) == 0 { // this replica has no membership yet, but the group already counts it as a voter
+		if r.isJoiner() { // this replica has no membership yet, but the group already counts it as a voter
 			return "its disk is new or was wiped, but its group still counts it as a voter: " + useNewID
 		}
 		return "the disk is older than what this replica has acknowledged: treat it as wiped"

@@ -51,7 +51,7 @@ type Replica struct {
 	ack            Op         // this replica acknowledges all ops up to this one in this view: each is committed, or durable on this replica
 	firm           Op         // every op up to this one is durable on this replica: see advanceFirm
 	bodiesFreed    Op         // the bodies of all ops up to this one are only in the journal, not in memory
-	changeOp       Op         // op of the last membership change in the log; 0 if there is none above members.Op
+	changeOp       Op         // op of the last membership change of this epoch in the log; may be 0 once "members" has it
 	full           bool       // the disk is full
 	journalDamaged bool       // the journal has damaged records, so this replica may have acknowledged an entry that it lacks now
 	headUncertain  bool       // the op of a damaged record is unknown, so the log may be longer than it looks
@@ -73,13 +73,14 @@ type Replica struct {
 	incarnation Nonce
 	nonces      uint64
 
-	backup   backup
-	vc       viewChange
-	prim     primary
-	rest     rest
-	reads    reads
-	fetch    fetch
-	recovery recovery
+	backup    backup
+	vc        viewChange
+	prim      primary
+	rest      rest
+	reads     reads
+	fetch     fetch
+	recovery  recovery
+	admission admission
 
 	arena []Entry
 
@@ -166,6 +167,7 @@ func (r *Replica) Tick() {
 		r.tickRecoveringHead()
 		r.tickFetch()
 	case Retired:
+		r.tickAdmission()
 		r.tickFetch()
 	case Recovering:
 		r.tickRecovering()

@@ -115,6 +115,7 @@ func verbWipe(c *cluster, d *datadriven.TestData) error {
 	ns, err := c.stopped(d)
 	for _, n := range ns {
 		n.disk = disk{}
+		delete(c.props.records, n.id) // its next record begins at view 0 again
 	}
 	return err
 }

@@ -35,7 +35,7 @@ func New(cfg Config, st State) (*Replica, error) {
 	switch {
 	case st.Record.Virgin:
 		r.startVirgin(&st)
-	case len(r.voters) == 0:
+	case r.isJoiner():
 		r.phase = Retired
 	case cfg.Memory:
 		r.recovery.stamp = r.view
@@ -63,7 +63,7 @@ func (r *Replica) startVirgin(st *State) {
 	case r.role == Voter && len(r.voters) == 1:
 		r.logView = r.view
 		r.startFromSnapshot(st)
-	case r.view > 0, len(r.voters) == 0:
+	case r.view > 0, r.isJoiner():
 		r.phase = Retired // the group is already running, so its log is not empty: wait until a primary sends it
 	}
 	r.writeRecord(&Log{LogView: r.logView, First: 1, Intact: true})

@@ -33,15 +33,13 @@ func (r *Replica) describeBeginning() *Log {
 // dropped. Entries below a missing entry stay unlinked until a repair shows whether they
 // belong to the log. Committed entries stay: the caller has checked contradictsLog.
 func (r *Replica) adoptLog(headers []Header, head Op) {
+	r.assert(head >= r.applied, "a log that lacks applied ops is adopted")
 	r.log.cut(head)
 	for op := max(r.applied+1, r.log.first); op <= r.log.head; op++ {
 		r.log.at(op).linked = false
 	}
 	r.log.extend(head)
-	if r.changeOp > r.applied { // it is found again below, unless the new log lacks it
-		r.changeOp = 0
-		r.trackChange(&r.appliedHeader)
-	}
+	r.retrackChange()
 	r.firm = min(r.firm, r.applied)
 	for op := min(r.executed.Op, head); op > r.applied; op-- {
 		if s := r.log.at(op); s.committed && !s.linked {
@@ -79,18 +77,32 @@ func (r *Replica) trackChange(h *Header) {
 	}
 }
 
-// onStartView adopts the log of a view that has begun. The view and the headers become
+// retrackChange finds changeOp again after entries were dropped or unlinked. Applied changes are
+// in r.members, except for a Reconfigure, which is the last op of its epoch.
+func (r *Replica) retrackChange() {
+	if r.cfg.Defect == DefectStaleChange && r.changeOp <= r.applied {
+		return
+	}
+	r.changeOp = 0
+	r.trackChange(&r.appliedHeader)
+	for op := r.applied + 1; op <= r.log.head; op++ {
+		if s := r.log.at(op); s.linked {
+			r.trackChange(&s.Header)
+		}
+	}
+}
+
+func onStartView(r *Replica, m *Message, _ *peer) {
+	if r.wantsView(m) && (!r.isJoiner() || r.admit(m)) {
+		r.adoptView(m)
+	}
+}
+
+// adoptView adopts the log of a view that has begun. The view and the headers become
 // durable in one record before the replica acknowledges anything.
-func onStartView(r *Replica, m *Message, p *peer) {
-	if !r.wantsView(m) {
-		return
-	}
-	if l := m.Log; r.contradictsLog(&Log{LogView: m.View, Begin: l.Begin, Head: l.Head, Commit: l.Commit, Headers: l.linked()}) {
+func (r *Replica) adoptView(m *Message) {
+	if r.contradictsView(m) {
 		r.drop(NoteDeadView)
-		return
-	}
-	if r.isWiped(m.Members) {
-		r.phase = Halted
 		return
 	}
 	if r.phase == Retired {

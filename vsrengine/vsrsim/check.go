@@ -55,6 +55,7 @@ type replicaHistory struct {
 	saidIn vsr.View
 	life   uint32
 	commit vsr.Op // highest commit since the replica's last restart
+	wiped  bool   // it has started with an empty disk under its old ID, so it may halt
 }
 
 // limits are the largest permitted messages and queues.

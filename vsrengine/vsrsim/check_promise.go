@@ -31,6 +31,9 @@ func (c *checker) promise(i int, m *vsr.Message, rec *vsr.Record, h diskContent,
 	if m.View != st.View && m.View != was.View {
 		c.fail("promise", "replica %d sends %s of view %s; it is in view %s", m.From, m.Kind, m.View, st.View)
 	}
+	if m.Kind == vsr.RecoveryResponse {
+		return // it only tells the sender's view, and needs no durable record
+	}
 	if binds := m.Kind == vsr.DoViewChange || m.Kind == vsr.Notice; m.View > rec.View && (binds || !memory) {
 		c.fail("promise", "replica %d sends %s of view %s; its disk is in view %s", m.From, m.Kind, m.View, rec.View)
 	}
@@ -158,7 +161,7 @@ func (c *checker) record(i int, id vsr.ID, rec *vsr.Record) {
 }
 
 // The method "where" checks that commit does not decrease between restarts, and that no
-// replica halts.
+// replica halts unless it was wiped.
 func (c *checker) where(i int, id vsr.ID, life uint32, st *vsr.Where) {
 	s := &c.replicas[i]
 	if s.life != life || st.Phase == vsr.Recovering {
@@ -168,7 +171,7 @@ func (c *checker) where(i int, id vsr.ID, life uint32, st *vsr.Where) {
 		c.fail("monotone", "replica %d: commit goes from %d to %d", id, s.commit, st.Commit)
 	}
 	s.commit = st.Commit
-	if st.Phase == vsr.Halted {
+	if st.Phase == vsr.Halted && !s.wiped {
 		c.fail("halted", "replica %d halts, as if its disk had been rolled back", id)
 	}
 }

@@ -45,6 +45,7 @@ type Counters struct {
 	Changes, Promotions, Removals, SelfRemovals, Transfers  uint64
 	Demotions, SelfDemotions, Doubts                        uint64
 	Wiped, Replaced, Retired                                uint64
+	Returned, ReturnedLate                                  uint64 // wiped voters that start again; ReturnedLate: and get a StartView from their time as a learner
 	Proposed, Committed, Executed, Repeated, Acked          uint64
 	ReadsAsked, ReadsRefused, Answered                      uint64
 	BackupReadsAsked, BackupReadsRefused, BackupAnswered    uint64

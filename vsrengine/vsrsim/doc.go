@@ -19,7 +19,7 @@
 // Read options.go first (what defines a run), then lanes.go (the lanes), world.go (the main
 // loop) and node.go (how a replica's output is carried out). net.go, disk.go, clients.go,
 // machine.go and snapshots.go simulate a replica's surroundings. faults.go, rot.go,
-// atlas.go, operator.go and ambush.go inject faults. check*.go states what must hold, and
+// atlas.go, operator.go, wiped.go and ambush.go inject faults. check*.go states what must hold, and
 // live.go is the second phase. The entry points are [Run], [RunWith] and [Hunt] in run.go
 // and [Soak] in soak.go.
 package vsrsim

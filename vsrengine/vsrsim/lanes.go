@@ -56,8 +56,8 @@ var lanes = []lane{
 		needs: []string{"LostTooMany", "Recoveries"}},
 	{name: "full", odds: 0.05, on: []string{"full", "crash", "cuts", "snapshots", "doubt"}, off: []string{"memory"}, shape: atLeastThree,
 		needs: []string{"Filled", "FilledLeaders", "FullBehind", "Installs", "Doubts", "ViewsEntered"}},
-	{name: "wipe", odds: 0.05, on: []string{"wipe", "members"}, off: []string{"memory"}, shape: atLeastThree,
-		needs: []string{"Wiped", "Replaced", "Promotions", "Removals", "Epochs"}},
+	{name: "wipe", odds: 0.05, on: []string{"wipe", "return", "members"}, off: []string{"memory"}, shape: atLeastThree,
+		needs: []string{"Wiped", "Returned", "ReturnedLate", "Replaced", "Promotions", "Removals", "Epochs"}},
 	{name: "large-commits", odds: 0.3, shape: largeCommits, needs: []string{"LargeCommits", "Crashes", "Lost", "ViewsEntered", "Epochs", "RestTicks"}},
 }
 
@@ -139,6 +139,7 @@ var axes = []axis{
 	{"snapshots", 1, func(o *Options, d *rng) { o.Snapshot = d.between(0.01, 0.3) }},
 	{"members", 1, func(o *Options, d *rng) { o.Members = d.between(0.005, 0.08) }},
 	{"wipe", 0.4, func(o *Options, d *rng) { o.Wipe = d.between(0.001, 0.01) }},
+	{"return", 2, func(o *Options, d *rng) { o.Return = d.between(0.5, 1) }},
 	{"transfer", 0.7, func(o *Options, d *rng) { o.Transfer = d.between(0.002, 0.03) }},
 	{"ambush", 0.5, func(o *Options, d *rng) { o.Ambush, o.Behind = d.between(0.01, 0.2), 0.3*d.unit() }},
 	{"old views", 0.5, func(o *Options, d *rng) { o.OldViews = d.between(0.2, 1) }},

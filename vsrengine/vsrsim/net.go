@@ -65,6 +65,9 @@ func (w *world) send(n *node, m *vsr.Message) {
 		w.schedule(n, to, m, id, w.delay(), false)
 		return
 	}
+	if m.Kind == vsr.StartView && to.firstStartView == nil && to.isWaiting() {
+		to.firstStartView = new(*m)
+	}
 	if m.Kind == vsr.StartView && o.OldViews > 0 {
 		t.rememberStartView(to, m)
 	}

@@ -9,7 +9,7 @@ import (
 // node is a process with its disk and its state machine.
 //
 // Invariants: r is nil while the process is down. Only a running process can be paused.
-// A node that is gone never starts again. The method world.stop resets everything that
+// A node that is gone starts only once more, in startWiped. The method world.stop resets everything that
 // a crash loses.
 type node struct {
 	index int
@@ -19,6 +19,9 @@ type node struct {
 	life  uint32 // incremented by every start and stop
 	up    bool
 	gone  bool // wiped, or removed by the operator
+
+	wipedRecord    *vsr.Record  // the last record before the disk was wiped, if the node has started again since
+	firstStartView *vsr.Message // the first that it was sent as a joiner
 
 	machine      machine
 	queue        []command  // commands to be proposed
@@ -186,7 +189,7 @@ func (w *world) checkAndSend(n *node, m *vsr.Message, st *vsr.Where) {
 // or a later one.
 func (w *world) replicasInView(v vsr.View) (set uint64) {
 	for _, n := range w.nodes {
-		if n.disk.record.View >= v {
+		if n.disk.record.View >= v || n.wipedRecord != nil && n.wipedRecord.View >= v {
 			set |= 1 << n.id
 		}
 	}
@@ -199,6 +202,7 @@ func (w *world) observeStatus(n *node) {
 	old := n.where
 	n.where = st
 	w.check.where(n.index, n.id, n.life, &st)
+	w.checkWipedVoter(n)
 	if st.View == old.View && st.Phase == old.Phase {
 		return
 	}

@@ -33,17 +33,6 @@ func (w *world) transfer() {
 	w.perform(p)
 }
 
-// wipe destroys a voter's disk. Its node never returns under this ID.
-func (w *world) wipe() {
-	n := w.nodes[w.dOps.pick(len(w.nodes))]
-	if !w.isVoter(n) || len(w.nodes) >= nodesMax-2 || !w.canWipe(n) {
-		return
-	}
-	w.counts.Wiped++
-	w.note(Event{Kind: Wiped, Replica: n.id})
-	w.shutDown(n)
-}
-
 func (w *world) shutDown(n *node) {
 	if n.up {
 		w.stop(n, 0)

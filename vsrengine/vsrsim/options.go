@@ -82,6 +82,7 @@ type Options struct {
 	// Operators, and observers outside the group.
 	Members, Wipe, Transfer float64 // rates
 	Demote                  float64 // share of voter removals that are demotions instead
+	Return                  float64 // share of wiped voters that start again as joiners under their old ID
 	Doubt                   float64 // rate at which a replica is told that its primary is gone
 
 	Defect vsr.Defect

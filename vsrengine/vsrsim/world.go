@@ -20,7 +20,7 @@ type world struct {
 	observe func(*Event)
 
 	// One random generator for each concern.
-	dNet, dHold, dReplay, dCut, dDisk, dRot, dCrash, dPause, dWork, dOps, dNode, dSnap, dLive, dPlot, dFull, dDoubt, dDemote, dBackup *rng
+	dNet, dHold, dReplay, dCut, dDisk, dRot, dCrash, dPause, dWork, dOps, dNode, dSnap, dLive, dPlot, dFull, dDoubt, dDemote, dBackup, dReturn *rng
 
 	nodes   []*node
 	network network
@@ -50,7 +50,7 @@ func (w *world) init(seed uint64, o Options, observe func(*Event)) {
 		name string
 	}{{&w.dNet, "net"}, {&w.dHold, "hold"}, {&w.dReplay, "replay"}, {&w.dCut, "cut"}, {&w.dDisk, "disk"}, {&w.dRot, "rot"}, {&w.dCrash, "crash"},
 		{&w.dPause, "pause"}, {&w.dWork, "work"}, {&w.dOps, "operator"}, {&w.dNode, "node"}, {&w.dSnap, "snapshot"}, {&w.dLive, "live"}, {&w.dPlot, "plot"}, {&w.dBackup, "backup read"},
-		{&w.dFull, "full"}, {&w.dDoubt, "doubt"}, {&w.dDemote, "demote"}} {
+		{&w.dFull, "full"}, {&w.dDoubt, "doubt"}, {&w.dDemote, "demote"}, {&w.dReturn, "return"}} {
 		*d.to = newRNG(seed, d.name)
 	}
 	w.check.limits = limits{
