@@ -25,7 +25,7 @@ import (
 
 var contractSeeds = flag.Int("contract-seeds", 4, "how many sequences of calls TestStoresAgainstRaft runs on each store")
 
-// TestStoresAgainstRaft_extended makes the calls that hashicorp/raft v1.8.0 makes, on each of our stores and
+// TestStoresAgainstRaft_extended makes the calls that hashicorp/raft v1.7.3 makes, on each of our stores and
 // on raft's own store in memory, and compares the two after every call. The files are tiny. The
 // replica may restart between any two calls; with the journal, its power may also fail there.
 //

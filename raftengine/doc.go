@@ -28,9 +28,8 @@
 //   - VerifyLeader is called only to send heartbeats at once. Its result also counts answers to
 //     heartbeats that were sent before the call. So read.go itself counts the answers to
 //     heartbeats that were sent after the call, and normally sends its own.
-//   - RestoreCommittedLogs is off, since it hangs at start. RecoverCluster is not used, since
-//     it needs a state machine. The log store always tells raft that it is monotonic
-//     (raftLog.IsMonotonic).
+//   - RecoverCluster is not used, since it needs a state machine. The log store always tells raft
+//     that it is monotonic (raftLog.IsMonotonic).
 //
 // Entries of type LogCommand are told apart by their Extensions: none for a command, {1} for a
 // control entry, {2} for a marker of this engine, {3} for an entry with several commands and
@@ -41,7 +40,8 @@
 //
 // # Metrics
 //
-// raft's own metrics go to the process-wide go-metrics sink, without a group label; exporting
-// them is up to the program. The engine registers metrics of its group on engine.Config.Metrics
-// (metrics.go).
+// raft's own metrics go to a process-wide sink, without a group label; exporting them is up to
+// the program. The sink is that of armon/go-metrics. With the build tag hashicorpmetrics, or after
+// raft v1.7, it is that of hashicorp/go-metrics. The engine registers metrics of its group on
+// engine.Config.Metrics (metrics.go).
 package raftengine

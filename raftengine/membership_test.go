@@ -4,12 +4,13 @@ import (
 	"context"
 	"errors"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/armon/go-metrics"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/hashicorp/go-metrics"
 )
 
 func TestMembership(t *testing.T) {
@@ -205,10 +206,14 @@ func TestReadsDuringAChange(t *testing.T) {
 const lateBy = 100 * time.Millisecond
 
 // lateTimers is a metrics sink that delays raft's leader after it has stored entries.
-type lateTimers struct{ metrics.BlackholeSink }
+type lateTimers struct {
+	metrics.BlackholeSink
+	delayed atomic.Bool
+}
 
-func (*lateTimers) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
+func (s *lateTimers) AddSampleWithLabels(key []string, _ float32, _ []metrics.Label) {
 	if slices.Contains(key, "dispatchLog") {
+		s.delayed.Store(true)
 		time.Sleep(lateBy)
 	}
 }
@@ -217,7 +222,8 @@ func (*lateTimers) AddSampleWithLabels(key []string, _ float32, _ []metrics.Labe
 // change must complete even if the group is otherwise idle.
 func TestPromotionAcknowledgedEarly(t *testing.T) {
 	conf := &metrics.Config{FilterDefault: true, TimerGranularity: time.Millisecond}
-	if _, err := metrics.NewGlobal(conf, &lateTimers{}); err != nil {
+	late := &lateTimers{}
+	if _, err := metrics.NewGlobal(conf, late); err != nil {
 		t.Fatal(err)
 	}
 	defer func() { _, _ = metrics.NewGlobal(conf, &metrics.BlackholeSink{}) }()
@@ -239,6 +245,9 @@ func TestPromotionAcknowledgedEarly(t *testing.T) {
 			t.Fatal(err)
 		}
 	})
+	if !late.delayed.Load() {
+		t.Error("the leader was never delayed: raft reports to another module's sink")
+	}
 }
 
 // A replica restarts with a change as the last entry of its log, and the next leader cuts that

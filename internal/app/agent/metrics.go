@@ -6,7 +6,6 @@ import (
 
 	"github.com/diarchy/diarchy/internal/app/hmetrics"
 	"github.com/diarchy/diarchy/internal/release"
-	gometrics "github.com/hashicorp/go-metrics"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 )
@@ -29,8 +28,5 @@ func newMetrics() (*prometheus.Registry, error) {
 	build.Set(1)
 	sink := hmetrics.New(seriesKept)
 	r.MustRegister(build, sink)
-	c := gometrics.DefaultConfig("")
-	c.EnableHostname, c.EnableRuntimeMetrics = false, false
-	_, err := gometrics.NewGlobal(c, sink)
-	return r, err
+	return r, sink.Install()
 }

@@ -13,6 +13,7 @@ node=
 trap 'if [ "$node" ]; then kill "$node" || true; fi; git -C "$here" worktree remove --force "$work/source"; rm -rf "$work"' EXIT
 git -C "$here" worktree add --detach "$work/source" "$release"
 cd "$work/source"
+"$here/approve.sh"
 sdk='(fsm|internal/(base/flow/pipeline|machine/(exactjson|outcome|portion))|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.go'
 programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|plugins/scaffold/project(/machine)?)/[^/]*\.go'
 git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-files | grep -E "^$sdk$" | grep -v _test) |
@@ -20,7 +21,7 @@ git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-fil
 git archive "$release^{tree}" examples/python-queue examples/typescript-queue sdks/python/src sdks/python/launcher.py sdks/python/tests/driver.py \
   sdks/typescript/src sdks/typescript/package.json sdks/typescript/tsconfig.json sdks/typescript/test/driver.ts |
   zstd -19 -qfo "$here/sdks-$release.tar.zst"
-CGO_ENABLED=0 go build -o "$work/diarchy" ./cmd/diarchy
+CGO_ENABLED=0 go build -tags hashicorpmetrics -o "$work/diarchy" ./cmd/diarchy
 mkdir -p "$work/released/backups"
 cd "$work/released"
 
