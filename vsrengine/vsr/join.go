@@ -47,9 +47,8 @@ func (r *Replica) isJoiner() bool { return len(r.voters) == 0 }
 
 // admit reports whether a joiner may adopt a StartView now. If not, it asks for what is missing.
 func (r *Replica) admit(m *Message) bool {
-	trusting := r.cfg.Defect == DefectLateJoin
 	switch {
-	case !trusting && (m.Nonce == Nonce{} || m.Nonce != r.backup.nonce):
+	case (m.Nonce == Nonce{} || m.Nonce != r.backup.nonce) && r.cfg.Defect != DefectLateJoin:
 		r.drop(NoteNonce)
 		r.askView(m.From, m.View)
 		return false
@@ -58,7 +57,7 @@ func (r *Replica) admit(m *Message) bool {
 		// lost its disk and the record of its votes.
 		r.phase = Halted
 		return false
-	case trusting:
+	case r.cfg.Defect == DefectLateJoin:
 		return true
 	case m.Log.endsEpoch(m.View.Epoch()):
 		r.drop(NoteNotReady) // the Reconfigure may be this replica's promotion, and may be committed
