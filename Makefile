@@ -289,6 +289,10 @@ HUNT ?= 1m
 hunt: ## how long the simulator takes to find each defect that can be put back: the table of vsrengine/DESIGN.md
 	VSRSIM_HUNT=$(HUNT) $(GO) test ./vsrengine/vsrsim -run '^TestHunt$$' -v -timeout 10h
 
+MUTATED ?= ./vsrengine/vsr
+mutants: ## the VSR core's tests against small mistakes in its code; resumes; MUTANTS='-only ^log.go' or '-sample 150 -seed 7' for a part
+	CGO_ENABLED=0 $(GO) run ./internal/testkit/mutants $(MUTANTS) $(MUTATED)
+
 chaos: ## three agents under kills, stops, cuts and damage, at full length; CHAOS='-run TestFailover' for a part
 	$(GO) test ./internal/testkit/chaos -v -timeout 3h $(CHAOS) -long
 
