@@ -33,6 +33,7 @@ type options struct {
 	dir     string // of the package
 	work    string
 	only    *regexp.Regexp
+	run     string
 	sample  int
 	seed    uint64
 	workers int
@@ -45,6 +46,7 @@ func main() {
 		o.only, err = regexp.Compile(s)
 		return err
 	})
+	flag.StringVar(&o.run, "run", "", "run only these tests, as in 'go test', to see quickly which mutants a new test notices")
 	flag.IntVar(&o.sample, "sample", 0, "test only so many mutants; 0 for all")
 	flag.Uint64Var(&o.seed, "seed", 1, "draws the sample")
 	flag.IntVar(&o.workers, "workers", runtime.NumCPU(), "how many mutants are tested at a time")
@@ -76,7 +78,7 @@ func run(ctx context.Context, o options, out io.Writer) error {
 	if len(chosen) == 0 {
 		return errors.New("no mutant matches")
 	}
-	tests, err := buildTests(ctx, pkg)
+	tests, err := buildTests(ctx, pkg, o.run)
 	if err != nil {
 		return err
 	}

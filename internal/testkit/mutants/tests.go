@@ -16,8 +16,9 @@ import (
 // tests is the compiled test program of a mutated package.
 type tests struct {
 	dir        string // of the package
+	pattern    string // selects the tests
 	scratch    string
-	digest     []byte // of the program and the package's testdata
+	digest     []byte // of the pattern, the program and the package's testdata
 	cpuSeconds int    // limit for one run
 }
 
@@ -28,12 +29,12 @@ const (
 )
 
 // buildTests compiles the tests, and checks that they pass without a mutant.
-func buildTests(ctx context.Context, p *mutatedPackage) (_ *tests, err error) {
+func buildTests(ctx context.Context, p *mutatedPackage, pattern string) (_ *tests, err error) {
 	scratch, err := os.MkdirTemp("", "mutants")
 	if err != nil {
 		return nil, err
 	}
-	t := &tests{dir: p.dir, scratch: scratch, cpuSeconds: 3600}
+	t := &tests{dir: p.dir, pattern: pattern, scratch: scratch, cpuSeconds: 3600}
 	defer func() {
 		if err != nil {
 			t.remove()
@@ -77,6 +78,7 @@ func (t *tests) writeOverlay(p *mutatedPackage) (path string, err error) {
 
 func (t *tests) computeDigest() error {
 	sum := sha256.New()
+	sum.Write([]byte(t.pattern))
 	add := func(path string) error {
 		b, err := os.ReadFile(path)
 		sum.Write(b)
@@ -105,7 +107,7 @@ type usage struct {
 // run runs the quick tests with a mutant, or without one for number 0.
 func (t *tests) run(ctx context.Context, number int) (passed bool, u usage, err error) {
 	cmd := exec.CommandContext(ctx, "sh", "-c", limited, "sh", fmt.Sprint(t.cpuSeconds),
-		t.program(), "-test.failfast", "-test.skip="+slowerTests, "-test.timeout=10m")
+		t.program(), "-test.failfast", "-test.run="+t.pattern, "-test.skip="+slowerTests, "-test.timeout=10m")
 	cmd.Dir = t.dir
 	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", variable, number), "GOMAXPROCS=1")
 	u.output, err = cmd.CombinedOutput()
