@@ -89,7 +89,7 @@ func (r *Replica) suspectForRecovery(m *Message) {
 		return
 	}
 	t := m.View
-	if r.members.Primary(t) == m.From && len(r.voters) > 1 {
+	if r.members.Primary(t) == m.From {
 		t++
 	}
 	b := &r.backup

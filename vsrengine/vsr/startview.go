@@ -48,9 +48,6 @@ func (r *Replica) adoptLog(headers []Header, head Op) {
 			r.linkDown(op)
 		}
 	}
-	if len(headers) == 0 {
-		return
-	}
 	low := head + 1 - Op(len(headers))
 	for op := head; op >= low && op > r.applied; op-- {
 		h, s := &headers[op-low], r.log.at(op)
