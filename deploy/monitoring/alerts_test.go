@@ -141,6 +141,7 @@ func TestConsumerAlerts_monitoring(t *testing.T) {
 	_, err := g.KV().Put(t.Context(), "key", []byte("value"), 0)
 	f.do(err)
 	f.awaitAlert("BacklogNearlyFull", `group="on-vsr"`)
+	f.awaitAlert("BacklogFull", `group="on-vsr"`)
 	f.awaitAlert("ConsumerLags", `consumer="mail"`)
 	var backup strings.Builder
 	_, err = g.SaveSnapshot(t.Context(), &backup)
@@ -317,6 +318,9 @@ func (f *faults) useUpKeys(g *client.Group) {
 		f.do(err)
 	}
 	f.awaitAlert("KeysNearlyUsed")
+	_, err := g.KV().WithIdempotencyKey("e").Add(f.t.Context(), "keyed", 1)
+	f.do(err)
+	f.awaitAlert("KeysFull")
 	f.do(g.SetLimits(f.t.Context(), &pb.Limits{Keys: 1000}))
 }
 

@@ -452,6 +452,15 @@ tests:
   - interval: 1m
     input_series:
       - *scraped
+      - {series: 'diarchy_idempotency_keys_used_ratio{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
+      - {series: 'diarchy_idempotency_keys_used_ratio{job="diarchy",group="nearly",instance="n1"}', values: '0.98+0x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", severity="critical"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyKeysFull", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
       - {series: 'diarchy_commands_skipped_total{job="diarchy",group="orders",instance="n1"}', values: '0 0 1+0x20'}
       - {series: 'diarchy_commands_skipped_total{job="diarchy",group="mended",instance="n1"}', values: '70+0x20'}
     promql_expr_test:
@@ -551,6 +560,15 @@ tests:
       - expr: ALERTS{alertstate="firing"}
         eval_time: 10m
         exp_samples: [{labels: 'ALERTS{alertname="DiarchyBacklogNearlyFull", alertstate="firing", group="orders", job="diarchy", severity="warning"}', value: 1}]
+  - interval: 1m
+    input_series:
+      - *scraped
+      - {series: 'diarchy_backlog_used_ratio{job="diarchy",group="orders",instance="n1"}', values: '1+0x20'}
+      - {series: 'diarchy_backlog_used_ratio{job="diarchy",group="nearly",instance="n1"}', values: '0.98+0x20'}
+    promql_expr_test:
+      - expr: ALERTS{alertstate="firing", severity="critical"}
+        eval_time: 10m
+        exp_samples: [{labels: 'ALERTS{alertname="DiarchyBacklogFull", alertstate="firing", group="orders", job="diarchy", severity="critical"}', value: 1}]
   - interval: 1m
     input_series:
       - *scraped

@@ -20,7 +20,7 @@ groups:
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/node-down.md
       # The problems that no other alert covers. The range bridges the gap when the group system changes its leader.
       - alert: DiarchyProblem
-        expr: 'max by (job, problem, severity) (max_over_time(diarchy_cluster_problem{severity!="note",problem=~"awaits-restore|backups-unscheduled|certificate-untrusted|connections-die|key-removed|library-unsafe|machine-slow|not-a-member|not-compared|not-placed|notice-failed|quota-ignored|signers-line-ignored|signers-unreadable|site-lost|site-out|switch-slow|taking-over|votes-on-standby"}[3m])) == 1'
+        expr: 'max by (job, problem, severity) (max_over_time(diarchy_cluster_problem{severity!="note",problem=~"awaits-restore|backups-unscheduled|certificate-untrusted|connections-die|key-removed|library-unsafe|log-drops|machine-slow|not-a-member|not-compared|not-placed|notice-failed|quota-ignored|signers-line-ignored|signers-unreadable|site-lost|site-out|switch-slow|taking-over|votes-on-standby"}[3m])) == 1'
         for: 10m
         annotations:
           summary: 'The cluster has the problem {{ $labels.problem }}'
@@ -201,6 +201,15 @@ groups:
           summary: 'The backlog of events of group {{ $labels.group }} is near its limit'
           description: 'Its consumers use {{ $value | humanizePercentage }} of the limit, at which commands are rejected.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/consumers.md
+      # Under load, a full backlog or key table hovers just below its limit.
+      - alert: DiarchyBacklogFull
+        expr: 'max by (job, group) (diarchy_backlog_used_ratio) >= 0.99'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'The backlog of events of group {{ $labels.group }} is full'
+          description: 'Commands are rejected until its consumers catch up.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/consumers.md
       - alert: DiarchyConsumerLags
         expr: 'max by (job, group, consumer) (diarchy_consumer_backlog_age_seconds) > 120'
         for: 1m
@@ -224,6 +233,14 @@ groups:
         annotations:
           summary: 'Group {{ $labels.group }} is near its limit of idempotency keys'
           description: 'A caller has used {{ $value | humanizePercentage }} of its share. Beyond that share, its commands with new keys are rejected.'
+          runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/idempotency-keys.md
+      - alert: DiarchyKeysFull
+        expr: 'max by (job, group) (diarchy_idempotency_keys_used_ratio) >= 0.99'
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: 'Group {{ $labels.group }} is at its limit of idempotency keys'
+          description: 'A caller has used its share, so its commands with new keys are rejected.'
           runbook_url: https://github.com/diarchy/diarchy/blob/main/docs/runbooks/idempotency-keys.md
       - alert: DiarchyQuotaNearlyUsed
         expr: 'max by (job, group) (diarchy_state_bytes / (diarchy_quota_bytes > 0)) >= 0.8'

@@ -161,6 +161,9 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 		found = append(found, certificateProblems(n.Name, a.certificate())...)
 		found = append(found, copyProblems(n.Name, &a.Info)...)
 	}
+	if lines := a.Info.DroppedLogLines; a.Reached && lines > 0 {
+		add("log-drops", "has dropped %d log lines, because the program that reads its standard error hangs or is too slow: restart that program, or log less", lines)
+	}
 	if n.Draining {
 		add("draining", "is being drained and gets no new replicas: if that was interrupted, repeat 'diarchy node drain %s', or end it with --cancel", n.Name)
 	}

@@ -47,7 +47,7 @@ func (e *examination) checkConsumers() {
 		e.add(service.Warning, "backlog-nearly-full", "", text, sizeText(bytes), sizeText(limit),
 			"and commands will be rejected at that limit", largest.Name, describeProcess(&largest)).Command = list
 	} else {
-		e.add(service.Warning, "backlog-full", "", text, sizeText(bytes), sizeText(limit),
+		e.add(service.Critical, "backlog-full", "", text, sizeText(bytes), sizeText(limit),
 			"so commands are rejected", largest.Name, describeProcess(&largest)).Command = list
 	}
 }

@@ -26,6 +26,9 @@ func TestProblemsOfConsumers(t *testing.T) {
 		got := ""
 		for _, p := range e.found {
 			got += p.Name
+			if (p.Severity == service.Critical) != (p.Name == "backlog-full") || p.NeedsEveryReplica() {
+				t.Errorf("%s is %s", p.Name, p.Severity)
+			}
 			if !strings.Contains(p.Text, c.Name) {
 				t.Errorf("%q does not name the consumer", p.Text)
 			}
@@ -44,6 +47,25 @@ func TestAdviceForARewoundConsumer(t *testing.T) {
 		e.checkConsumers()
 		if len(e.found) != 1 || !strings.Contains(e.found[0].Text, want) {
 			t.Errorf("got %v, want the advice %q", e.found, want)
+		}
+	}
+}
+
+func TestProblemsOfKeys(t *testing.T) {
+	for percent, want := range map[int]string{79: "", 99: "warning near-key-limit", 100: "critical keys-full"} {
+		e := examination{GroupStatus: &service.GroupStatus{Replicas: []service.ReplicaStatus{
+			{Reachable: true, Role: "leader", Usage: service.Usage{Keys: percent, KeysPercent: percent}},
+		}}}
+		e.checkKeys()
+		got := ""
+		for _, p := range e.found {
+			got += string(p.Severity) + " " + p.Name
+			if p.NeedsEveryReplica() {
+				t.Errorf("%s would keep nodes from being replaced", p.Name)
+			}
+		}
+		if got != want {
+			t.Errorf("at %d%%: %q, want %q", percent, got, want)
 		}
 	}
 }

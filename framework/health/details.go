@@ -9,7 +9,7 @@ import (
 // withDetails are the problems whose text gives a group's own commands, consumers, sizes or nodes. They merge only if the texts are equal.
 var withDetails = []string{
 	"backlog-full", "backlog-nearly-full", "consumer-lags", "consumer-rewound", "data-inconsistent", "disputed", "even-voters",
-	"halted-on-some", "machine-down", "moving", "near-key-limit", "near-quota", "quarantined", "quota-ignored", statesDiffer,
+	"halted-on-some", "keys-full", "machine-down", "moving", "near-key-limit", "near-quota", "quarantined", "quota-ignored", statesDiffer,
 	"switch-slow", "timers-lag",
 }
 

@@ -89,7 +89,7 @@ func (g Group) Held() (why string, passing bool) {
 		return "not all of its voters work", true
 	case h.Voters < h.Wanted:
 		return "it has too few voters", true
-	case slices.ContainsFunc(h.Problems, func(p service.Problem) bool { return p.Severity == service.Critical }):
+	case slices.ContainsFunc(h.Problems, service.Problem.NeedsEveryReplica):
 		return "it has a critical problem", true // the replica that would go may have the only right state
 	case len(g.Placed) != len(g.Status.Membership.Members), slices.ContainsFunc(g.Placed, func(id engine.NodeID) bool { return !stays(id) }):
 		return "a drain or another change of its members is not finished", true

@@ -127,6 +127,12 @@ type Problem struct {
 	Covers []Symptom `json:"covers,omitempty"`
 }
 
+// NeedsEveryReplica reports whether no replica should be given up while a group has this problem, because any may be the
+// last good one. That holds for critical problems, except for the limits that a group's own clients have reached.
+func (p Problem) NeedsEveryReplica() bool {
+	return p.Severity == Critical && p.Name != "backlog-full" && p.Name != "keys-full"
+}
+
 // A Symptom is a problem that another one covers. Its fields are those of a Problem.
 type Symptom struct {
 	Name     string   `json:"name"`

@@ -344,6 +344,8 @@ type NodeInfo struct {
 	// SecondCluster has the gossip addresses of some nodes that belong to another cluster, although they have this node's
 	// gossip key or are among its join addresses.
 	SecondCluster []string `json:"second_cluster,omitempty"`
+	// DroppedLogLines is how many lines the node has lately dropped, because its log's reader hung or was too slow.
+	DroppedLogLines int `json:"dropped_log_lines,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

@@ -92,7 +92,7 @@ func obstacleIn(g service.GroupSummary, n service.NodeHealth, sites map[string]s
 	}
 	for _, p := range g.Health.Problems {
 		switch {
-		case p.Severity == service.Critical: // if replicas disagree, any may be the last good one
+		case p.NeedsEveryReplica():
 			return "it has a critical problem: " + p.Name
 		case p.Name == "moving":
 			return "a move is under way: " + p.Text
