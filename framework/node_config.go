@@ -57,6 +57,8 @@ type NodeConfig struct {
 	Strangers func() []engine.NodeID
 	// SecondCluster returns the value for that field of service.NodeInfo. It may be nil.
 	SecondCluster func() []string
+	// DroppedLogLines returns the value for that field of service.NodeInfo. It may be nil.
+	DroppedLogLines func() int
 	// Secrets describes this node's keys and certificates; may be nil.
 	Secrets func() *service.NodeSecrets
 	// OpenFiles returns how many file descriptors the process has open, and its limit (0 if

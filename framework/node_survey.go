@@ -63,6 +63,9 @@ func (sv *survey) self() service.NodeInfo {
 		info.Groups = append(info.Groups, name)
 	}
 	slices.Sort(info.Groups)
+	if sv.cfg.DroppedLogLines != nil {
+		info.DroppedLogLines = sv.cfg.DroppedLogLines()
+	}
 	if sv.cfg.Secrets != nil {
 		info.Secrets = sv.cfg.Secrets()
 	}

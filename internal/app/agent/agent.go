@@ -41,7 +41,7 @@ type Options struct {
 	// Warnings are the warnings of that check. They go to the log.
 	Warnings config.Problems
 	Program  Program
-	// Log gets the log, with the configured level and format.
+	// Log gets the log, with the configured level and format. If it blocks, lines are queued and then dropped.
 	Log io.Writer
 	// ForceNew makes the node forget an unfinished attempt to form a new cluster.
 	ForceNew bool
@@ -95,6 +95,7 @@ type Agent struct {
 
 	log     *slog.Logger
 	level   slog.LevelVar
+	queue   logQueue
 	recent  recentLog
 	metrics *prometheus.Registry
 	tracer  *tracing.Tracer // nil if the environment asks for no traces
@@ -123,7 +124,7 @@ const closeGrace = 5 * time.Second
 // open, Start closes the parts that are already open.
 func Start(ctx context.Context, o Options) (*Agent, error) {
 	a := &Agent{c: o.Config, program: o.Program, forceNew: o.ForceNew, faults: o.Faults, simulated: o.Simulated, done: make(chan struct{})}
-	a.log = a.recent.with(newLogger(a.c.Secrets.Writer(o.Log), a.c.Log, &a.level), &a.level)
+	a.openLog(o.Log)
 	if o.DebugSocket != "" {
 		var err error
 		if a.attacher, err = plugins.NewAttacher(o.DebugSocket); err != nil {
@@ -137,6 +138,7 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 	}
 	for _, part := range []func(context.Context) error{a.openMetrics, a.openTracer, a.openPlugins, a.openNode, a.openGroups} {
 		if err := part(ctx); err != nil {
+			defer a.queue.flush()
 			return nil, a.c.Secrets.HideIn(errors.Join(err, a.closeParts()))
 		}
 	}
@@ -237,6 +239,7 @@ func (a *Agent) Reload(c *config.Config) {
 // requests, leave the gossip pool (see [assembly.Node.Close]). If a part hangs, Close gives up with an error and leaves
 // that part and the remaining ones open. Call it once.
 func (a *Agent) Close() error {
+	defer a.queue.flush()
 	closed := make(chan error, 1)
 	go func() { closed <- a.closeParts() }()
 	select {

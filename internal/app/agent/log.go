@@ -7,6 +7,17 @@ import (
 	"github.com/diarchy/diarchy/internal/app/config"
 )
 
+// openLog makes the node's logger.
+func (a *Agent) openLog(out io.Writer) {
+	out = a.c.Secrets.Writer(out)
+	direct := newLogger(out, a.c.Log, new(slog.LevelVar))
+	a.queue.out = out
+	a.queue.reportDrops = func(lines int) {
+		direct.Error("log lines were dropped here, because the log's reader was too slow", "lines", lines)
+	}
+	a.log = a.recent.with(newLogger(&a.queue, a.c.Log, &a.level), &a.level)
+}
+
 // newLogger returns a logger that writes structured lines. The level can be changed while
 // the program runs.
 func newLogger(w io.Writer, c config.Log, level *slog.LevelVar) *slog.Logger {

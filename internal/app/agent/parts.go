@@ -16,11 +16,16 @@ import (
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/diarchy/diarchy/server"
+	"github.com/prometheus/client_golang/prometheus"
 )
 
 func (a *Agent) openMetrics(context.Context) (err error) {
-	a.metrics, err = newMetrics()
-	return err
+	if a.metrics, err = newMetrics(); err != nil {
+		return err
+	}
+	return a.metrics.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
+		Name: "diarchy_log_lines_dropped_total", Help: "Log lines that were dropped, because the log's reader hung or was too slow.",
+	}, a.queue.droppedTotal))
 }
 
 func (a *Agent) openTracer(ctx context.Context) (err error) {
@@ -83,6 +88,7 @@ func (a *Agent) openNode(ctx context.Context) error {
 func (a *Agent) adjustMember(conf *member.Config) {
 	conf.Node.Deploy, conf.ForceNew = a.deployConfig(), a.forceNew
 	conf.Node.Builtins = slices.Collect(maps.Keys(a.program.Builtins))
+	conf.Node.DroppedLogLines = a.queue.droppedLately
 	if a.tracer != nil {
 		conf.Node.Trace = a.tracer.Command
 	}

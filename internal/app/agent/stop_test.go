@@ -33,6 +33,11 @@ func (noSockets) Shutdown() error                     { return nil }
 // alone starts a cluster of one agent in a bubble. The function sends a text on a new connection.
 func alone(t *testing.T, settings string) (*Agent, func(string) net.Conn) {
 	t.Helper()
+	return aloneWithLog(t, settings, io.Discard)
+}
+
+func aloneWithLog(t *testing.T, settings string, log io.Writer) (*Agent, func(string) net.Conn) {
+	t.Helper()
 	c, problems := configtext.Parse("node.hcl", fmt.Appendf(nil, `
 		name = "n1"
 		data_dir = %q
@@ -46,7 +51,7 @@ func alone(t *testing.T, settings string) (*Agent, func(string) net.Conn) {
 		t.Fatal(err)
 	}
 	network := memnet.New(1)
-	a := start(t, Options{Config: c, Program: program, Log: io.Discard, Simulated: &Simulated{Listen: network.Listen, Adjust: func(m *member.Config) {
+	a := start(t, Options{Config: c, Program: program, Log: log, Simulated: &Simulated{Listen: network.Listen, Adjust: func(m *member.Config) {
 		m.Dial = network.Dialer("127.0.0.1")
 		m.Gossip.Listen = func(netip.AddrPort) (discovery.Sockets, error) { return noSockets{}, nil }
 	}}})
