@@ -68,13 +68,19 @@ func (n *Node) Open(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if n.Member, err = member.Open(ctx, n.memberConfig()); err != nil {
+	conf := n.memberConfig()
+	if n.Member, err = member.Open(ctx, conf); err != nil {
 		return err
 	}
 	if err := n.openParts(ctx); err != nil {
 		ctx, cancel := context.WithTimeout(context.Background(), CloseWithin)
 		defer cancel()
 		return errors.Join(err, n.closeParts(ctx))
+	}
+	if conf.Node.FS == nil { // on the real computer
+		if err := saveAdvertised(n.Config); err != nil {
+			n.Log.Warn("cannot save the node's addresses; if its server gains another one, the next start needs the advertise settings", "err", err)
+		}
 	}
 	return nil
 }

@@ -24,7 +24,7 @@ import (
 func Known(engines map[string]engine.Driver, ofParts ...config.Check) config.Known {
 	k := config.Known{
 		Engines: map[string]func(string, map[string]string) error{}, DefaultEngine: "raft", ReservedGroups: []string{service.SystemGroup},
-		StoredName: framework.StoredNodeName,
+		StoredName: framework.StoredNodeName, StoredAddress: storedAddress,
 		CheckJoin: func(s string) error {
 			_, err := discovery.ParseSource(s)
 			return err

@@ -129,7 +129,7 @@ func (k *checker) advertise(name string, l *Listener) {
 		l.Advertise = l.Bind
 		return
 	}
-	ip, err := k.onlyAddress(host)
+	ip, err := k.chooseAddress(host, k.storedHost(name))
 	if err != nil {
 		k.refuse(name+".bind", "= %q means all addresses, and %s is not set: %s; set %s to the address at which other nodes reach this node",
 			l.Bind, k.c.Spell(path), err, k.c.Spell(path))
@@ -138,20 +138,38 @@ func (k *checker) advertise(name string, l *Listener) {
 	l.Advertise = net.JoinHostPort(ip, port)
 }
 
-// onlyAddress returns the only address at which other machines can reach this one: neither
-// loopback nor link-local. The argument is a wildcard address: for "::" only IPv6 addresses
-// count, otherwise only IPv4 addresses. If the machine has several such addresses or none,
-// onlyAddress returns an error.
-func (k *checker) onlyAddress(host string) (string, error) {
+// storedHost returns the IP address that the node has last advertised for a port, or nil.
+func (k *checker) storedHost(port string) net.IP {
+	if k.known.StoredAddress == nil || k.c.DataDir == "" {
+		return nil
+	}
+	host, _, _ := net.SplitHostPort(k.known.StoredAddress(k.c.DataDir, port))
+	return net.ParseIP(host)
+}
+
+// chooseAddress returns the address at which other machines reach a port on a wildcard address. Loopback and link-local
+// addresses do not count, and for "::" only IPv6 addresses do. It takes the former address if the machine still has it,
+// else its only IPv4 address, or without any its only IPv6 address. Otherwise it returns an error.
+func (k *checker) chooseAddress(wildcard string, former net.IP) (string, error) {
 	ips, err := k.addrs()
 	if err != nil {
 		return "", fmt.Errorf("this machine's addresses cannot be listed (%w)", err)
 	}
-	var found []string
+	var v4, v6 []string
 	for _, ip := range ips {
-		if v4 := ip.To4() != nil; v4 == (host != "::") && ip.IsGlobalUnicast() {
-			found = append(found, ip.String())
+		switch isV4 := ip.To4() != nil; {
+		case !ip.IsGlobalUnicast(), isV4 && wildcard == "::":
+		case ip.Equal(former):
+			return ip.String(), nil
+		case isV4:
+			v4 = append(v4, ip.String())
+		default:
+			v6 = append(v6, ip.String())
 		}
+	}
+	found := v4
+	if len(v4) == 0 {
+		found = v6
 	}
 	switch len(found) {
 	case 1:

@@ -40,6 +40,9 @@ type Known struct {
 	Hostname func() (string, error)
 	// StoredName returns the name of the node in a data directory, or "". It may be nil.
 	StoredName func(dataDir string) string
+	// StoredAddress returns the address that the node in a data directory has last advertised for a port, such as
+	// "peer", or "". It may be nil.
+	StoredAddress func(dataDir, port string) string
 }
 
 // A Check returns its first error and the name of the setting that caused it. If the error is a Warning, the node can

@@ -131,6 +131,8 @@ func TestWildcardNeedsAnAdvertiseAddress(t *testing.T) {
 	}{
 		{"the only address is taken", "10.1.2.3:7950", "", one, nil},
 		{"several are named", "", "node.hcl:6: peer.bind = \"0.0.0.0:7950\" means all addresses, and peer.advertise is not set: this machine has several (10.1.2.3, 192.168.0.1)", append([]net.IP{net.IPv4(192, 168, 0, 1)}[:0:0], net.IPv4(10, 1, 2, 3), net.IPv4(192, 168, 0, 1)), nil},
+		{"the only IPv6 address is taken", "[fd00::5]:7950", "", []net.IP{one[1], one[3], net.ParseIP("fd00::5")}, nil},
+		{"IPv4 comes first", "10.1.2.3:7950", "", []net.IP{net.ParseIP("fd00::5"), one[2]}, nil},
 		{"none", "", "has no address beyond loopback", one[:2], nil},
 		{"unknown", "", "cannot be listed (no interfaces)", nil, errors.New("no interfaces")},
 	} {
