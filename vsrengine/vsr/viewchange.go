@@ -200,10 +200,7 @@ func (r *Replica) describeLog() *Log {
 	l := &Log{LogView: r.logView, Head: r.log.head, Begin: r.beginHead, First: r.log.first, Applied: r.applied, Commit: r.commit, Snapshot: r.snapshotOp(),
 		Intact: !r.journalDamaged || r.cfg.Defect == DefectNackDamaged}
 	l.Contiguous = r.contiguous()
-	low := r.log.head - min(r.log.head, Op(r.cfg.PipelineMax))
-	if low = max(low, 1, l.Snapshot); l.Head == 0 {
-		return l
-	}
+	low := max(l.Head-min(l.Head, Op(r.cfg.PipelineMax)), 1, l.Snapshot)
 	for op := low; op <= l.Head; op++ {
 		h, claim := r.claim(op)
 		l.Headers = append(l.Headers, h)
