@@ -33,7 +33,9 @@ func TestReleasedAPI(t *testing.T) {
 				a.object(p.Scope().Lookup(name))
 			}
 		}
-		lines = append(lines, a.lines...)
+		for _, line := range a.lines {
+			lines = append(lines, current(packages, line)) // a type argument may still be an alias
+		}
 	}
 	if len(lines) < 1000 {
 		t.Fatalf("only %d lines of API were found", len(lines))
