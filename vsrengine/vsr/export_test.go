@@ -18,3 +18,6 @@ var (
 
 // Encode returns the body of the log entry that changes a group's membership to m.
 func (m *Membership) Encode() []byte { return m.encode() }
+
+// SetAheadMax lets a script show a replica that is very far behind.
+func (r *Replica) SetAheadMax(n Op) { r.aheadMax = n }

@@ -377,7 +377,7 @@ func (r *Replica) Reapply(from Op) {
 	r.assert(s != nil && s.Checksum != 0, "an op to apply again is not in the log")
 	r.applied = from - 1
 	r.nextPosition, r.appliedHeader = s.First, Header{}
-	if below := r.log.find(r.applied); below != nil {
+	if below := r.log.find(r.applied); below != nil && below.linked {
 		r.appliedHeader = below.Header
 	}
 	r.bodiesFreed = min(r.bodiesFreed, r.applied)
@@ -396,7 +396,7 @@ func (r *Replica) repairDamage() {
 	asked := 0
 	for op := r.log.first; op <= r.log.head && asked < r.cfg.PipelineMax; op++ {
 		s := r.log.at(op)
-		if s.damaged && s.linked && s.Checksum != 0 {
+		if s.damaged && s.linked && s.Checksum != 0 && len(r.peers) > 0 {
 			r.send(r.anyPeer(), Message{Kind: GetEntries, View: r.view, Op: op, Checksum: s.Checksum, Seq: 1})
 			asked++
 		}

@@ -43,6 +43,7 @@ type Replica struct {
 	lastSentAt uint64 // each phase repeats a message; this is the tick when it was last sent
 
 	log            oplog
+	aheadMax       Op         // the constant of that name, except in tests
 	root           Checksum   // parent checksum of op 1
 	applied        Op         // commit_min: everything up to this op was emitted in Apply or installed in a snapshot
 	nextPosition   Position   // position of the first command that is not applied

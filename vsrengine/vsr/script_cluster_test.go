@@ -35,7 +35,8 @@ var classNames = map[string]class{
 type cluster struct {
 	cfg       vsr.Config
 	members   vsr.Membership
-	auto      bool // writes are durable at once
+	auto      bool   // writes are durable at once
+	ahead     vsr.Op // if set, a log whose head is further ahead needs a snapshot first
 	replicas  []*replica
 	net       network
 	props     *properties
@@ -111,6 +112,9 @@ func (c *cluster) start(n *replica) {
 	if err != nil {
 		c.printf(showState, "%s does not start: %s", n, errText(err))
 		return
+	}
+	if c.ahead != 0 {
+		core.SetAheadMax(c.ahead)
 	}
 	n.core, n.printed, n.before = core, vsr.Status{Members: n.disk.record.Members}, vsr.Status{} // the ID 0 in n.printed means that nothing was printed yet
 	c.props.restarted(n.id)

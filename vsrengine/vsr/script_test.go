@@ -160,9 +160,9 @@ func (s *script) makeCluster(d *datadriven.TestData) error {
 	cfg.Seed = vsr.Seed([16]byte{1}, [16]byte{2})
 	cfg.Memory, cfg.Defect = d.HasArg("memory"), s.defect
 	cfg.PipelineMax, cfg.SuspectTicksMax, cfg.Jitter = 4, 10, 1
-	var jitter, n, learners int
+	var jitter, n, learners, ahead int
 	numbers := map[string]*int{
-		"n": &n, "learners": &learners, "jitter": &jitter,
+		"n": &n, "learners": &learners, "jitter": &jitter, "ahead": &ahead,
 		"pipeline": &cfg.PipelineMax, "batch": &cfg.BatchBytesMax, "heartbeat": &cfg.HeartbeatTicks,
 		"suspect": &cfg.SuspectTicksMin, "suspect_max": &cfg.SuspectTicksMax, "resend": &cfg.ResendTicks,
 		"view_change": &cfg.ViewChangeTicks, "sync": &cfg.SyncTicksMax, "stall": &cfg.StallTicksMax,
@@ -202,7 +202,7 @@ func (s *script) makeCluster(d *datadriven.TestData) error {
 		s.notes = map[vsr.Note]bool{}
 	}
 	s.cluster = newCluster(cfg, vsr.NewMembership(members...), value(d, "fsync") == "auto")
-	s.cluster.everShown = s.notes
+	s.cluster.everShown, s.cluster.ahead = s.notes, vsr.Op(ahead)
 	if d.HasArg("stopped") {
 		return nil
 	}

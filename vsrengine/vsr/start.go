@@ -22,7 +22,7 @@ func New(cfg Config, st State) (*Replica, error) {
 	}
 	r := &Replica{
 		cfg: cfg, id: cfg.ID, rng: rand.New(rand.NewPCG(cfg.Jitter, uint64(cfg.ID))),
-		root: nonzero(cfg.Seed), nextPosition: 1, incarnation: st.Incarnation, log: newLog(1),
+		root: nonzero(cfg.Seed), nextPosition: 1, incarnation: st.Incarnation, log: newLog(1), aheadMax: aheadMax,
 	}
 	r.adoptMembers(st.Record.Members)
 	if r.role == 0 {
@@ -227,19 +227,23 @@ func (r *Replica) fillSlot(s *slot, f *Slot) {
 	s.Entry, s.present, s.damaged = f.Entry, true, false
 }
 
-// linkApplied links the entries below the newest snapshot, so that peers can get them.
+// linkApplied links the entries that chain to the newest snapshot, so that peers can get them, and
+// unlinks the others. The snapshot may be from a later view than the record, and may have replaced them.
 func (r *Replica) linkApplied() {
 	if len(r.snapshots) == 0 {
 		return
 	}
-	want := r.snapshots[len(r.snapshots)-1].Header.Checksum
-	for op := r.applied; op >= r.log.first; op-- {
-		s := r.log.find(op)
-		if s == nil || s.Checksum != want {
-			return
+	last := r.snapshots[len(r.snapshots)-1].Header
+	if s := r.log.find(last.Op); s != nil && s.Checksum != last.Checksum {
+		*s = slot{Entry: Entry{Header: last}}
+	}
+	want := last.Checksum
+	for s := r.log.find(last.Op); s != nil; s = r.log.find(s.Op - 1) {
+		s.linked = want != 0 && s.Checksum == want
+		want = 0
+		if s.linked {
+			want = s.Parent
 		}
-		s.linked = true
-		want = s.Parent
 	}
 }
 

@@ -104,6 +104,8 @@ func (r *Replica) adoptView(m *Message) {
 	}
 	if r.phase == Retired {
 		r.joinMembership(m)
+	} else if r.isOutOfReach(m.Log.Head) {
+		r.prepareForSnapshot(m)
 	}
 	if r.needsSnapshotFirst(m.Log.Head, m.From) {
 		r.drop(NoteGap)
@@ -133,6 +135,24 @@ func (r *Replica) adoptView(m *Message) {
 	r.askState()
 }
 
+// prepareForSnapshot leaves a state in which this replica would refuse the snapshot that it needs before it
+// can adopt a StartView. A primary installs none, and no replica installs one of a later epoch. A replica
+// that can vote in the later epoch enters it through EpochAhead. Any other waits like a joiner.
+func (r *Replica) prepareForSnapshot(m *Message) {
+	if m.View.Epoch() == r.view.Epoch() {
+		if r.phase == Normal && r.isPrimary() {
+			r.enterView(m.View)
+		}
+		return
+	}
+	if role := m.Members.Role(r.id); role == Learner || role == Voter && r.phase == RecoveringHead {
+		r.leaveView()
+		r.phase = Retired
+		r.joinMembership(m)
+		r.commit = max(r.commit, m.Members.Op)
+	}
+}
+
 // wantsView reports whether this replica may adopt the log of a StartView (D6, A22). In
 // normal operation it must not adopt a second StartView of its view, because that would drop
 // the ops that were prepared after the first one.
@@ -159,11 +179,13 @@ func (r *Replica) wantsView(m *Message) bool {
 	return false
 }
 
-// needsSnapshotFirst returns true if the given head is more than aheadMax ops above this
-// replica's head. Then this replica must install a snapshot first, and needsSnapshotFirst
-// asks for one. Without the snapshot, the log's ring would have to hold all ops in between.
+// isOutOfReach reports whether this replica must install a snapshot before it adopts a log with the
+// given head. Without the snapshot, the log's ring would have to hold all ops in between.
+func (r *Replica) isOutOfReach(head Op) bool { return head > r.log.head+r.aheadMax }
+
+// needsSnapshotFirst returns true if the given head is out of reach, and then asks for a snapshot.
 func (r *Replica) needsSnapshotFirst(head Op, from ID) bool {
-	if head <= r.log.head+aheadMax {
+	if !r.isOutOfReach(head) {
 		return false
 	}
 	r.vc.installing = r.phase == ViewChange
