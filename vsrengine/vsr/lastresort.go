@@ -45,12 +45,13 @@ func Recovered(st *State, members []Member, pipelineMax int) (*Record, error) {
 	if err != nil {
 		return nil, err
 	}
-	r := loadSurvivor(st, pipelineMax)
+	r, guessed := loadSurvivor(st, pipelineMax)
 	if m.Voters() == 1 && r.contiguous() == 0 && (r.log.head > 0 || r.journalDamaged || st.SnapshotDamaged) {
 		return nil, ErrUnreadable
 	}
 	// Other survivors can fill a gap only near the head, because a DoViewChange describes no more.
-	if whole := r.contiguous(); whole < r.log.head && (m.Voters() == 1 || whole+Op(pipelineMax) < r.log.head) {
+	// Guessed entries must not count as part of the log of LogView, which may have replaced them.
+	if whole := r.contiguous(); whole < r.log.head && (m.Voters() == 1 || guessed || whole+Op(pipelineMax) < r.log.head) {
 		r.logView, r.beginHead = r.contributedView(), whole
 		r.log.cut(whole)
 	}
@@ -69,7 +70,7 @@ type Contribution struct {
 
 // Contributed returns what a replica contributes to a recovery. Recovered must have accepted st.
 func Contributed(st *State, pipelineMax int) Contribution {
-	r := loadSurvivor(st, pipelineMax)
+	r, _ := loadSurvivor(st, pipelineMax)
 	whole := r.contiguous()
 	c := Contribution{View: r.contributedView(), Beyond: r.log.head - whole, EndUnknown: r.headUncertain && r.view == r.logView}
 	if whole > 0 {
@@ -81,14 +82,16 @@ func Contributed(st *State, pipelineMax int) Contribution {
 
 // loadSurvivor returns a replica that only describes the log on a disk. Its commit is that of the
 // entries that it holds: the committed ops above a gap may be lost. The entries that only linkUp
-// links do not count as committed, because a later view may have replaced them.
-func loadSurvivor(st *State, pipelineMax int) *Replica {
-	r := &Replica{cfg: Config{PipelineMax: pipelineMax}, log: newLog(1), nextPosition: 1, view: st.Record.View}
+// links do not count as committed, because a later view may have replaced them. The result
+// "guessed" says whether there are any.
+func loadSurvivor(st *State, pipelineMax int) (r *Replica, guessed bool) {
+	r = &Replica{cfg: Config{PipelineMax: pipelineMax}, log: newLog(1), nextPosition: 1, view: st.Record.View}
 	r.adoptMembers(st.Record.Members)
 	r.load(st)
-	r.commit = min(max(r.commit, r.log.head-min(r.log.head, Op(pipelineMax))), r.contiguous())
+	proven := r.contiguous()
+	r.commit = min(max(r.commit, r.log.head-min(r.log.head, Op(pipelineMax))), proven)
 	r.linkUp()
-	return r
+	return r, r.contiguous() > proven
 }
 
 // contributedView returns the LogView of the log below its first gap. If there is a gap, this is
@@ -228,11 +231,21 @@ func (c *logChoice) chooseForRecovery(r *Replica) bool {
 		if h.Checksum == 0 {
 			*h = c.substitute(op, low, p)
 		}
-		if op > c.commit && !c.heldByAny(op, h.Checksum) {
+		if op > c.commit && (!c.heldByAny(op, h.Checksum) || c.breaksChain(op, low)) {
 			c.head, c.headers = op-1, c.headers[:op-low]
 		}
 	}
 	return true
+}
+
+// breaksChain reports whether the chosen header of an op names another parent than the header below it.
+// That one may be a substitute from a snapshot of a later view.
+func (c *logChoice) breaksChain(op, low Op) bool {
+	if op == low {
+		return false
+	}
+	below := c.headers[op-1-low].Checksum
+	return below != 0 && below != c.headers[op-low].Parent
 }
 
 // heldCommit returns the highest op that the log proves committed and holds without a gap. Op n
