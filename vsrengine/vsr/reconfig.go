@@ -87,14 +87,15 @@ func (m *Membership) allows(id ID, role Role, name string) bool {
 
 // quorumIsComplete reports whether a quorum of a configuration holds every committed op.
 // A majority acknowledged each op, but some of those voters may have been removed since.
-// The remaining voters may lack the op, although they acknowledged later ops.
+// The remaining voters may lack the op, although they acknowledged later ops. A silent voter
+// does not count: it may have lost its log since, and the next epoch could not begin without it.
 func (r *Replica) quorumIsComplete(next *Membership) bool {
 	n := 0
 	if next.Role(r.id) == Voter && r.advanceFirm() >= r.commit {
 		n++
 	}
 	for i := range r.peers {
-		if p := &r.peers[i]; next.Role(p.ID) == Voter && p.firm >= r.commit {
+		if p := &r.peers[i]; next.Role(p.ID) == Voter && p.firm >= r.commit && r.now < p.answeredAt+r.contactTicks(p) {
 			n++
 		}
 	}

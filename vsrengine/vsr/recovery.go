@@ -73,6 +73,7 @@ func onRecovery(r *Replica, m *Message, p *peer) {
 		}
 		answer.Log = r.describeBeginning()
 		answer.Commit = r.commit
+		p.firm = 0 // it no longer holds what it has acknowledged
 		if p.farBehind = true; !r.isPinned(p) {
 			p.pin = pin{on: true, after: r.snapshotOp()}
 		}
