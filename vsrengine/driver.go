@@ -104,7 +104,11 @@ func (e *replica) step(a *arrival) {
 		e.onHello(a.from, a.hello)
 		return
 	}
-	if a.message == nil || !e.accepts(a.from, a.message.From) {
+	if a.message == nil {
+		return
+	}
+	if !e.accepts(a.from, a.message.From) {
+		e.stopIfRemembered(a.message)
 		return
 	}
 	e.peers[a.message.From].noteFetch(a.message)
@@ -250,7 +254,6 @@ func (e *replica) apply(entries []vsr.Entry) {
 	if k := len(entries); k > 0 {
 		e.appliedThrough = entries[k-1].Next() - 1
 		e.journal.SetExecuted(e.core.Executed())
-		e.forgetRemoved(entries)
 	}
 	n := 0
 	if len(e.backlog) == 0 {

@@ -27,6 +27,7 @@ type peer struct {
 	boot        uint64    // the peer's start number
 	heard       time.Time // when the peer's last message came; not in ticks, because a busy computer loses ticks
 	helloTick   uint64    // tick at which the peer was last asked for its hello
+	remembers   error     // the peer remembers an earlier replica on this node: see checkRemembered
 	fetched     int64     // how many bytes it has of the snapshot that it is fetching from this replica
 }
 
@@ -158,15 +159,21 @@ func (e *replica) refusePeer(k *peer, why string) {
 }
 
 // checkRemembered compares what a peer remembers of this replica with this replica's
-// disk. If the disk lacks something that the peer remembers, checkRemembered stops the
-// replica and returns false.
+// disk. If the disk lacks something that the peer remembers, checkRemembered returns false. It
+// also stops the replica, unless that is a joiner: see stopIfRemembered.
 func (e *replica) checkRemembered(from engine.NodeID, h *wire.Hello) bool {
+	k := e.peerOn(from)
+	k.remembers = nil
 	if !h.Known {
 		return true
 	}
 	switch {
 	case e.boot == 1 && (h.SeenBoot > 1 || h.SeenIncarnation != e.incarnation):
-		e.Stop(forgotError{fmt.Errorf("this replica's directory is new, but node %s remembers start %d of it: the disk was wiped; %s", from, h.SeenBoot, adviseReplace)})
+		k.accepted = false
+		k.remembers = forgotError{fmt.Errorf("this replica's directory is new, but node %s remembers start %d of it: the disk was wiped; %s", from, h.SeenBoot, adviseReplace)}
+		if e.conf.Bootstrap != nil {
+			e.Stop(k.remembers)
+		}
 	case h.SeenBoot > e.boot:
 		e.Stop(forgotError{fmt.Errorf("this replica's disk is an old copy, or a copy of it has run elsewhere: node %s remembers start %d, and this is only start %d; %s", from, h.SeenBoot, e.boot, adviseReplace)})
 	case h.SeenBoot == e.boot && h.SeenIncarnation != e.incarnation:
@@ -233,25 +240,29 @@ func (e *replica) learnNodes(m *vsr.Membership, first bool) {
 	}
 }
 
+// stopIfRemembered stops a joiner whose primary remembers an earlier replica on this node. A backup's memory
+// proves nothing: it may have missed that the earlier replica was removed.
+func (e *replica) stopIfRemembered(m *vsr.Message) {
+	if k := e.peers[m.From]; k != nil && k.remembers != nil && onlyFromPrimary(m.Kind) && e.where.Phase == vsr.Retired {
+		e.Stop(k.remembers)
+	}
+}
+
+// forgetStarts is called when this replica has skipped a membership. Any peer may have been removed and added
+// again, with an empty disk. The hellos make the running ones tell their starts again.
+func (e *replica) forgetStarts() {
+	for _, k := range e.peers {
+		k.boot, k.duplicate = 0, false
+		e.sayHello(k.node, false)
+	}
+}
+
 // greetVoters prepares the links to the voters of a group that this replica is about to join. The
 // core asks them before it adopts their membership.
 func (e *replica) greetVoters(m *vsr.Membership) {
 	for _, x := range m.Members {
 		if x.Role == vsr.Voter && x.ID != e.id && x.Name != "" && !e.peerOn(engine.NodeID(x.Name)).accepted {
 			e.sayHello(engine.NodeID(x.Name), false)
-		}
-	}
-}
-
-// forgetRemoved records the removals of learners among applied entries. The status alone could miss
-// one: the node may be added again, with an empty replica, before the status is refreshed.
-func (e *replica) forgetRemoved(entries []vsr.Entry) {
-	for i := range entries {
-		if entries[i].Kind != vsr.KindLearners {
-			continue
-		}
-		if m, err := vsr.DecodeMembership(&entries[i]); err == nil && membershipID(&m) > e.members.ID {
-			e.learnNodes(&m, false)
 		}
 	}
 }

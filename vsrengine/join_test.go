@@ -62,8 +62,8 @@ func TestDeposedPrimaryAdmitsNoWipedVoter(t *testing.T) {
 	})
 }
 
-// TestLearnerIsReplacedAtOnce: the backups meet every learner when it joins. They must forget it when it is
-// removed, even if its node is added again before they have refreshed their status.
+// TestLearnerIsReplacedAtOnce: the backups meet every learner when it joins. They must forget it after its
+// removal, even if its node is added again before they have refreshed their status.
 func TestLearnerIsReplacedAtOnce(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.Start()
@@ -82,5 +82,39 @@ func TestLearnerIsReplacedAtOnce(t *testing.T) {
 			l.Write("removed")
 			time.Sleep(50 * time.Millisecond) // the next heartbeat tells the backups of the commit
 		}
+	})
+}
+
+// TestReplacedWhileAVoterIsCutOff: a voter misses that a replica is removed and that its node is added again. What
+// it remembers of the earlier replica must neither stop the new one nor keep it out.
+func TestReplacedWhileAVoterIsCutOff(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		l, learner := c.Leader(), c.add(nil)
+		away := c.Others(l, learner)[0]
+		learner.Start()
+		l.change(engine.AddLearner, learner)
+		learner.Host.UntilThrough(l.Write("before"))
+		time.Sleep(time.Second) // every backup refreshes its status
+
+		l.Faults.Cut(away.ID, streamnet.BothWays)
+		learner.Stop()
+		learner.wipe()
+		l.change(engine.Remove, learner)
+		l.change(engine.AddLearner, learner)
+		learner.Start()
+		learner.Host.UntilThrough(l.Write("added"))
+
+		l.Heal()
+		away.Host.UntilThrough(l.Write("healed"))
+		l.change(engine.Promote, learner)
+		c.Leader().Write("promoted")
+		if err := learner.E.Status().Err; err != nil {
+			t.Fatal(err)
+		}
+		c.Until("the voter accepts the new replica", func() (accepted bool) {
+			_ = away.E.runInLoop(func() error { accepted = away.E.peerOn(learner.ID).accepted; return nil })
+			return accepted
+		})
 	})
 }

@@ -79,6 +79,9 @@ func (e *replica) refreshStatus() {
 	st := e.core.Status()
 	if m := &st.Members; m.Lineage != e.lineage {
 		e.learnNodes(m, len(e.members.Members) == 0)
+		if len(e.members.Members) > 0 && !m.Follows(e.lineage) {
+			e.forgetStarts()
+		}
 		e.lineage, e.members = m.Lineage, membershipOf(m)
 	}
 	if st.Disputed != 0 && e.disputed == 0 && !st.Contradicted {

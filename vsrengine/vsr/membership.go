@@ -128,6 +128,9 @@ func (m *Membership) With(id ID, role Role, name string) Membership {
 	return next
 }
 
+// Follows reports whether this configuration is the next one after that with the given Lineage.
+func (m *Membership) Follows(before Checksum) bool { return m.lineage(before) == m.Lineage }
+
 func (m *Membership) lineage(before Checksum) Checksum {
 	b := binary.LittleEndian.AppendUint64(nil, uint64(before))
 	b = binary.LittleEndian.AppendUint64(b, m.Epoch)
