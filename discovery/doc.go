@@ -15,6 +15,7 @@
 // Read pool.go first (the API), then members.go and admit.go (memberlist's callbacks),
 // join.go (the search for other nodes), names.go (addresses that change),
 // departure.go (how a node that left differs from
-// one that failed), seal.go (encryption, and how keys change), and bootstrap.go (why two
-// different sets of nodes never both form a cluster).
+// one that failed), seal.go (encryption, and how keys change), screen.go (which messages
+// may reach memberlist), and bootstrap.go (why two different sets of nodes never both
+// form a cluster).
 package discovery

@@ -13,7 +13,7 @@ import (
 // logFilter sits between memberlist's log and ours. Anybody on the network can make
 // memberlist log a line for every packet, so such lines are counted and only some are
 // logged. The filter also counts and limits the lines of transport.refuse, which are about
-// messages with a wrong key or label.
+// malformed messages, and those with a wrong key or label.
 type logFilter struct {
 	out   io.Writer
 	mu    sync.Mutex
@@ -40,6 +40,7 @@ func newLogFilter(out io.Writer, m *metrics) *logFilter {
 		kind("remote state is not encrypted", refusedKey),
 		kind("remote state is encrypted and encryption is not", refusedKey),
 		kind("with unacceptable label", refusedLabel),
+		kind(errMalformed.Error(), refusedMalformed),
 		kind("Failed to decode", refusedMalformed),
 		kind("failed to receive", refusedMalformed),
 		kind("Failed to receive", refusedMalformed),

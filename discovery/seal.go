@@ -33,16 +33,21 @@ const (
 	sealedBytes = 1 + 12 + 16
 	// packetKeysMax limits the number of keys with which a packet is sent.
 	packetKeysMax = 4
-	// streamBytesMax limits an encrypted message on a stream, as memberlist does.
+	// streamBytesMax limits a message on a stream, as memberlist does for an encrypted one.
 	streamBytesMax = 20 << 20
 )
 
 // Types of memberlist's messages.
 const (
-	typePing      = 0
-	typeAck       = 2
-	typeEncrypted = 10
-	typeError     = 13
+	typePing       = 0
+	typeAck        = 2
+	typePushPull   = 6
+	typeCompound   = 7
+	typeUser       = 8
+	typeCompressed = 9
+	typeEncrypted  = 10
+	typeChecksum   = 12
+	typeError      = 13
 )
 
 // These are memberlist's own error texts, because the other node's joinError looks for them.
@@ -180,7 +185,7 @@ type sealedConn struct {
 	key *gossipKey
 	// refused reports an unreadable message. It is nil on a connection that was dialed.
 	refused func(error)
-	// received is the decrypted message. received and err are nil until the first Read.
+	// received is the decrypted and screened message. received and err are nil until the first Read.
 	received io.Reader
 	err      error
 }
@@ -223,8 +228,17 @@ func errorMessage(err error) []byte {
 	return append([]byte{typeError, 0x81, 0xa5, 'E', 'r', 'r', 'o', 'r', 0xd9, byte(len(text))}, text...)
 }
 
-// message decrypts what the other node sends.
+// message decrypts and screens what the other node sends.
 func (c *sealedConn) message(from io.Reader) (io.Reader, error) {
+	opened, err := c.open(from)
+	if err != nil {
+		return nil, err
+	}
+	msg, err := screenStream(opened)
+	return bytes.NewReader(msg), err
+}
+
+func (c *sealedConn) open(from io.Reader) (io.Reader, error) {
 	buffered := bufio.NewReader(from)
 	first, err := buffered.Peek(1)
 	if err != nil {

@@ -164,7 +164,7 @@ func FuzzSealed(f *testing.F) {
 	f.Fuzz(func(t *testing.T, b []byte) {
 		_, _ = ring.openPacket(b)
 		c := &sealedConn{Conn: fixedConn{in: bytes.NewReader(b)}, ring: ring, refused: func(error) {}}
-		if got, _ := io.ReadAll(c); len(got) > len(b) {
+		if got, _ := io.ReadAll(c); len(got) > max(len(b), inflatedStreamBytesMax) {
 			t.Errorf("%d bytes became %d", len(b), len(got))
 		}
 	})

@@ -20,8 +20,8 @@ import (
 // Timing.StreamTimeout before memberlist closes it.
 const streamsMax = 256
 
-// transport is memberlist's UDP and TCP transport with three additions: encryption
-// (seal.go), a limit on open connections, and dials that are cancelled when the pool closes.
+// transport is memberlist's UDP and TCP transport with four additions: encryption (seal.go), checks of
+// messages (screen.go), a limit on open connections, and dials that are cancelled when the pool closes.
 type transport struct {
 	Sockets
 	ring       atomic.Pointer[keyring]
@@ -73,7 +73,7 @@ func (t *transport) forwardLoop() {
 	}
 }
 
-// packetLoop decrypts packets.
+// packetLoop decrypts and screens packets.
 func (t *transport) packetLoop() {
 	for {
 		select {
@@ -84,6 +84,9 @@ func (t *transport) packetLoop() {
 				continue
 			}
 			msg, err := t.ring.Load().openPacket(p.Buf)
+			if err == nil {
+				err = screenPacket(msg)
+			}
 			if err != nil {
 				t.refuse(p.From, err)
 				continue
