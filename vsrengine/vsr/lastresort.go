@@ -241,11 +241,7 @@ func (c *logChoice) chooseForRecovery(r *Replica) bool {
 // breaksChain reports whether the chosen header of an op names another parent than the header below it.
 // That one may be a substitute from a snapshot of a later view.
 func (c *logChoice) breaksChain(op, low Op) bool {
-	if op == low {
-		return false
-	}
-	below := c.headers[op-1-low].Checksum
-	return below != 0 && below != c.headers[op-low].Parent
+	return op > low && c.headers[op-1-low].Checksum != c.headers[op-low].Parent
 }
 
 // heldCommit returns the highest op that the log proves committed and holds without a gap. Op n
