@@ -140,7 +140,7 @@ func (e *replica) warning(st *vsr.Status) string {
 	case e.refused > e.appliedThrough:
 		return engine.WarningNoRoomForSnapshot
 	case st.Phase == vsr.Retired:
-		return engine.WarningNotMember + ": it was removed, was not added yet, or has lost what it kept on disk"
+		return engine.WarningNotMember + ": " + st.Trouble
 	case st.Trouble == "" && st.Damaged && len(st.Members.Members) == 1:
 		return "entries of the log are damaged on this disk, and no other replica has a copy"
 	case st.Trouble == "" && st.Damaged && st.Phase != vsr.Normal && e.silence() >= e.set.leaderGoneAfter():
