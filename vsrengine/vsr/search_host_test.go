@@ -96,13 +96,33 @@ func (w *world) perform(n *host, out *vsr.Output, before *vsr.Status) {
 
 func (w *world) send(n *host, ms []vsr.Message, from *sender) {
 	for _, m := range ms {
-		if !w.readData(n, &m) {
-			continue
+		if w.readData(n, &m) {
+			w.checkMessage(n, m, from)
+			w.post(&m)
 		}
-		w.props().message(&m, from)
-		n.lostVote = n.lostVote && m.Kind != vsr.Proof
-		w.post(&m)
 	}
+}
+
+// checkMessage passes a copy of a message to the checks, and adapts them to two cases that no script has.
+func (w *world) checkMessage(n *host, m vsr.Message, from *sender) {
+	p := w.props()
+	switch {
+	case m.Kind == vsr.Proof:
+		n.lostVote = false
+		if int(m.Op) > len(p.history) { // a Proof names only its op, and the checks know only applied ones
+			h, _, _, _ := n.core.LogAt(m.Op)
+			m.Checksum = h.Checksum
+		}
+	case m.Kind == vsr.DoViewChange && m.Log.Snapshot > 0:
+		// The snapshot may be from a later view (A32), so its header says nothing about the log of log_view.
+		at := viewOp{m.Log.LogView, m.Log.Snapshot}
+		if was, ok := p.linked[at]; ok {
+			defer func() { p.linked[at] = was }()
+		}
+		delete(p.linked, at)
+		defer delete(p.linked, at)
+	}
+	p.message(&m, from)
 }
 
 // readData completes a message from the disk. If it cannot, it tells the replica and returns false.

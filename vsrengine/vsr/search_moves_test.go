@@ -37,6 +37,7 @@ var (
 	doDelay         = &action{name: "delay", run: func(w *world, _ move) { w.delayed = append(w.delayed, w.pop()) }}
 	doHold          = &action{name: "hold", run: func(w *world, _ move) { w.held = append(w.held, w.pop()) }}
 	doRepeat        = &action{name: "late copy", run: func(w *world, m move) { w.receive(m.message) }}
+	doAsk           = &action{name: "ask", run: doRepeat.run}
 	doSlow          = &action{name: "slow", run: func(w *world, m move) { w.slow.add(m.at) }}
 	doHang          = &action{name: "hang", run: func(w *world, m move) { w.hung.add(m.at) }}
 	doPause         = &action{name: "pause", run: func(w *world, m move) { w.paused.add(m.at) }}

@@ -117,23 +117,28 @@ func (w *world) isLost(id vsr.ID) bool {
 	return n.wiped && st.Role != vsr.Voter || st.Damaged || st.Phase == vsr.Recovering || st.Phase == vsr.RecoveringHead || st.Phase == vsr.Halted
 }
 
-// hasLostMajority reports whether half of the voters or more are lost, in the newest membership that a
-// replica knows. Progress is then not promised (D21), but safety is still checked.
+// hasLostMajority reports whether half of the voters or more are lost. Progress is then not promised
+// (D21), but safety is still checked. While only lost replicas know of a new epoch, the old one counts too.
 func (w *world) hasLostMajority() bool {
-	var newest *vsr.Membership
+	return w.lacksMajority(w.newestMembers(true)) || w.lacksMajority(w.newestMembers(false))
+}
+
+// newestMembers returns the membership of the highest epoch that a replica knows.
+func (w *world) newestMembers(alsoLost bool) (newest vsr.Membership) {
 	for id := range w.ids {
-		if m := &w.hosts[id].status.Members; m.Voters() > 0 && (newest == nil || m.Epoch > newest.Epoch) {
+		if m := w.hosts[id].status.Members; m.Voters() > 0 && m.Epoch >= newest.Epoch && (alsoLost || !w.isLost(id)) {
 			newest = m
 		}
 	}
-	if newest == nil {
-		return true
-	}
+	return newest
+}
+
+func (w *world) lacksMajority(members vsr.Membership) bool {
 	healthy := 0
-	for _, m := range newest.Members {
+	for _, m := range members.Members {
 		if m.Role == vsr.Voter && !w.isLost(m.ID) {
 			healthy++
 		}
 	}
-	return healthy < vsr.Quorum(newest.Voters())
+	return healthy < vsr.Quorum(members.Voters())
 }

@@ -38,6 +38,7 @@ var searchScenarios = []searchScenario{
 	{"five", 5, 2, "propose", "partition AE, propose, timeout B, propose, read, heal"},
 	{"lost_change", 5, 1, "isolate E, propose, heal, partition AE, add F, timeout B, propose B, propose B, snapshot, propose B, snapshot",
 		"heal, tick, tick"},
+	{"lost_tail", 5, 2, "partition AE, propose, propose, timeout B, propose B, propose B, snapshot", "heal, tick"},
 }
 
 var scenarioActions = []*action{

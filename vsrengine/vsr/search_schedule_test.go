@@ -37,6 +37,7 @@ func (w *world) deviations(next move) []move {
 	case doStep:
 		for id := range w.ids {
 			out = w.appendReplicaDeviations(append(out, move{action: doIsolate, at: id}), id)
+			out = w.appendSnapshotRequests(out, id)
 		}
 		for _, m := range w.sent {
 			out = append(out, move{action: doRepeat, at: m.To, message: m.Message})
@@ -62,6 +63,19 @@ func (w *world) appendReplicaDeviations(out []move, id vsr.ID) []move {
 	}
 	if len(d.slots) > 0 {
 		out = append(out, move{action: doCorruptBody, at: id}, move{action: doCorruptHeader, at: id})
+	}
+	return out
+}
+
+// appendSnapshotRequests lets a replica ask each peer with a newer snapshot for it. The core does that only
+// after several requests for entries have had no answer, which would take as many deviations.
+func (w *world) appendSnapshotRequests(out []move, id vsr.ID) []move {
+	st := &w.hosts[id].status
+	for peer := range w.ids {
+		if w.isRunning(id) && st.Members.Role(peer) != 0 && w.hosts[peer].status.Snapshot > st.Applied {
+			m := &vsr.Message{Kind: vsr.GetSnapshot, From: id, To: peer, View: st.View, Op: st.Applied}
+			out = append(out, move{action: doAsk, at: peer, message: m})
+		}
 	}
 	return out
 }

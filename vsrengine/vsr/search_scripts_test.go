@@ -20,8 +20,9 @@ const afterScript = "propose, heal, tick, tick"
 
 // afterScriptInstead has the exceptions from afterScript. With "", the search leaves a script out.
 var afterScriptInstead = map[string]string{
-	// Its disks have only one copy of a committed entry, so one more fault loses that entry.
-	"need_with_nonce.txt": "",
+	// Their disks have only one copy of a committed entry, so one more fault loses that entry.
+	"hand_over_stalled.txt": "",
+	"need_with_nonce.txt":   "",
 	// If no snapshot is readable and the primary has trimmed its log, a backup that knows no checksum of
 	// the entries that it lacks waits for the next snapshot, even if other backups have these entries.
 	"snapshot_lost.txt": afterScript + ", snapshot",

@@ -122,16 +122,23 @@ var foundWithOneDeviation = map[vsr.Defect]string{
 	vsr.DefectAnyTwo:                 "five/disk",
 }
 
+var foundWithTwoDeviations = map[vsr.Defect]string{
+	vsr.DefectOldAcks:      "two_views/disk",
+	vsr.DefectOldStartView: "corruption/disk",
+}
+
 func TestSearchFindsDefects_extended(t *testing.T) {
 	beginSearch(t)
-	for defect, name := range foundWithOneDeviation {
-		t.Run(defect.String(), func(t *testing.T) {
-			failure := searchFrom(scenarioWorld(name, defect), 1).failure
-			if failure == "" {
-				t.Fatalf("the search of %s misses the defect", name)
-			}
-			t.Logf("%s fails, as it should: %s", name, failure)
-		})
+	for i, found := range []map[vsr.Defect]string{foundWithOneDeviation, foundWithTwoDeviations} {
+		for defect, name := range found {
+			t.Run(defect.String(), func(t *testing.T) {
+				failure := searchFrom(scenarioWorld(name, defect), i+1).failure
+				if failure == "" {
+					t.Fatalf("the search of %s misses the defect", name)
+				}
+				t.Logf("%s fails, as it should: %s", name, failure)
+			})
+		}
 	}
 }
 
