@@ -66,8 +66,8 @@ func (r *Replica) dispatch(m *Message) {
 
 // sameEpoch reports whether the replica may handle a message. It drops messages of other
 // epochs (D10), except the kinds in anyEpoch and those that can lead this replica into a
-// later epoch. In the phase Normal, it answers a message from an earlier epoch with the
-// current epoch.
+// later epoch. In the phases Normal and Recovering, it answers a message from an earlier epoch
+// with the current epoch.
 func (r *Replica) sameEpoch(m *Message) bool {
 	mine, theirs := r.view.Epoch(), m.View.Epoch()
 	if mine == theirs || anyEpoch[m.Kind] || r.cfg.Defect == DefectOldEpochVote && m.View.Counter() == r.view.Counter() {
@@ -88,7 +88,7 @@ func (r *Replica) sameEpoch(m *Message) bool {
 		return false
 	}
 	r.drop(NoteEarlierEpoch)
-	if r.phase == Normal {
+	if r.phase == Normal || r.phase == Recovering { // before its restart, it may have been the only one to know
 		r.sendEpochAhead(m.From)
 	}
 	return false
