@@ -22,8 +22,8 @@ import (
 //	waitOnReplica  for an answer that may take long: one node after the other
 //	followRemote   for a stream: it goes on with another node, and tries those again that have failed long ago
 //
-// A replica that captures (replica.SentAway) is only slower than the others. If none of those helps, the request
-// comes back to it with replica.Staying.
+// A replica that captures or has stalled (replica.SentAway) may only be slower than the others. If none of those helps,
+// the request comes back to it with replica.Staying, once.
 
 // A need is what a request wants of a replica. Each includes those before it.
 type need int
@@ -98,9 +98,9 @@ func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string,
 			return a, err
 		}
 	}
-	captures := replica.SentAway(err)
+	heldUp := replica.SentAway(err)
 	if !n.remoteWaits.enter(client, places) {
-		if captures {
+		if heldUp {
 			return local(replica.Staying(ctx), t.local)
 		}
 		return a, engine.ErrBusy.Because("this node passes on too many waits of this client: end some, or use a node with a replica of group %q", t.info.Name)
@@ -128,7 +128,7 @@ func waitOnReplica[A any](ctx context.Context, n *Node, t target, client string,
 			err = failure
 		}
 	}
-	if captures {
+	if heldUp {
 		return local(replica.Staying(ctx), t.local)
 	}
 	return a, err

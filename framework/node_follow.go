@@ -60,20 +60,22 @@ func (n *Node) WaitAfter(ctx context.Context, group string, after service.Token)
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(n.ctx, cancel)()
-	now, err := n.waitAfter(ctx, t, after)
+	now, err := n.waitAfter(ctx, t, after, false)
 	return now, n.followError(ctx, t, after.History, err)
 }
 
-func (n *Node) waitAfter(ctx context.Context, t target, after service.Token) (reached service.Token, err error) {
-	captures := false
+// waitAfter gets "isBack" if the local replica has sent the wait away before, and no other has helped.
+func (n *Node) waitAfter(ctx context.Context, t target, after service.Token, isBack bool) (reached service.Token, err error) {
+	heldUp := false
 	if t.local != nil {
 		now, err := t.local.WaitAfter(ctx, after)
-		if !errors.Is(err, engine.ErrNotLeader) {
+		heldUp = replica.SentAway(err)
+		if !errors.Is(err, engine.ErrNotLeader) || heldUp && isBack {
 			return now, err
 		}
-		if captures = replica.SentAway(err); captures {
+		if heldUp {
 			if !n.remoteWaits.enter("", remoteWaitsMax) {
-				return n.waitAfter(replica.Staying(ctx), t, after)
+				return n.waitAfter(replica.Staying(ctx), t, after, true)
 			}
 			defer n.remoteWaits.leave("")
 		}
@@ -96,8 +98,8 @@ func (n *Node) waitAfter(ctx context.Context, t target, after service.Token) (re
 		return nil
 	})
 	switch {
-	case captures && helpsElsewhere(err, progress):
-		return n.waitAfter(replica.Staying(ctx), t, after)
+	case heldUp && helpsElsewhere(err, progress):
+		return n.waitAfter(replica.Staying(ctx), t, after, true)
 	case reached != (service.Token{}) && errors.Is(err, engine.ErrDeadline): // a timeout is no error
 		return reached, nil
 	}

@@ -28,7 +28,7 @@ type followerKey struct {
 }
 
 // poll gets the status of followers for the groups that this node leads, with one
-// call to each node for all groups.
+// call to each node for all groups. The call tells the followers how far their leaders are.
 func (f *followers) poll(ctx context.Context, afterRound func(*view.View)) {
 	tick := time.NewTicker(f.cfg.Tick)
 	defer tick.Stop()
@@ -38,7 +38,7 @@ func (f *followers) poll(ctx context.Context, afterRound func(*view.View)) {
 		case <-ctx.Done():
 			return
 		}
-		ask := map[engine.NodeID][]engine.UUID{}
+		ask, applied := map[engine.NodeID][]engine.UUID{}, map[engine.UUID]engine.Position{}
 		all, led := round%others.QuietPolls == 0, map[engine.UUID]engine.Status{}
 		for id, r := range f.replicas.all().byID {
 			g := r.live.Load()
@@ -49,7 +49,7 @@ func (f *followers) poll(ctx context.Context, afterRound func(*view.View)) {
 			if s.Role != engine.RoleLeader {
 				continue
 			}
-			led[id] = s
+			led[id], applied[id] = s, g.Applied()
 			for _, m := range s.Membership.Members {
 				if m.ID != f.cfg.ID {
 					ask[m.ID] = append(ask[m.ID], id)
@@ -63,7 +63,7 @@ func (f *followers) poll(ctx context.Context, afterRound func(*view.View)) {
 		for node, groups := range ask {
 			wg.Go(func() {
 				asked := time.Now()
-				if _, err := f.others.AskBriefly(ctx, node, groups); err != nil {
+				if err := f.others.AskFollowers(ctx, node, groups, applied); err != nil {
 					f.others.Heard.Missed(node, asked)
 				}
 			})

@@ -70,7 +70,7 @@ func (r *router) query(ctx context.Context, t target, q service.ReadQuery) (serv
 }
 
 // queryElsewhere takes a stale read to the other replicas. "here" is the refusal of this node's, if it has one: that
-// captures or has not caught up, or only others can know the token's history.
+// is held up or has not caught up, or only others can know the token's history.
 func (r *router) queryElsewhere(ctx context.Context, t target, q service.ReadQuery, here error) (service.Answer, error) {
 	a, err := anyReplica(ctx, r, t, func(ctx context.Context, p *peer.Peer) (service.Answer, error) {
 		return p.QueryGroup(ctx, t.info.ID, q)

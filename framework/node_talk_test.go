@@ -7,6 +7,7 @@ import (
 	"io"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -16,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -27,7 +29,9 @@ import (
 // durableDesk outlives its node. So a replica that starts again lacks the earlier events and calls.
 type durableDesk struct {
 	fsm.Machine
-	host []byte
+	host  []byte
+	delay atomic.Int64 // of each batch, a time.Duration
+	dies  atomic.Bool  // at the next batch
 }
 
 func (m *durableDesk) Open(ctx context.Context) (fsm.Opened, error) {
@@ -37,6 +41,12 @@ func (m *durableDesk) Open(ctx context.Context) (fsm.Opened, error) {
 }
 
 func (m *durableDesk) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	if m.dies.Swap(false) {
+		return fsm.ErrLost
+	}
+	if d := time.Duration(m.delay.Load()); d > 0 {
+		notify.Sleep(ctx, d)
+	}
 	m.host = bytes.Clone(b.Host)
 	return m.Machine.Apply(ctx, b, results)
 }

@@ -123,7 +123,7 @@ func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerp
 		return nil, peer.WireStatus(engine.ErrTooLarge)
 	}
 	reply := &peerpb.StatusReply{}
-	for _, id := range q.Groups {
+	for i, id := range q.Groups {
 		u, err := others.GroupID(id)
 		if err != nil {
 			return nil, peer.WireStatus(err)
@@ -131,6 +131,9 @@ func (s *peerService) Status(_ context.Context, q *peerpb.StatusRequest) (*peerp
 		r := s.replicas.get(u)
 		if r == nil {
 			continue
+		}
+		if g := r.live.Load(); g != nil && i < len(q.LeaderApplied) {
+			g.NoteLeaderApplied(engine.Position(q.LeaderApplied[i]))
 		}
 		b, err := json.Marshal(r.Report())
 		if err != nil {

@@ -110,7 +110,9 @@ func withKeyRig(t *testing.T, old bool, test func(*testing.T, *keyRig)) {
 }
 
 // through returns a client that reaches only one node.
-func (r *keyRig) through(addr string) client.KV {
+func (r *keyRig) through(addr string) client.KV { return r.groupThrough(addr).KV() }
+
+func (r *keyRig) groupThrough(addr string) *client.Group {
 	c, err := client.New(client.Config{Addresses: []string{addr}, Dial: func(ctx context.Context, network, to string) (net.Conn, error) {
 		if to != addr {
 			return nil, errors.New("no route")
@@ -121,7 +123,7 @@ func (r *keyRig) through(addr string) client.KV {
 		r.t.Fatal(err)
 	}
 	r.t.Cleanup(func() { c.Close() })
-	return c.Group("kv").KV()
+	return c.Group("kv")
 }
 
 func (r *keyRig) put(key string, value []byte, ttl time.Duration) client.Token {

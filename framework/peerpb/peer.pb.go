@@ -2500,7 +2500,10 @@ func (x *WaitReply) GetNumber() uint64 {
 type StatusRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The groups asked for; none asks for the node alone.
-	Groups        [][]byte `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	Groups [][]byte `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
+	// For each of the groups, the position that the sender has applied as its leader. It is empty in other
+	// requests, and from earlier releases.
+	LeaderApplied []uint64 `protobuf:"varint,2,rep,packed,name=leader_applied,json=leaderApplied,proto3" json:"leader_applied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2538,6 +2541,13 @@ func (*StatusRequest) Descriptor() ([]byte, []int) {
 func (x *StatusRequest) GetGroups() [][]byte {
 	if x != nil {
 		return x.Groups
+	}
+	return nil
+}
+
+func (x *StatusRequest) GetLeaderApplied() []uint64 {
+	if x != nil {
+		return x.LeaderApplied
 	}
 	return nil
 }
@@ -3998,9 +4008,10 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\"#\n" +
 	"\tWaitReply\x12\x16\n" +
-	"\x06number\x18\x01 \x01(\x04R\x06number\"'\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\"N\n" +
 	"\rStatusRequest\x12\x16\n" +
-	"\x06groups\x18\x01 \x03(\fR\x06groups\"W\n" +
+	"\x06groups\x18\x01 \x03(\fR\x06groups\x12%\n" +
+	"\x0eleader_applied\x18\x02 \x03(\x04R\rleaderApplied\"W\n" +
 	"\vStatusReply\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\fR\x04node\x124\n" +
 	"\breplicas\x18\x02 \x03(\v2\x18.diarchy.peer.v1.ReplicaR\breplicas\"3\n" +

@@ -123,17 +123,20 @@ func (s *shared) excuseCapture(m *service.MachineStatus) {
 // errCapturing has a code with which nodes and clients turn to another replica.
 var errCapturing = engine.ErrNotLeader.Because("this replica's machine captures its state")
 
-// SentAway reports whether an error says that a capture holds this node's replica up. See also [Staying].
-func SentAway(err error) bool { return err == errCapturing }
+// SentAway reports whether an error says that this node's replica is held up: it captures, or has stalled. See also [Staying].
+func SentAway(err error) bool { return err == errCapturing || err == errStalled }
 
 type stayingKey struct{}
 
-// Staying returns a context with which a stale read, or a wait for commands, events or calls, lasts through a capture.
+// Staying returns a context with which a stale read, or a wait for commands, events or calls, lasts through a capture or
+// a load. If anything else stalls the replica, a wait is still sent away.
 func Staying(ctx context.Context) context.Context { return context.WithValue(ctx, stayingKey{}, true) }
+
+func isStaying(ctx context.Context) bool { return ctx.Value(stayingKey{}) != nil }
 
 // canSendAway reports whether a node would take such a request to a leader.
 func (s *shared) canSendAway(ctx context.Context) bool {
-	if s.cfg.Borrow == nil || ctx.Value(stayingKey{}) != nil {
+	if s.cfg.Borrow == nil || isStaying(ctx) {
 		return false
 	}
 	leader := s.source.status().Leader

@@ -34,7 +34,7 @@ func (l *lookout) nextEvents(ctx context.Context, q service.EventQuery) (page se
 	if err != nil {
 		return page, err
 	}
-	if err := l.replica.state.awaitLoaded(ctx); err != nil { // during a replay, the state and perhaps the machine are old
+	if err := l.awaitLoaded(ctx); err != nil { // during a replay, the state and perhaps the machine are old
 		return page, err
 	}
 	if !l.replica.emits.Load() {

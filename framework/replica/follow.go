@@ -48,21 +48,26 @@ func (g *Group) WaitAfter(ctx context.Context, after service.Token) (service.Tok
 func isEndOf(ctx context.Context, err error) bool { return err != nil && errors.Is(err, ctx.Err()) }
 
 // A lookout waits for whoever follows this replica's commands, events or calls. It also ends the wait if
-// the gate closes, or if nothing will come because this replica no longer hears of the group's commands, or captures.
+// the gate closes, or if nothing will come because this replica no longer hears of the group's commands, captures or has stalled.
 type lookout struct {
 	replica    *shared
 	leaders    *leaderships
+	stalls     *stalls
 	changes    *notify.Signal
 	checkEnded func(context.Context, service.Token) error // of Group
 }
 
 // enter returns this replica's state, if it is of the history of the state that a subscriber has
 // seen. A zero history fits every state. The error is ErrNotLeader if this replica cannot tell
-// whether that history has ended or is still to come, or if the gate is closed.
+// whether that history has ended or is still to come, or if the gate is closed. So it is for a zero
+// history if the replica has stalled, because its state is not the present one.
 func (l *lookout) enter(ctx context.Context, seen service.Token) (service.Token, error) {
 	now, err := l.awaitState(ctx, func(service.Token) bool { return true })
-	if err != nil || seen.History == (engine.UUID{}) || now.History == seen.History {
+	switch {
+	case err != nil || now.History == seen.History:
 		return now, err
+	case seen.History == (engine.UUID{}):
+		return now, l.stalls.check(ctx)
 	}
 	if err := l.checkEnded(ctx, seen); errors.Is(err, engine.ErrNotLeader) {
 		return now, err
@@ -87,6 +92,16 @@ func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bo
 	}
 }
 
+// awaitLoaded waits while the machine loads or replays a state.
+func (l *lookout) awaitLoaded(ctx context.Context) error {
+	for changed := l.replica.state.whileLoading(); changed != nil; changed = l.replica.state.whileLoading() {
+		if err := l.await(ctx, changed, nil); err != nil {
+			return err
+		}
+	}
+	return nil
+}
+
 // await waits for a signal on one of two channels, which the applier gives.
 func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 	for {
@@ -96,6 +111,9 @@ func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 		}
 		if l.replica.captures.holdsUp() && l.replica.canSendAway(ctx) {
 			return errCapturing
+		}
+		if err := l.stalls.check(ctx); err != nil { // before stranded: an engine that hangs may not know the leader
+			return err
 		}
 		var due <-chan time.Time
 		if since, why := l.stranded(); why != nil {

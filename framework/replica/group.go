@@ -197,6 +197,7 @@ type Group struct {
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64
 	following  followerReads
+	stalls     stalls
 	lookout    lookout
 	aside      asideRequests
 	trials     trial.Board
@@ -277,7 +278,8 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.freshness = freshness{member: g.a, office: &g.office}
 	g.roomMaker = roomMaker{member: g.a, group: g}
 	s.source, s.captures.borrower, s.timekeeper.proposer = g.consensus, g.a.borrower, &g.proposer
-	g.lookout = lookout{replica: s, leaders: &g.leaders, changes: g.changes, checkEnded: g.barrier.checkEnded}
+	g.stalls.replica = s
+	g.lookout = lookout{replica: s, leaders: &g.leaders, stalls: &g.stalls, changes: g.changes, checkEnded: g.barrier.checkEnded}
 	s.checker.enabled = true
 	s.kept.Store(findKept(s))
 	a := newApplier(s)

@@ -209,8 +209,17 @@ func (b *readBatch) withoutMachine(err error) {
 }
 
 // askAfterToken waits for the state that the token of the i-th query names, and then asks the machine.
+// A replica that has stalled leaves a stale read to the others, or a watch that has moved on would wait here at each change.
 func (b *readBatch) askAfterToken(i int) {
-	b.only(i).askUnless(b.g.barrier.awaitToken(b.ctx, b.reads[i].After))
+	var err error
+	q := &b.reads[i]
+	if q.Consistency == service.Stale && !q.NoForward && !isStaying(b.ctx) {
+		err = b.g.stalls.check(b.ctx)
+	}
+	if err == nil {
+		err = b.g.barrier.awaitToken(b.ctx, q.After)
+	}
+	b.only(i).askUnless(err)
 }
 
 // indexes returns the numbers 0 to n-1 in a slice with capacity "room".

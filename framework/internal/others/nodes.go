@@ -61,22 +61,44 @@ const AskNextAfter = 250 * time.Millisecond
 // AskBriefly is AskStatus with the timeout for a short call. A node that gossip counts as gone gets just
 // enough time to show that it is back.
 func (o *Nodes) AskBriefly(ctx context.Context, node engine.NodeID, groups []engine.UUID) (map[engine.UUID]health.Report, error) {
+	return o.askBriefly(ctx, node, statusRequest(groups))
+}
+
+// AskFollowers is AskBriefly for groups that this node leads. It tells the other node how far each leader has applied its log.
+func (o *Nodes) AskFollowers(ctx context.Context, node engine.NodeID, groups []engine.UUID, applied map[engine.UUID]engine.Position) error {
+	q := statusRequest(groups)
+	for _, g := range groups {
+		q.LeaderApplied = append(q.LeaderApplied, uint64(applied[g]))
+	}
+	_, err := o.askBriefly(ctx, node, q)
+	return err
+}
+
+func (o *Nodes) askBriefly(ctx context.Context, node engine.NodeID, q *peerpb.StatusRequest) (map[engine.UUID]health.Report, error) {
 	within := o.CallTimeout
 	if o.Gossip.Gone(node) {
 		within = min(AskNextAfter, within)
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	return o.AskStatus(ctx, node, groups)
+	return o.askStatus(ctx, node, q)
 }
 
 // AskStatus gets the status of a node's replicas of some groups, and stores it in
 // Heard.
 func (o *Nodes) AskStatus(ctx context.Context, node engine.NodeID, groups []engine.UUID) (map[engine.UUID]health.Report, error) {
+	return o.askStatus(ctx, node, statusRequest(groups))
+}
+
+func statusRequest(groups []engine.UUID) *peerpb.StatusRequest {
 	q := &peerpb.StatusRequest{}
 	for _, g := range groups {
 		q.Groups = append(q.Groups, g[:])
 	}
+	return q
+}
+
+func (o *Nodes) askStatus(ctx context.Context, node engine.NodeID, q *peerpb.StatusRequest) (map[engine.UUID]health.Report, error) {
 	asked, began := o.Now(), time.Now()
 	reply, err := Call(ctx, o, node, (*peer.Peer).Status, q)
 	answered := o.Now()
