@@ -53,12 +53,15 @@ type asideReplica struct {
 
 // asideNotes is what the node remembers of a replica.
 type asideNotes struct {
-	number  uint64    // of its newest command when the shortage began
-	short   bool      // "number" is set
-	busy    time.Time // when it was first seen past that command
-	size    int64     // of the group's state, when a machine last told it
-	needed  bool      // it has come back because of health.MustComeBack
-	permits health.Permits
+	number uint64    // of its newest command when the shortage began
+	short  bool      // "number" is set
+	busy   time.Time // when it was first seen past that command
+	size   int64     // of the group's state, when a machine last told it
+	needed bool      // it has come back because of health.MustComeBack
+	// returnedAt is when it last started its machine again, and hasFailed says that it stood aside soon after that.
+	returnedAt time.Time
+	hasFailed  bool
+	permits    health.Permits
 	// permitAt is when to decide again how far its log may go into the disk's reserve.
 	permitAt time.Time
 	returns  health.Returns
@@ -73,6 +76,8 @@ const (
 	calmAfter  = 2 * time.Second
 	// copyTimeout keeps a copy that hangs from holding up the node's other replicas for ever.
 	copyTimeout = 10 * time.Minute
+	// returnSettles is how long a replica must stay back, with the time for its copy, for its return to count.
+	returnSettles = copyTimeout
 
 	retryPauseMin, retryPauseMax = 2 * time.Second, 5 * time.Minute
 )
@@ -165,7 +170,7 @@ func (a *aside) closeMachines(ctx context.Context, replicas []*asideReplica) {
 
 func (r *asideReplica) standAside(memory service.Room) {
 	r.log.Warn("replica stands aside", "group", r.info().Name, "because", health.DescribeShortage(r.cfg.Name, memory))
-	r.needed = false
+	r.needed, r.hasFailed = false, time.Since(r.returnedAt) < returnSettles
 	r.returns.Left(time.Now())
 	r.g.StandAside()
 }
@@ -179,10 +184,10 @@ func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
 		reports := answers.On(r.id)
 		own, leader := reports[r.cfg.ID], reports.Best()
 		durable, from := own.Durable || leader.Durable, &leader.Status
-		if durable {
+		if health.Executes(from) {
+			r.size = room.MemoryToReturn(from, durable)
+		} else if durable {
 			r.size = 0
-		} else if health.Executes(from) {
-			r.size = from.Usage.Size
 		}
 		canCopy := leader.Leads() && health.Executes(from) && from.Era.ID == own.Status.Era.ID && from.Applied > own.Status.Snapshot
 		canCopy = canCopy && donor.MayCopy(&from.Machine, &own.Status.Machine)
@@ -195,8 +200,10 @@ func (a *aside) lookAfter(ctx context.Context, replicas []*asideReplica) {
 		case r.returns.Due(time.Now(), memory, r.size):
 			r.returns.Attempt(time.Now(), memory, r.size)
 			memory.Free -= r.size
+			r.returnedAt = time.Now()
+			isFromCopy := canCopy && room.ReturnsFromCopy(&own.Status, from, durable, r.hasFailed)
 			returns = append(returns, func() {
-				if canCopy && !durable && from.Number != own.Status.Number {
+				if isFromCopy {
 					r.copyState(ctx, from.Node)
 				}
 				r.comeBack(ctx)

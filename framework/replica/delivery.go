@@ -81,6 +81,8 @@ func (cs Consumers) checkReady() error {
 		return engine.ErrUnsupported.Because("a consumer needs feature level %d, which the cluster has not reached: see 'diarchy upgrade status'", level.Consumers)
 	case p.isDistrusted():
 		return p.whyQuarantined()
+	case p.life().MustStandAside(), p.life().StandsAside(): // it has dropped the table
+		return life.ErrAskAnother
 	}
 	return cmp.Or(p.checkRenumbered(), p.checkLoaded())
 }

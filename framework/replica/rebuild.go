@@ -143,7 +143,7 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 	}
 	return t.startAnew(ctx, func(a *applier) error {
 		a.noteCopied(at)
-		return a.closeForRebuild(a.isFoundFaulty(fetched))
+		return a.closeForRebuild(a.isFoundFaulty(fetched) && !oldFilesOf(a, 0).mustGoFirst(a.ctx))
 	})
 }
 

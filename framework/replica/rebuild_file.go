@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
@@ -18,8 +19,9 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// A rebuild for a fault that a check has found keeps the machine's directory, in case the verdict was wrong. Its new name
-// is this prefix and the time. A replica has one such directory at most, and never reads it.
+// A rebuild for a fault that a check has found keeps the machine's directory, in case the verdict was wrong, unless the disk
+// has no space for it (old_files.go). Its new name is this prefix and the time.
+// A replica has one such directory at most, and never reads it.
 const (
 	replacedDirPrefix = "replaced-"
 	replacedDirTime   = "20060102T150405Z"
@@ -152,10 +154,15 @@ func (m *member) restartWithoutFile(ctx context.Context) error {
 			"restore a backup instead; nothing was changed", err)
 	}
 	return m.startAnew(ctx, func(a *applier) error {
+		old := oldFilesOf(a, max(a.ring.committed(), a.machineGotTo))
+		placement, err := old.place(ctx, old.bytes)
+		if err != nil {
+			return engine.ErrNoRoom.Because("%s; nothing was changed", err)
+		}
 		if a.diesOfDamage() && a.life().Halt() != nil { // the command was not to blame
 			defer a.clearHalt()
 		}
-		return a.closeForRebuild(true)
+		return a.closeForRebuild(placement == budget.Beside)
 	})
 }
 

@@ -152,6 +152,11 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	if !a.life().IgnoresData() && !a.stored.mustReplay && a.machineHasStateOf(at) {
 		return at, nil
 	}
+	if a.opened.Capabilities.Durable { // also without a position: a crash may have left files
+		if err := oldFilesOf(a, a.machineStoredTo).makeWayForSnapshot(a); err != nil {
+			return at, err
+		}
+	}
 	a.machineStoredTo = 0
 	if err := a.restoreMachine(p, at); err != nil {
 		return at, err

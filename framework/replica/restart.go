@@ -5,6 +5,8 @@ import (
 	"errors"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
+	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -18,6 +20,7 @@ type closeCause uint8
 const (
 	toLoad       closeCause = iota // the applier is about to start a machine: the first, the next, or one for an installed snapshot
 	toRestore                      // the log restores a backup, which needs a fresh machine
+	toMakeWay                      // its files must go before a snapshot fits (old_files.go)
 	toReopen                       // the log raises a limit, which only a fresh machine can get
 	toReplay                       // the results of commands that it has stored are needed, and lost
 	toSkip                         // a command has thrown, and may have left some of its effects
@@ -39,6 +42,7 @@ type closeRule struct {
 	pause        pauseRule
 	dir          dirRule
 	dropsOutputs bool // the next machine's snapshot and replay replace all events and calls
+	dropsTables  bool // the memory of keys and backlogs is freed. The next machine gets them from the snapshot and the log
 	inPlace      bool // the next machine goes on at the same entry, so the entries in the ring stay valid
 }
 
@@ -66,13 +70,14 @@ const (
 var closeRules = [...]closeRule{
 	toLoad:       {event: life.Started},
 	toRestore:    {inPlace: true},
+	toMakeWay:    {inPlace: true},
 	toReopen:     {inPlace: true},
 	toReplay:     {event: life.Started, pause: pauseNone},
 	toSkip:       {pause: pauseNone},
 	toUndo:       {pause: pauseNone, dir: dirDroppedIfDurable, dropsOutputs: true},
 	toRebuild:    {event: life.Rebuilt, pause: pauseNone, dir: dirDropped, dropsOutputs: true},
 	toShrink:     {event: life.Started, pause: pauseNone},
-	toSpare:      {event: life.StoodAside, pause: pauseNone, leaves: true},
+	toSpare:      {event: life.StoodAside, pause: pauseNone, leaves: true, dropsTables: true},
 	afterLoss:    {event: life.Lost, pause: pauseGrowing},
 	withoutState: {event: life.FoundNoState, pause: pauseBrief},
 	atClose:      {},
@@ -94,6 +99,11 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 	a.captures.setHeld(false)
 	a.checker.reset()
 	a.closeHeld(a.state.detach())
+	if rule.dropsTables {
+		a.st.keys, a.st.consumers = keys.New(a.st.limits.Limits), consumers.Table{}
+		a.keys.Store(a.st.keys)
+		a.publishConsumers()
+	}
 	if rule.dir == dirDropped || rule.dir == dirDroppedIfDurable && a.opened.Capabilities.Durable {
 		a.launcher.Dirs.Abandon(a.machineDir)()
 	}

@@ -14,7 +14,6 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
-	"github.com/diarchy/diarchy/internal/machine/reuse"
 )
 
 // RestoreStaged, called on the leader, makes a staged payload the group's state. A payload is the
@@ -190,8 +189,7 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 		a.st.active = statefile.ActiveMachine{Name: r.Machine, Since: at}
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
-		a.closeMachine(toRestore, nil)
-		if err := a.open(reuse.Restores); err != nil {
+		if err := oldFilesOf(a, at).makeWayForBackup(a, r); err != nil {
 			return err
 		}
 	}

@@ -177,8 +177,13 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, stateBytes int64, 
 	err = s.tryLoad(ctx, budget.RestoreTrial, instance.Spec{Version: machine, Bytes: stateBytes}, p)
 	if short, is := errors.AsType[*budget.Shortage](err); is && how.isLeaders() {
 		state := budget.State{Bytes: stateBytes, OnDisk: opened.Capabilities.Durable, InPlugin: opened.Process != nil}
-		if short.ExcludesOneCopy(state, s.machineFileBytes()) {
+		if short.ExcludesOneCopy(state) {
 			return none, errBackupTooLarge(short)
+		}
+		if state.OnDisk {
+			if err := checkSpaceForBackup(ctx, s, stateBytes); err != nil {
+				return none, err
+			}
 		}
 	}
 	if errors.Is(err, reuse.ErrInUse) || budget.IsShortage(err) { // a leader would take a refusal for a bad backup
@@ -190,6 +195,15 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, stateBytes int64, 
 
 func errBackupTooLarge(short error) error {
 	return engine.ErrNoRoom.Because("the backup does not fit, even in place of the group's state: %s; nothing was changed", short)
+}
+
+// checkSpaceForBackup refuses a backup that the leader's durable machine could not load once the restore is committed.
+func checkSpaceForBackup(ctx context.Context, s *shared, stateBytes int64) error {
+	old := oldFiles{replica: s, bytes: s.machineFileBytes(), through: s.progress.position()}
+	if _, err := old.place(ctx, max(stateBytes, old.bytes)); err != nil {
+		return engine.ErrNoRoom.Because("the backup does not fit on node %s: %s; nothing was changed", s.cfg.NameOf(s.cfg.Self), err)
+	}
+	return nil
 }
 
 // machineFileBytes adds up the files of the replica's own machine, as far as they can be listed.

@@ -118,16 +118,16 @@ func (s *storedResults) noteFailedReplay() {
 	}
 }
 
-// putOffReplay counts the next replay as failed if its database would not fit, and then returns the reason. Each attempt
+// putOffReplay counts the next replay as failed if its database fits nowhere, and then returns the reason. Each attempt
 // would fill the disk for all of the node's groups. The first is always made, because the snapshot's state may be smaller.
 func (a *applier) putOffReplay() error {
-	disk, need := a.launcher.Budget.Disk(), a.launcher.Dirs.DatabaseBytes()
-	if disk.Size == 0 || disk.Free >= need {
+	_, err := oldFilesOf(a, a.machineStoredTo).place(a.ctx, a.launcher.Dirs.DatabaseBytes())
+	if err == nil {
 		return nil
 	}
 	a.stored.noteFailedReplay()
-	return fmt.Errorf("after a crash, the replica must rebuild its database beside the present one, which needs about %.1f MiB of disk, and %.1f MiB are free: "+
-		"add space, or stop the node and move %s to another disk", float64(need)/(1<<20), float64(disk.Free)/(1<<20), a.home.outside(a.machineDir))
+	return fmt.Errorf("after a crash, the replica must rebuild its database in %s: %w, or copy another replica's state with 'diarchy group rebuild'",
+		a.home.outside(a.machineDir), err)
 }
 
 // begin is called for each machine that has loaded its state. Without data of its own, it makes all results anew.

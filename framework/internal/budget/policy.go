@@ -9,7 +9,7 @@
 //   - other work ends with a [Shortage] if a known size exceeds its share, or once the node has lost that share;
 //   - a resource whose size is unknown limits nothing.
 //
-// Read policy.go first. budget.go applies it.
+// Read policy.go first. budget.go applies it. replacement.go has the rule for a load into a replica's own state machine.
 package budget
 
 import (
@@ -120,13 +120,10 @@ func LacksMemory(err error) bool {
 	return is && short.Room.Resource == service.Memory
 }
 
-// ExcludesOneCopy reports whether a state cannot fit even in the place of the present one, which has so many bytes in files.
-// Nothing tells how much of the memory the present state has, so all of it counts as free.
-func (s *Shortage) ExcludesOneCopy(state State, fileBytes int64) bool {
-	if s.Room.Resource == service.Disk {
-		return state.OnDisk && state.Bytes > s.Room.Free+fileBytes
-	}
-	return !state.OnDisk && !state.InPlugin && state.Bytes > s.Room.Size-s.Room.Reserve/2
+// ExcludesOneCopy reports whether a state cannot fit into the memory even in the place of the present one. Nothing tells
+// how much of it the present state has, so all of it counts as free. For the disk, see Replacement.
+func (s *Shortage) ExcludesOneCopy(state State) bool {
+	return s.Room.Resource == service.Memory && !state.OnDisk && !state.InPlugin && state.Bytes > s.Room.Size-s.Room.Reserve/2
 }
 
 // newShortage describes work that needs so many more bytes, or 0 if that is unknown.

@@ -20,7 +20,7 @@ import (
 // forms of names, each with a random end:
 //
 //	machine-P-…   a machine of the group; its version has been active since position P
-//	trial-…       a machine that is only tried out, or the files that are passing to another version
+//	trial-…       a machine that is only tried out, or files that are passing to another version or being deleted
 //
 // When a machine is replaced, its directory is abandoned: no other machine gets it, and it is
 // removed once the machine is closed, however long that takes. So two machines never share a
@@ -90,15 +90,12 @@ func (d *Dirs) Open(ctx context.Context, m fsm.Machine, dir string) (fsm.Opened,
 // Pass gives a directory to another version, and returns its new name. While "commit" changes its files, it has
 // a name that no machine is opened with. After an error it has its old name and content, or is gone.
 func (d *Dirs) Pass(dir string, to statefile.ActiveMachine, commit func() error) (string, error) {
-	end := randomEnd()
-	nobodys, heirs := d.path(TrialPrefix+end), d.path(PrefixOf(to)+end)
-	if err := d.fs.Rename(dir, nobodys); err != nil {
+	nobodys, err := d.retire(dir)
+	if err != nil {
 		return "", err
 	}
-	if err := d.fs.SyncDir(d.home); err != nil {
-		return "", errors.Join(err, d.fs.Rename(nobodys, dir))
-	}
-	err := commit()
+	heirs := d.path(PrefixOf(to) + strings.TrimPrefix(filepath.Base(nobodys), TrialPrefix))
+	err = commit()
 	if err == nil {
 		err = d.fs.Rename(nobodys, heirs)
 	}
@@ -107,6 +104,42 @@ func (d *Dirs) Pass(dir string, to statefile.ActiveMachine, commit func() error)
 	}
 	_ = d.fs.SyncDir(d.home) // without it, a power cut costs a restore of the snapshot
 	return heirs, nil
+}
+
+// retire durably gives a directory a name that no machine is opened with, and that the next start removes. After an
+// error it is whole, under either name.
+func (d *Dirs) retire(dir string) (string, error) {
+	nobodys := d.path(TrialPrefix + randomEnd())
+	if err := d.fs.Rename(dir, nobodys); err != nil {
+		return "", err
+	}
+	if err := d.fs.SyncDir(d.home); err != nil {
+		return "", errors.Join(err, d.fs.Rename(nobodys, dir))
+	}
+	return nobodys, nil
+}
+
+// Discard deletes the directory of a closed machine. Whenever it fails or the power is cut, the next machine finds all of
+// its files or none. A database without its write-ahead log would open, and be corrupt.
+func (d *Dirs) Discard(dir string) error {
+	nobodys, err := d.retire(dir)
+	if err == nil {
+		err = d.fs.RemoveAll(nobodys)
+	}
+	if err != nil {
+		return fmt.Errorf("delete the machine's files: %w", err)
+	}
+	return nil
+}
+
+// erase is Discard for files that must not stay. If the disk refuses the new name, as a full one may, they are deleted under the old one.
+func (d *Dirs) erase(dir string) error {
+	if strings.HasPrefix(filepath.Base(dir), MachinePrefix) {
+		if nobodys, err := d.retire(dir); err == nil {
+			dir = nobodys
+		}
+	}
+	return d.fs.RemoveAll(dir)
 }
 
 // PrefixOf returns how the name of an active machine's directory begins.
@@ -128,7 +161,7 @@ func (d *Dirs) Find(runs statefile.ActiveMachine) (string, error) {
 		case found == "" && strings.HasPrefix(filepath.Base(dir), PrefixOf(runs)):
 			found = dir
 		default:
-			if err := d.fs.RemoveAll(dir); err != nil {
+			if err := d.erase(dir); err != nil {
 				return "", fmt.Errorf("remove a former machine's data: %w", err)
 			}
 		}
@@ -161,7 +194,7 @@ func (d *Dirs) unhide(dir string) {
 
 // remove removes a hidden directory. What it cannot remove stays hidden, and the next start removes it.
 func (d *Dirs) remove(dir string) {
-	if d.fs.RemoveAll(dir) == nil {
+	if d.erase(dir) == nil {
 		d.unhide(dir)
 	}
 }
@@ -197,7 +230,7 @@ func (d *Dirs) RemoveAll(prefix string) error {
 		return err
 	}
 	for _, dir := range dirs {
-		if err := d.fs.RemoveAll(dir); err != nil {
+		if err := d.erase(dir); err != nil {
 			return fmt.Errorf("remove a machine's data: %w", err)
 		}
 	}

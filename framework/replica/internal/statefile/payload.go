@@ -227,3 +227,10 @@ func CheckPayload(r io.Reader, state io.Writer) error {
 	}
 	return nil
 }
+
+// MeasurePayload is CheckPayload that returns the number of the machine's own bytes.
+func MeasurePayload(ctx context.Context, r io.Reader) (int64, error) {
+	state := &progressWriter{ctx: ctx, w: io.Discard}
+	err := CheckPayload(r, state)
+	return state.written, err
+}
