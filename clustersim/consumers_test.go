@@ -11,8 +11,9 @@ import (
 
 func TestConsumersAreChecked_extended(t *testing.T) {
 	create, durable := atSecond(0, operator.ConsumerKind), plan.Step{Kind: operator.FeedKind}
+	cramped := plan.Step{Kind: operator.OneCopyKind}
 	for _, engine := range []string{"raft", "vsr"} {
-		t.Run(engine, func(t *testing.T) { expect(t, "", smallPlan(engine, create, durable)) })
+		t.Run(engine, func(t *testing.T) { expect(t, "", smallPlan(engine, create, durable, cramped)) })
 	}
 	for _, c := range []struct {
 		fault, check string
@@ -27,6 +28,7 @@ func TestConsumersAreChecked_extended(t *testing.T) {
 		{planted.RewindIsHidden, sinks.RewindIsTrue, durable},
 		{planted.RewindGoesTooFar, sinks.RewindIsTrue, durable},
 		{planted.NoEventIsKept, operator.BacklogIsBounded, durable},
+		{planted.OldFilesStay, operator.OneCopyIsEnough, cramped},
 	} {
 		t.Run(c.fault, func(t *testing.T) {
 			expect(t, c.check, smallPlan("vsr", plan.Step{Kind: c.fault, At: plan.BeforeStart}, c.step), planted.Consumers()...)

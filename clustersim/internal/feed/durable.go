@@ -12,6 +12,7 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/testkit/bulky"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -21,6 +22,8 @@ type Durable struct {
 	Version string
 	// AfterCommit is called between a batch's write and its results. An error is the machine's death.
 	AfterCommit func(context.Context) error
+	// DatabaseBytes is the size of a further file, of which a restore needs two. With 0 there is none.
+	DatabaseBytes int64
 
 	fs   storage.FS
 	dir  string
@@ -55,13 +58,20 @@ func (m *Durable) Open(ctx context.Context) (o fsm.Opened, err error) {
 			err = json.Unmarshal(text, &last)
 		}
 	}
-	if err := errors.Join(err, m.fs.SyncDir(m.dir)); err != nil {
+	if err := errors.Join(err, m.withDatabase(bulky.Database.Open), m.fs.SyncDir(m.dir)); err != nil {
 		return o, err
 	}
 	m.state = last.State
 	o, err = m.Machine.Open(ctx)
 	o.Version, o.Host, o.Capabilities.Durable = m.Version, last.Host, true
 	return o, err
+}
+
+func (m *Durable) withDatabase(do func(bulky.Database) error) error {
+	if m.DatabaseBytes == 0 {
+		return nil
+	}
+	return do(bulky.Database{FS: m.fs, Dir: m.dir, Bytes: m.DatabaseBytes})
 }
 
 func (m *Durable) store(host []byte) error {
@@ -75,12 +85,18 @@ func (m *Durable) store(host []byte) error {
 
 // Apply implements fsm.Machine.
 func (m *Durable) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	if err := m.withDatabase(bulky.Database.Ensure); err != nil {
+		return err
+	}
 	return errors.Join(m.Machine.Apply(ctx, b, results), m.store(b.Host), m.AfterCommit(ctx))
 }
 
 // Restore implements fsm.Machine.
 func (m *Durable) Restore(ctx context.Context, info fsm.SnapshotInfo, r io.Reader) error {
 	if err := m.Machine.Restore(ctx, info, r); err != nil {
+		return err
+	}
+	if err := m.withDatabase(bulky.Database.Replace); err != nil {
 		return err
 	}
 	return errors.Join(m.store(info.Host), m.file.Sync())

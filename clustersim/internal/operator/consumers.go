@@ -44,6 +44,7 @@ func ConsumerKinds(o *Operator) []world.Kind {
 		task("change a consumer", 3, 4, time.Second, 5*time.Second, func(ctx context.Context, r *rand.Rand) { o.crew().Meddle(ctx, r) }),
 		task("fill a backlog", 3, 1, 2*time.Second, 15*time.Second, o.fillBacklog),
 		task(FeedKind, 6, 1, 0, 0, func(context.Context, *rand.Rand) {}),
+		task(OneCopyKind, 10, 1, 0, 0, func(context.Context, *rand.Rand) {}),
 	}
 }
 

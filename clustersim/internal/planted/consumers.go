@@ -4,12 +4,16 @@ import (
 	"context"
 	"errors"
 	"math/rand/v2"
+	"path"
+	"strings"
+	"syscall"
 
 	"github.com/diarchy/diarchy/clustersim/internal/feed"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/storage/memfs"
 )
 
 // The faults that the checks of consumers must notice.
@@ -23,6 +27,7 @@ const (
 	RewindGoesTooFar   = "a rewind names too early an event"
 	ConsumersVanish    = "a fetch finds no consumer"
 	NothingIsDelivered = "a fetch returns no events"
+	OldFilesStay       = "a database cannot be deleted"
 )
 
 // Consumers returns those faults. They begin at plan.BeforeStart.
@@ -33,6 +38,18 @@ func Consumers() []world.Kind {
 		emitting(EventsAreChanged, 3, func(data string) []string { return []string{data + "!"} }),
 		emitting(NoEventIsKept, 1, func(string) []string { return nil }),
 		fetching(PositionIsIgnored), fetching(RewindIsHidden), fetching(RewindGoesTooFar), fetching(ConsumersVanish), fetching(NothingIsDelivered),
+		{Kind: plan.Kind{Name: OldFilesStay}, Do: keepOldFiles},
+	}
+}
+
+func keepOldFiles(_ context.Context, w *world.World, _ *rand.Rand) {
+	for _, c := range w.Computers {
+		c.Disk.Add(func(op memfs.Op, _ <-chan struct{}) error {
+			if op.Kind == memfs.Rename && strings.HasPrefix(path.Base(op.Name), "trial-") {
+				return syscall.EIO
+			}
+			return nil
+		})
 	}
 }
 

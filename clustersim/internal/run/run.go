@@ -56,7 +56,7 @@ func Counters() []string {
 	names = append(names, operator.SpoilCounters()...)
 	names = append(names, operator.RewindCounters()...)
 	names = append(names, operator.OverlapCounters()...)
-	names = append(names, operator.Reverted, operator.SuspensionTried, operator.BacklogFilled)
+	names = append(names, operator.Reverted, operator.SuspensionTried, operator.BacklogFilled, operator.OneCopyTried)
 	names = append(names, sinks.Counters()...)
 	names = append(names, operator.HalfwayCounters()...)
 	names = append(names, operator.ZoneCounters()...)
@@ -127,6 +127,7 @@ func course(w *world.World, users *clients.Clients, planted []world.Kind) {
 		op.TakeOver,
 		op.SellTickets,
 		op.Feed,
+		op.OneCopy,
 		op.LoseZones,
 		op.Displace,
 		op.Rehearse,

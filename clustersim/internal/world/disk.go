@@ -26,6 +26,7 @@ type Disk struct {
 	rng     *rand.Rand
 	faults  []*DiskFault // replaced, never changed
 	fillers int
+	size    int64 // 0 unless Limit is in force
 	harmed  bool
 }
 
@@ -127,6 +128,23 @@ func (d *Disk) Fill(free int64) (release func()) {
 	})
 }
 
+// Limit is Fill for large files: the disk keeps its size if a power cut loses one, or brings one back.
+func (d *Disk) Limit(free int64) (release func()) {
+	unfill := d.Fill(free)
+	_, size := d.Room()
+	d.setSize(size)
+	return func() {
+		d.setSize(0)
+		unfill()
+	}
+}
+
+func (d *Disk) setSize(size int64) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.size = size
+}
+
 // Room returns the free bytes and the size of a disk for which Fill is in force.
 func (d *Disk) Room() (free, size int64) {
 	f, s, _ := d.FS().Free(DataDir)
@@ -220,4 +238,7 @@ func (d *Disk) replace(next func(*memfs.FS) *memfs.FS) {
 	d.fs.Detach()
 	close(d.gone)
 	d.fs, d.gone = next(d.fs), make(chan struct{})
+	if free, size, ok := d.fs.Free(DataDir); ok && d.size > 0 {
+		d.fs.Space(max(0, d.size-int64(size-free)))
+	}
 }

@@ -12,6 +12,9 @@ const (
 	// FeedGroup is the group whose durable machine has consumers.
 	FeedGroup = "feed"
 
+	// From the version BulkyFeed on, the machine has a database of BulkyFeedBytes.
+	BulkyFeed, BulkyFeedBytes = 100, 128 << 20
+
 	feedName = "builtin:feed%d"
 )
 
@@ -20,6 +23,10 @@ func FeedMachine(version int) string { return fmt.Sprintf(feedName, version) }
 
 func (w *World) feeds(p *Process, group string, version int) fsm.Factory {
 	return func(context.Context) (fsm.Machine, error) {
-		return &feed.Durable{Machine: feed.New(&w.Ledger.Feed, group), Version: fmt.Sprint(version), AfterCommit: p.Computer.afterCommit}, nil
+		m := &feed.Durable{Machine: feed.New(&w.Ledger.Feed, group), Version: fmt.Sprint(version), AfterCommit: p.Computer.afterCommit}
+		if version >= BulkyFeed {
+			m.DatabaseBytes = BulkyFeedBytes
+		}
+		return m, nil
 	}
 }
