@@ -43,6 +43,7 @@ type oneCopyCluster struct {
 	disks    [3]*memfs.FS
 	members  [3]*inprocess.Member
 	notes    [3]bulky.Notes
+	versions [3]string      // of the state machines at their nodes' next start
 	starting sync.WaitGroup // a power cut waits for it
 	backup   bytes.Buffer   // after three commands
 	early    []byte         // the record of n3's state machine after one command
@@ -81,7 +82,7 @@ func (c *oneCopyCluster) must(err error) {
 }
 
 func (c *oneCopyCluster) start(i int) {
-	disk := c.disks[i]
+	disk, version := c.disks[i], c.versions[i]
 	disk.Space(0)
 	_, used, _ := disk.Free("/")
 	disk.Space(oneCopyDiskBytes - int64(used))
@@ -89,7 +90,7 @@ func (c *oneCopyCluster) start(i int) {
 		Name: fmt.Sprint("n", i+1), FS: smallLogs{disk}, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
 		Machines: func(string, string) (fsm.Factory, error) {
 			return func(context.Context) (fsm.Machine, error) {
-				return &bulky.Machine{Database: bulky.Database{Bytes: oneCopyBytes}, Notes: &c.notes[i]}, nil
+				return &bulky.Machine{Database: bulky.Database{Bytes: oneCopyBytes}, Version: version, Notes: &c.notes[i]}, nil
 			}, nil
 		},
 		Memory: func() service.Room {
@@ -290,4 +291,50 @@ func TestStateThatFitsOnceIsLoaded_extended(t *testing.T) {
 
 func TestPowerCutAtEveryStepOfALoad_long(t *testing.T) {
 	loadWithCuts(t, race.Fewer, map[string][]int{"one": {2}, "all": {0, 1, 2}})
+}
+
+// problems returns the group's problems of one name.
+func (c *oneCopyCluster) problems(name string) []service.Problem {
+	s, err := c.members[0].Node.GroupStatus(c.t.Context(), "g")
+	c.must(err)
+	return slices.DeleteFunc(s.Health.Problems, func(p service.Problem) bool { return p.Name != name })
+}
+
+func TestReplicaThatCannotReplayIsRebuiltAsAdvised_extended(t *testing.T) {
+	for _, engineName := range []string{"raft", "vsr"} {
+		synctest.Test(t, func(t *testing.T) {
+			c := newOneCopyCluster(t, engineName)
+			c.rig.Stop(c.members[2])
+			c.must(c.disks[2].RemoveAll(c.find(2, "emitted")))
+			c.versions[2] = "2"
+			c.start(2)
+			c.await("the status advises a rebuild", func() bool {
+				down := c.problems("machine-down")
+				return len(down) == 1 && strings.Contains(down[0].Text, "diarchy group rebuild")
+			})
+			c.must(c.members[0].Node.Rebuild(t.Context(), "g", "n3"))
+			c.expectWhole("rebuild")
+		})
+	}
+}
+
+func TestStatusWarnsOfADatabaseThatCannotBeLoadedAgain_extended(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		const name = "no-room-to-reload"
+		c := newOneCopyCluster(t, "vsr")
+		time.Sleep(2 * time.Minute)
+		if found := c.problems(name); len(found) != 0 {
+			t.Fatalf("with a log on disk: %v", found)
+		}
+		_, err := c.members[0].Node.SwitchEngine(t.Context(), "g", service.SwitchRequest{Durability: "memory", Wait: true})
+		c.must(err)
+		c.await("the status warns", func() bool {
+			found := c.problems(name)
+			return len(found) == 3 && strings.Contains(found[0].Text, "log in memory")
+		})
+		for _, disk := range c.disks {
+			disk.Space(2 * oneCopyBytes)
+		}
+		c.await("more disk ends the warning", func() bool { return len(c.problems(name)) == 0 })
+	})
 }

@@ -248,6 +248,7 @@ func (r *hosted) Report() (rep health.Report) {
 	r.mu.Unlock()
 	if g != nil {
 		rep = r.reportOf(g)
+		rep.NoReload = g.WhyNoReload(&rep.Status, r.room.Disk())
 	} else {
 		rep = r.reportDown()
 	}

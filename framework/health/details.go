@@ -9,8 +9,8 @@ import (
 // withDetails are the problems whose text gives a group's own commands, consumers, sizes or nodes. They merge only if the texts are equal.
 var withDetails = []string{
 	"backlog-full", "backlog-nearly-full", "consumer-lags", "consumer-rewound", "data-inconsistent", "disputed", "even-voters",
-	"halted-on-some", "keys-full", "machine-down", "moving", "near-key-limit", "near-quota", "quarantined", "quota-ignored", statesDiffer,
-	"switch-slow", "timers-lag",
+	"halted-on-some", "keys-full", "machine-down", "moving", "near-key-limit", "near-quota", "no-room-to-reload", "quarantined", "quota-ignored",
+	statesDiffer, "switch-slow", "timers-lag",
 }
 
 // detailedGroupsMax is how many groups can have their own texts for one kind of problem.

@@ -63,6 +63,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkLoaded(leader)
 	e.checkQuorum()
 	e.checkRoom(leader.NoRoom)
+	e.checkReloads(reports)
 	e.checkVoters()
 	e.checkPlacement()
 	e.checkSites()

@@ -26,6 +26,8 @@ type Report struct {
 	SwitchFor time.Duration `json:"switch_for,omitempty"`
 	// Durable is true if the machine is known to keep its state on disk.
 	Durable bool `json:"durable,omitempty"`
+	// NoReload says why that state would not fit on the disk if it had to be loaded again; "" if it would.
+	NoReload string `json:"no_reload,omitempty"`
 	// New is true for NewFor after the replica was created together with its group.
 	New bool `json:"new,omitempty"`
 	// Unused is engine.Status.Unused.

@@ -155,6 +155,7 @@ type shared struct {
 	checker        stateChecker
 	former         formerBuild
 	retention      retention
+	reloadSpace    reloadSpace
 
 	// These are for those who look at the machine (service.Inspector).
 	showcase showcase
@@ -363,6 +364,7 @@ func (a *applier) advance(t taken) []engine.Entry {
 		return nil
 	}
 	a.concludeAudit()
+	a.reloadSpace.noteApplied(a)
 	a.snapshotIfDue()
 	clear(t.entries)
 	return t.entries

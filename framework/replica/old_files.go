@@ -22,8 +22,8 @@ type oldFiles struct {
 	bytes   int64
 	// through is the position that the snapshot and the log must reach to reproduce them. It is 0 if they are of no use.
 	through engine.Position
-	// isOtherBuild: the next state machine is not of the build that has run the log.
-	isOtherBuild bool
+	// buildDoubt is nil if the next state machine is of the build that has run the log.
+	buildDoubt error
 }
 
 // oldFilesOf describes the files of the applier's present or last state machine. A Playback has none that matter.
@@ -33,7 +33,13 @@ func oldFilesOf(a *applier, through engine.Position) oldFiles {
 		f.bytes = a.home.bytesIn(a.machineDir)
 	}
 	runs := digests.Machine{Name: a.st.active.Name, Build: buildOf(&a.opened)}
-	f.isOtherBuild = slices.ContainsFunc(a.audit.Machines, func(m digests.Machine) bool { return m.Name == runs.Name && m != runs })
+	switch {
+	case !slices.ContainsFunc(a.audit.Machines, func(m digests.Machine) bool { return m.Name == runs.Name && m != runs }):
+	case a.opened.Name == "":
+		f.buildDoubt = errors.New("the state machine does not open, so its build is unknown")
+	default:
+		f.buildDoubt = errOtherBuild
+	}
 	return f
 }
 
@@ -49,36 +55,58 @@ func (f oldFiles) place(ctx context.Context, newBytes int64) (budget.Placement, 
 	if p := r.Placement(); p != budget.Nowhere {
 		return p, nil
 	}
-	need := fmt.Sprintf("the state needs about %.1f MiB of disk, and %.1f MiB are free", float64(newBytes)/(1<<20), float64(r.Disk.Free)/(1<<20))
-	if doubt == nil {
-		return budget.Nowhere, fmt.Errorf("%s, so it does not fit even in place of the present files: add space", need)
-	}
-	return budget.Nowhere, fmt.Errorf("%s. The present files cannot be deleted first, because %v: add space", need, doubt)
+	return budget.Nowhere, fmt.Errorf("%s: add space", whyNowhere(r, doubt))
 }
+
+// whyNowhere takes the reason why the old files are irreplaceable, or nil.
+func whyNowhere(r budget.Replacement, doubt error) string {
+	need := fmt.Sprintf("the state needs about %.1f MiB of disk, and %.1f MiB are free", float64(r.NewBytes)/(1<<20), float64(r.Disk.Free)/(1<<20))
+	if doubt == nil {
+		return need + ", so it does not fit even in place of the present files"
+	}
+	return fmt.Sprintf("%s. The present files cannot be deleted first, because %v", need, doubt)
+}
+
+var (
+	errLogInMemory = errors.New("the group keeps its log in memory")
+	errOtherBuild  = errors.New("another build has written them, and this one has stored no snapshot since")
+)
 
 // standing returns the reason with budget.Irreplaceable.
 func (f oldFiles) standing(ctx context.Context) (budget.Standing, error) {
 	s := f.replica
 	if s.source.volatile() {
-		return budget.Irreplaceable, errors.New("the group keeps its log in memory")
+		return budget.Irreplaceable, errLogInMemory
 	}
 	snapshot, _, err := verifySnapshot(ctx, s.source)
-	switch origin := s.former.origin(); {
+	switch {
 	case err != nil:
-		return budget.Irreplaceable, fmt.Errorf("the replica's snapshot cannot be read (%w)", err)
+		return budget.Irreplaceable, f.noteUnreadable(ctx, "snapshot", err)
 	case snapshot > f.through:
 		return budget.Superseded, nil
-	case f.isOtherBuild, origin.Changing, origin.Kept && origin.FormerTo > snapshot:
-		return budget.Irreplaceable, errors.New("another build has written them, and this one has stored no snapshot since")
+	case f.buildDoubt != nil:
+		return budget.Irreplaceable, f.buildDoubt
+	case s.former.origin().NeedsFormerBuild(snapshot):
+		return budget.Irreplaceable, errOtherBuild
 	}
 	next, err := s.source.scan(snapshot+1, func(e *engine.Entry) bool { return e.Position <= f.through && ctx.Err() == nil })
 	if err = errors.Join(err, ctx.Err()); err != nil {
-		return budget.Irreplaceable, fmt.Errorf("the replica's log cannot be read (%w)", err)
+		return budget.Irreplaceable, f.noteUnreadable(ctx, "log", err)
 	}
+	s.reloadSpace.unreadable.Store(nil)
 	if next <= f.through {
 		return budget.Irreplaceable, fmt.Errorf("they are at position %d, and the replica's committed log ends before %d", f.through, next)
 	}
 	return budget.Reproducible, nil
+}
+
+// noteUnreadable returns the reason for standing, and keeps it for the status.
+func (f oldFiles) noteUnreadable(ctx context.Context, what string, cause error) error {
+	err := fmt.Errorf("the replica's %s cannot be read (%w)", what, cause)
+	if _, isCompacted := errors.AsType[*engine.CompactedError](cause); ctx.Err() == nil && !isCompacted { // a snapshot may have come meanwhile
+		f.replica.reloadSpace.unreadable.Store(&unreadablePast{f.replica.source.status().Snapshot, err})
+	}
+	return err
 }
 
 // verifySnapshot reads the newest snapshot to its end. It returns zeros if the log begins with the group.

@@ -42,6 +42,7 @@ func onHalfFullDisk(t *testing.T, test func(*testing.T, *bulkyRig)) {
 		r.cfg.Machine = func(context.Context) (fsm.Machine, error) {
 			return &bulky.Machine{Database: bulky.Database{Bytes: bulkyBytes}, Version: b.version, Notes: &b.notes}, nil
 		}
+		r.cfg.MachineName, r.cfg.Machines = "1", func(string) (fsm.Factory, error) { return r.cfg.Machine, nil }
 		r.cfg.MachineBudget = budget.New("n1", nil, func() service.Room {
 			free, size, _ := b.disk.Free("replica")
 			return service.Room{Size: int64(size), Free: int64(free), Reserve: bulkyBytes / 8}
@@ -242,6 +243,50 @@ func TestSuspendedReplicaFreesItsKeysAndBacklog(t *testing.T) {
 		b.expectBacklog("1 2 3 4")
 		if b.g.Usage().Keys != 1 {
 			t.Error("the key is lost")
+		}
+	})
+}
+
+// A revert deletes the present version's files whatever the disk has free.
+func TestUntriedRevertKeepsTheLastGoodCopy(t *testing.T) {
+	for _, isDamaged := range []bool{true, false} {
+		onHalfFullDisk(t, func(t *testing.T, b *bulkyRig) {
+			b.disk.Space(8 * bulkyBytes)
+			b.must(b.upgradeTo("2"))
+			kept := b.disk.Bytes(b.g.KeptState(t.Context()))
+			b.say(0)
+			b.snapshot()
+			back, err := b.g.PlanRevert("2", bytes.NewReader(kept))
+			b.must(err)
+			hash, err := back.Stage(t.Context(), b.g, bytes.NewReader(kept))
+			b.must(err)
+			back.NotTried = "no node has the memory"
+			b.notes.Refuses.Store(3)
+			_ = b.g.a.snapshotFailed(b.g.Status().Applied, errors.New("so the present state is not saved"), false)
+			if isDamaged {
+				b.damageSnapshot()
+			}
+			err = back.Commit(b.ctx(), b.g, hash)
+			if errors.Is(err, engine.ErrConflict) != isDamaged {
+				t.Errorf("with a damaged snapshot (%t): %v", isDamaged, err)
+			}
+			if !isDamaged {
+				b.until("the machine is halted", func() bool { return b.g.Status().Machine.State == "halted" })
+			} else if m := b.g.Status().Machine; m.State != "running" || b.notes.Count.Load() != 4 {
+				t.Errorf("the count is %d: %+v", b.notes.Count.Load(), m)
+			}
+		})
+	}
+}
+
+func TestRebuildOfFilesThatDoNotOpenBlamesNoBuild(t *testing.T) {
+	onHalfFullDisk(t, func(t *testing.T, b *bulkyRig) {
+		b.close()
+		b.disk.Put(filepath.Join(b.dir, "record.json"), []byte("damaged"))
+		b.open()
+		time.Sleep(time.Second)
+		if err := b.g.renew(b.ctx()); !errors.Is(err, engine.ErrNoRoom) || !strings.Contains(err.Error(), "does not open") || !b.hasOldFiles() {
+			t.Fatal(err)
 		}
 	})
 }

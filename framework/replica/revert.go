@@ -100,6 +100,9 @@ func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error
 	}
 	if err := r.keepDiscarded(ctx, g); err != nil {
 		r.NotKept = engine.AsError(err).Message
+		if err := r.checkWayBack(ctx, g.a.shared); err != nil {
+			return err
+		}
 		g.a.log.Warn("the state that a revert discards is not kept", "err", err)
 	}
 	r.countDiscarded(g)
@@ -110,6 +113,19 @@ func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error
 		pruneKept(g.a.home, discardedName)
 	}
 	return err
+}
+
+// checkWayBack is called if the present state is not saved. A revert deletes a durable machine's files before it loads the
+// earlier state. If that load may fail, the snapshot and the log must be able to bring them back.
+func (r *Revert) checkWayBack(ctx context.Context, s *shared) error {
+	if opened, _ := s.state.openedAs(); r.NotTried == "" || !opened.Capabilities.Durable {
+		return nil
+	}
+	if _, doubt := (oldFiles{replica: s, through: s.progress.position()}).standing(ctx); doubt != nil {
+		return engine.ErrConflict.Because("the earlier state could not be tried (%s), the present one could not be saved (%s), and its files "+
+			"may be the last good copy, because %v: free memory or disk for the trial, and revert again; nothing was changed", r.NotTried, r.NotKept, doubt)
+	}
+	return nil
 }
 
 // discardedName has the number of the state's last command, and its position.

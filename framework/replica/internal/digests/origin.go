@@ -21,6 +21,11 @@ type Origin struct {
 	Unconfirmed engine.Position `json:"unconfirmed,omitempty"`
 }
 
+// NeedsFormerBuild reports whether a replay from a snapshot might execute commands that another build has answered.
+func (o Origin) NeedsFormerBuild(snapshot engine.Position) bool {
+	return o.Changing || o.Kept && o.FormerTo > snapshot
+}
+
 // load is called before each replay. A replica's own snapshot or file confirms nothing.
 func (o *Origin) load(s Start) {
 	base := max(s.Snapshot, s.StoredTo)
