@@ -68,7 +68,7 @@ func testNames(t *testing.T, cl *dev.Cluster) {
 	}
 	var lines []string
 	for name, f := range families {
-		if !promised.MatchString(name) {
+		if !promised.MatchString(name) || name == "diarchy_group_problem" { // it has series only while a group has a problem
 			continue
 		}
 		lines = append(lines, name+" is a "+f.kind)
