@@ -173,7 +173,9 @@ func TestLeaderWithoutPluginHandsOver(t *testing.T) {
 	p.Until("the group executes commands", func() bool { return p.Group(now).Status().Number > from+20 })
 	commit := p.Group(now).EngineStatus().Commit
 	p.Until("it stores the log without a machine", func() bool { return p.Group(old).EngineStatus().Last >= commit })
-	if s := p.Group(old).Status(); s.Machine.State == "running" || s.Machine.Err == "" || s.Suffrage != "voter" {
+	// It may have handed over while its first plugin was starting, and so not have noticed the loss yet.
+	p.Until("it reports the loss", func() bool { return p.Group(old).Status().Machine.Err != "" })
+	if s := p.Group(old).Status(); s.Machine.State == "running" || s.Suffrage != "voter" {
 		t.Errorf("without a plugin: %+v", s)
 	}
 	p.refuse[old].Store(false)
