@@ -254,8 +254,9 @@ type Error struct {
 	// The leader's node id and client address, when known.
 	Leader     string `protobuf:"bytes,4,opt,name=leader,proto3" json:"leader,omitempty"`
 	LeaderAddr string `protobuf:"bytes,5,opt,name=leader_addr,json=leaderAddr,proto3" json:"leader_addr,omitempty"`
-	// Depends on the code: the command's number (result_gone), the oldest command kept
-	// (compacted), or the next command to read (busy, from a tail that was too slow).
+	// Depends on the code: the command's number (result_gone), the earlier command with the same
+	// key (key_reused), the oldest command kept (compacted), or the next command to read (busy,
+	// from a tail that was too slow).
 	Index uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	// Set if an overloaded group has rejected the request (busy): the least pause before a
 	// retry, in milliseconds.
@@ -10998,7 +10999,9 @@ type Consumer struct {
 	// Its last event that has survived the latest of these.
 	Survived string `protobuf:"bytes,11,opt,name=survived,proto3" json:"survived,omitempty"`
 	// It is rewound, and its destination lacks events that cannot be delivered again. Fetches fail with compacted.
-	NeedsRebuild  bool `protobuf:"varint,12,opt,name=needs_rebuild,json=needsRebuild,proto3" json:"needs_rebuild,omitempty"`
+	NeedsRebuild bool `protobuf:"varint,12,opt,name=needs_rebuild,json=needsRebuild,proto3" json:"needs_rebuild,omitempty"`
+	// The id of the backlog's oldest event. Empty if there is none, or if the leader's release does not report it.
+	Oldest        string `protobuf:"bytes,13,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11117,6 +11120,13 @@ func (x *Consumer) GetNeedsRebuild() bool {
 	return false
 }
 
+func (x *Consumer) GetOldest() string {
+	if x != nil {
+		return x.Oldest
+	}
+	return ""
+}
+
 type ListConsumersRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -11206,7 +11216,9 @@ func (x *ListConsumersResponse) GetConsumers() []*Consumer {
 }
 
 type ConsumerChanged struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// From SkipEvents: how many events it dropped. Unset if the leader's release does not report it.
+	Dropped       *int64 `protobuf:"varint,1,opt,name=dropped,proto3,oneof" json:"dropped,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -11239,6 +11251,13 @@ func (x *ConsumerChanged) ProtoReflect() protoreflect.Message {
 // Deprecated: Use ConsumerChanged.ProtoReflect.Descriptor instead.
 func (*ConsumerChanged) Descriptor() ([]byte, []int) {
 	return file_diarchy_proto_rawDescGZIP(), []int{170}
+}
+
+func (x *ConsumerChanged) GetDropped() int64 {
+	if x != nil && x.Dropped != nil {
+		return *x.Dropped
+	}
+	return 0
 }
 
 type CreateConsumerRequest struct {
@@ -12661,7 +12680,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x11SetAccessResponse\")\n" +
 	"\x13RemoveAccessRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
-	"\x14RemoveAccessResponse\"\xb5\x02\n" +
+	"\x14RemoveAccessResponse\"\xcd\x02\n" +
 	"\bConsumer\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
 	"\x05topic\x18\x02 \x01(\tR\x05topic\x12\x16\n" +
@@ -12675,12 +12694,16 @@ const file_diarchy_proto_rawDesc = "" +
 	"\arewound\x18\n" +
 	" \x01(\bR\arewound\x12\x1a\n" +
 	"\bsurvived\x18\v \x01(\tR\bsurvived\x12#\n" +
-	"\rneeds_rebuild\x18\f \x01(\bR\fneedsRebuild\",\n" +
+	"\rneeds_rebuild\x18\f \x01(\bR\fneedsRebuild\x12\x16\n" +
+	"\x06oldest\x18\r \x01(\tR\x06oldest\",\n" +
 	"\x14ListConsumersRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"K\n" +
 	"\x15ListConsumersResponse\x122\n" +
-	"\tconsumers\x18\x01 \x03(\v2\x14.diarchy.v1.ConsumerR\tconsumers\"\x11\n" +
-	"\x0fConsumerChanged\"w\n" +
+	"\tconsumers\x18\x01 \x03(\v2\x14.diarchy.v1.ConsumerR\tconsumers\"<\n" +
+	"\x0fConsumerChanged\x12\x1d\n" +
+	"\adropped\x18\x01 \x01(\x03H\x00R\adropped\x88\x01\x01B\n" +
+	"\n" +
+	"\b_dropped\"w\n" +
 	"\x15CreateConsumerRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1a\n" +
 	"\bconsumer\x18\x02 \x01(\tR\bconsumer\x12\x14\n" +
@@ -13268,6 +13291,7 @@ func file_diarchy_proto_init() {
 		return
 	}
 	file_diarchy_proto_msgTypes[160].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[170].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
