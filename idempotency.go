@@ -15,7 +15,8 @@ import (
 // In addition to the errors of [Group.Propose], these say that the command was not executed:
 //   - engine.ErrInvalid: the key is not 1 to 255 bytes of UTF-8.
 //   - engine.ErrUnsupported: the cluster is below feature level 8.
-//   - engine.ErrKeyReused: another command has used the key.
+//   - engine.ErrKeyReused: an earlier command with this key and other bytes was executed, as the error's Index.
+//     A release that adds a field to a command causes this for a repeat, so do not report the operation as failed.
 //   - engine.ErrTooManyKeys: the group has no room for a new key.
 //
 // If the first command's result was deferred, a repeat gets engine.ErrWaiting, and later that result or [ErrGivenUp].

@@ -79,7 +79,8 @@ type Error struct {
 	// LeaderAddr is the leader's address for clients, if known.
 	LeaderAddr string
 	// Index is a command's number. With CodeResultGone, that is the command that was
-	// executed. With CodeCompacted, it is the oldest command that the log still has.
+	// executed. With CodeKeyReused, it is the earlier command with that key, or 0 from a leader
+	// of an older release. With CodeCompacted, it is the oldest command that the log still has.
 	Index uint64
 	// RetryAfter is set if an overloaded group has rejected the request with CodeBusy. It is the least pause before a retry.
 	RetryAfter time.Duration
@@ -132,7 +133,7 @@ var (
 	ErrConflict          = &Error{Code: CodeConflict, Message: "conflicts with what exists"}
 	ErrDenied            = &Error{Code: CodeDenied, Message: "not allowed"}
 	ErrNoRoom            = &Error{Code: CodeNoRoom, Message: "a node is short of memory or disk: the group takes only commands that free room"}
-	ErrKeyReused         = &Error{Code: CodeKeyReused, Message: "another command has used this idempotency key, so this one was not executed: give each command its own key"}
+	ErrKeyReused         = &Error{Code: CodeKeyReused, Message: "another command has used this idempotency key, and was executed earlier; this one has other bytes, and was not executed"}
 	ErrTooManyKeys       = &Error{Code: CodeTooManyKeys, Message: "the group has no room for another idempotency key"}
 	ErrNoSuchConsumer    = &Error{Code: CodeNoSuchConsumer, Message: "no such consumer; see 'diarchy consumer list'"}
 	ErrConsumerReplaced  = &Error{Code: CodeConsumerReplaced, Message: "another process has become the consumer's active one"}

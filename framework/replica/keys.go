@@ -4,6 +4,7 @@ import (
 	"bytes"
 	"cmp"
 	"context"
+	"fmt"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -154,7 +155,7 @@ func (a *applier) answerRepeat(s *step) (service.Receipt, error) {
 	k := s.key
 	switch {
 	case k.isReused:
-		return service.Receipt{}, engine.ErrKeyReused
+		return service.Receipt{}, errKeyReused(&k.record)
 	case !k.isRepeat && s.session.HasKey(s.seq, k.record.ID): // the key has expired, or the command was over the quota
 		return a.answerRetry(s)
 	case !k.isRepeat: // the session has another command, perhaps from a copy of the client's process
@@ -165,6 +166,22 @@ func (a *applier) answerRepeat(s *step) (service.Receipt, error) {
 		}
 	}
 	return a.answerFrom(&k.record)
+}
+
+// errKeyReused tells what has become of the key's first command. The caller may have meant the same one: a release that
+// adds a field to a command changes the bytes of its repeats. Duplicate stays false, because this is no result of that command.
+func errKeyReused(first *keys.Record) error {
+	fate := fmt.Sprintf("was executed, as number %d", first.Number)
+	switch first.Outcome {
+	case keys.Rejected:
+		fate += ", and the state machine rejected it"
+	case keys.Skipped:
+		fate = fmt.Sprintf("was skipped, as number %d, because it crashed the state machine", first.Number)
+	}
+	err := engine.ErrKeyReused.Because("another command has used this idempotency key: that earlier command %s. This one has other bytes, and was not executed. "+
+		"If it is a repeat, look up the earlier outcome before you use a new key", fate)
+	err.Index = first.Number
+	return err
 }
 
 // answerFrom answers with what is kept of a command.

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
@@ -58,6 +59,25 @@ func TestKeysAreReplicatedState(t *testing.T) {
 	r.must(r.restore(t.Context(), r.stagedFrom(archive.Bytes())))
 	r.expectResult(first, num(1), true)
 	r.expectResult(later, num(6), false)
+}
+
+func (r *rig) expectReused(key string, number uint64, fate string) {
+	r.t.Helper()
+	_, err := r.g.Propose(r.t.Context(), keyed(key, []byte("other bytes")))
+	e, _ := errors.AsType[*engine.Error](err)
+	if !errors.Is(err, engine.ErrKeyReused) || e.Happened != engine.No || e.Duplicate || e.Index != number || !strings.Contains(e.Message, fate) {
+		r.t.Fatalf("key %q: %#v; want the number %d, and %q", key, err, number, fate)
+	}
+}
+
+func TestReusedKeyTellsWhatBecameOfItsCommand(t *testing.T) {
+	r := newQuotaRig(t, level.IdempotencyKeys, 1000)
+	r.commitAll([]service.Command{keyed("won", kv.CAS("k", 0, nil, 0)), keyed("lost", kv.CAS("k", 0, nil, 0))}, func(int, service.Receipt) {})
+	for _, change := range []func(){r.snapshot, r.restart} {
+		change()
+		r.expectReused("won", 1, "was executed, as number 1. ")
+		r.expectReused("lost", 2, "was executed, as number 2, and the state machine rejected it")
+	}
 }
 
 func TestKeyNeedsItsLevelAndItsRoom(t *testing.T) {
@@ -190,6 +210,7 @@ func TestRepeatOfASkippedCommandCrashesNothing(t *testing.T) {
 				t.Fatal(got, err)
 			}
 		}
+		r.expectReused("a", 1, "was skipped, as number 1")
 		r.expectMachines(2)
 	})
 }

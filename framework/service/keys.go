@@ -16,7 +16,8 @@ const KeysLimitMax = 10_000_000
 const KeysWarnPercent = 80
 
 // An IdempotencyKey lets a group execute a command once, whichever process repeats it within Limits.KeyRetention.
-// A repeat gets the first result, with Receipt.Duplicate. Another command with the same key gets ErrKeyReused.
+// A repeat gets the first result, with Receipt.Duplicate. Another command with the same key gets ErrKeyReused,
+// whose Index is the number of the first.
 type IdempotencyKey struct {
 	// Name is empty for a command without a key.
 	Name string
