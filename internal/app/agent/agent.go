@@ -138,8 +138,9 @@ func Start(ctx context.Context, o Options) (*Agent, error) {
 	}
 	for _, part := range []func(context.Context) error{a.openMetrics, a.openTracer, a.openPlugins, a.openNode, a.openGroups} {
 		if err := part(ctx); err != nil {
-			defer a.queue.flush()
-			return nil, a.c.Secrets.HideIn(errors.Join(err, a.closeParts()))
+			err = errors.Join(err, a.closeParts())
+			a.queue.flush()
+			return nil, a.c.Secrets.HideIn(err)
 		}
 	}
 	return a, nil

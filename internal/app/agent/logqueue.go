@@ -34,6 +34,7 @@ type logQueue struct {
 
 	recentDrops int
 	droppedAt   time.Time
+	unreported  int // the sum of droppedAfter in lines; not zero until the reader has caught up
 
 	waited      time.Duration
 	periodBegan time.Time
@@ -66,6 +67,7 @@ func (q *logQueue) add(line []byte) (written chan struct{}, patience time.Durati
 	if n >= logQueueLines || n > 0 && q.bytes+len(line) > logQueueBytes {
 		q.recentDrops, q.droppedAt = q.recentDropsAt(now)+1, now
 		q.lines[n-1].droppedAfter++
+		q.unreported++
 		q.dropped++
 		return nil, 0
 	}
@@ -88,6 +90,7 @@ func (q *logQueue) drain(line queuedLine) {
 		for q.lines[0].droppedAfter > 0 {
 			dropped := q.lines[0].droppedAfter
 			q.lines[0].droppedAfter, q.droppedAt = 0, time.Now()
+			q.unreported -= dropped
 			q.mu.Unlock()
 			q.reportDrops(dropped)
 			q.mu.Lock()
@@ -139,8 +142,7 @@ func (q *logQueue) droppedLately() int {
 }
 
 func (q *logQueue) recentDropsAt(now time.Time) int {
-	n := len(q.lines)
-	if isFull := n > 0 && q.lines[n-1].droppedAfter > 0; !isFull && now.Sub(q.droppedAt) >= logDropsReported {
+	if q.unreported == 0 && now.Sub(q.droppedAt) >= logDropsReported {
 		return 0
 	}
 	return q.recentDrops

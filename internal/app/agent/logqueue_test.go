@@ -104,3 +104,18 @@ func TestFullQueueDropsAndCountsLines(t *testing.T) {
 		})
 	}
 }
+
+func TestDropsStayReportedIfAShortLineStillFits(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pipe{}
+		q, resume := queueTo(p), p.hang()
+		defer resume()
+		for _, line := range []string{"first", strings.Repeat("x", logQueueBytes), "short"} {
+			fmt.Fprintln(q, line)
+		}
+		time.Sleep(2 * logDropsReported)
+		if n := q.droppedLately(); n != 1 {
+			t.Errorf("%d lines are reported while the reader hangs", n)
+		}
+	})
+}
