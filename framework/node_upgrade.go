@@ -228,7 +228,8 @@ func (s *peerService) upgrade(ctx context.Context, q *peerpb.MachineRequest, dry
 		if err != nil {
 			return nil, err
 		}
-		return reportReply(s.coordinator.upgrade(ctx, t.info, g, q.Machine, service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun, Replay: q.Replay, AcceptFrom: q.AcceptFrom}))
+		o := service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun, Replay: q.Replay, AcceptFrom: q.AcceptFrom, RefuseDowngrade: q.RefuseDowngrade}
+		return reportReply(s.coordinator.upgrade(ctx, t.info, g, q.Machine, o))
 	})
 }
 
@@ -263,7 +264,7 @@ func (n *Node) ResolveDropping(ctx context.Context, group string, r service.Reso
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{
-				Group: t.info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields, AcceptLoss: r.AcceptLoss,
+				Group: t.info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields, AcceptLoss: r.AcceptLoss, RefuseDowngrade: r.RefuseDowngrade,
 			})
 			return struct{}{}, p.CallError(err, true, sent.Load())
 		})
@@ -278,7 +279,8 @@ func (co *coordinator) resolve(ctx context.Context, id engine.UUID, g *replica.G
 		return err
 	}
 	if r.Upgrade != "" {
-		if _, err := co.tryMachine(ctx, id, g, replica.Trial{Machine: r.Upgrade, At: r.At, UpgradeOptions: service.UpgradeOptions{DropFields: drop}}); err != nil {
+		o := service.UpgradeOptions{DropFields: drop, RefuseDowngrade: r.RefuseDowngrade}
+		if _, err := co.tryMachine(ctx, id, g, replica.Trial{Machine: r.Upgrade, At: r.At, UpgradeOptions: o}); err != nil {
 			return err
 		}
 	}

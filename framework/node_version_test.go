@@ -2,13 +2,18 @@ package framework_test
 
 import (
 	"bytes"
+	"context"
 	"errors"
+	"slices"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // The restore goes through every node, so it is also forwarded to the leader.
@@ -49,5 +54,92 @@ func TestRestoreOfNewerVersion(t *testing.T) {
 				t.Fatalf("any version through %s: %+v, %v", n.name, rep, err)
 			}
 		}
+	})
+}
+
+// versionedNotes reports the version in its plugin's name. Version 2 crashes on the command "deadly".
+type versionedNotes struct {
+	crashingNotes
+	version string
+}
+
+func (m *versionedNotes) Open(context.Context) (fsm.Opened, error) {
+	return fsm.Opened{Name: "notes", Version: m.version}, nil
+}
+
+func (m *versionedNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	if m.version == "2" {
+		return m.crashingNotes.Apply(ctx, b, results)
+	}
+	return m.notes.Apply(ctx, b, results)
+}
+
+// withVersion2 starts three nodes, whose group "orders" runs version 2. "all" waits until each replica has a version and a state.
+func withVersion2(t *testing.T) (r *rig, nodes []*rigNode, all func(version, state string)) {
+	r = newRig(t, newSharedWorld().driver())
+	r.tune = func(c *framework.NodeConfig) {
+		c.Machines = func(_, machine string) (fsm.Factory, error) {
+			_, version, _ := strings.Cut(machine, "@")
+			return func(context.Context) (fsm.Machine, error) { return &versionedNotes{version: version}, nil }, nil
+		}
+	}
+	nodes = r.form(3)
+	_, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "orders", Machine: "plugin:notes@2", Replicas: 3})
+	r.must(err)
+	r.propose(nodes[0], "orders", "before")
+	all = func(version, state string) {
+		t.Helper()
+		r.eventually("version "+version+" is "+state+" everywhere", func() bool {
+			return !slices.ContainsFunc(nodes, func(n *rigNode) bool {
+				s, err := n.LocalStatus("orders")
+				return err != nil || s.Machine.Version != version || s.Machine.State != state
+			})
+		})
+	}
+	all("2", "running")
+	return r, nodes, all
+}
+
+func isRefusedDowngrade(err error) bool {
+	return errors.Is(err, engine.ErrInvalid) && engine.HappenedOf(err) == engine.No && strings.Contains(err.Error(), `version "1" is older than version "2"`)
+}
+
+func TestDowngradeIsRefusedOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, nodes, all := withVersion2(t)
+		for _, n := range nodes {
+			for _, o := range []service.UpgradeOptions{{}, {DryRun: true}} {
+				o.RefuseDowngrade = true
+				if _, err := n.UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@1", o); !isRefusedDowngrade(err) {
+					t.Fatalf("through %s with %+v: %v", n.name, o, err)
+				}
+			}
+		}
+		all("2", "running")
+		for _, to := range []struct {
+			version string
+			refuse  bool
+		}{{"1", false}, {"10", true}, {"9071523", true}, {"4071523", true}} {
+			_, err := nodes[0].UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@"+to.version, service.UpgradeOptions{RefuseDowngrade: to.refuse})
+			r.must(err)
+			all(to.version, "running")
+		}
+	})
+}
+
+func TestDowngradeOfAHaltedGroupIsRefusedOnRequest(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r, nodes, all := withVersion2(t)
+		_, _ = nodes[0].Propose(r.ctx(15*time.Second), "orders", service.Command{Data: []byte("deadly")})
+		all("2", "halted")
+		back := service.Resolution{At: 2, Upgrade: "plugin:notes@1", RefuseDowngrade: true}
+		for _, n := range nodes {
+			if err := n.ResolveDropping(r.ctx(time.Minute), "orders", back, nil); !isRefusedDowngrade(err) {
+				t.Fatalf("through %s: %v", n.name, err)
+			}
+		}
+		back.RefuseDowngrade = false
+		r.must(nodes[0].ResolveDropping(r.ctx(time.Minute), "orders", back, nil))
+		all("1", "running")
 	})
 }

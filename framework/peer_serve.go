@@ -197,7 +197,7 @@ func (s *peerService) Member(ctx context.Context, q *peerpb.MemberRequest) (*pee
 // Resolve implements peerpb.PeerServer.
 func (s *peerService) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*peerpb.Empty, error) {
 	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
-		r := service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade, AcceptLoss: q.AcceptLoss}
+		r := service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade, AcceptLoss: q.AcceptLoss, RefuseDowngrade: q.RefuseDowngrade}
 		return s.coordinator.resolve(ctx, engine.UUID(q.Group), g, r, q.DropFields)
 	})
 }

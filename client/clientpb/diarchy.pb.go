@@ -6978,9 +6978,12 @@ type UpgradeRequest struct {
 	Replay bool `protobuf:"varint,4,opt,name=replay,proto3" json:"replay,omitempty"`
 	// With replay: the answers from this command on may differ from those that clients got.
 	// With 0 none may.
-	AcceptFrom    uint64 `protobuf:"varint,5,opt,name=accept_from,json=acceptFrom,proto3" json:"accept_from,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AcceptFrom uint64 `protobuf:"varint,5,opt,name=accept_from,json=acceptFrom,proto3" json:"accept_from,omitempty"`
+	// Fail if the new state machine reports a lower version than the running one. Hashes, dates
+	// and names have no order. A node or a leader of an earlier release ignores this field.
+	RefuseDowngrade bool `protobuf:"varint,6,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *UpgradeRequest) Reset() {
@@ -7046,6 +7049,13 @@ func (x *UpgradeRequest) GetAcceptFrom() uint64 {
 		return x.AcceptFrom
 	}
 	return 0
+}
+
+func (x *UpgradeRequest) GetRefuseDowngrade() bool {
+	if x != nil {
+		return x.RefuseDowngrade
+	}
+	return false
 }
 
 type UpgradeResponse struct {
@@ -8104,9 +8114,11 @@ type ResolveRequest struct {
 	DropFields []string `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
 	// Skip although a client may have been told of the command, as while a member does
 	// not answer. An acknowledged write may then be lost.
-	AcceptLoss    bool `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	AcceptLoss bool `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	// As in UpgradeRequest.
+	RefuseDowngrade bool `protobuf:"varint,7,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ResolveRequest) Reset() {
@@ -8177,6 +8189,13 @@ func (x *ResolveRequest) GetDropFields() []string {
 func (x *ResolveRequest) GetAcceptLoss() bool {
 	if x != nil {
 		return x.AcceptLoss
+	}
+	return false
+}
+
+func (x *ResolveRequest) GetRefuseDowngrade() bool {
+	if x != nil {
+		return x.RefuseDowngrade
 	}
 	return false
 }
@@ -12400,7 +12419,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fTransferRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x17\n" +
 	"\ato_node\x18\x02 \x01(\tR\x06toNode\"\x12\n" +
-	"\x10TransferResponse\"\x9a\x01\n" +
+	"\x10TransferResponse\"\xc5\x01\n" +
 	"\x0eUpgradeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x1f\n" +
@@ -12408,7 +12427,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"dropFields\x12\x16\n" +
 	"\x06replay\x18\x04 \x01(\bR\x06replay\x12\x1f\n" +
 	"\vaccept_from\x18\x05 \x01(\x04R\n" +
-	"acceptFrom\"\xb4\x01\n" +
+	"acceptFrom\x12)\n" +
+	"\x10refuse_downgrade\x18\x06 \x01(\bR\x0frefuseDowngrade\"\xb4\x01\n" +
 	"\x0fUpgradeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x16\n" +
@@ -12483,7 +12503,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
-	"\x06detail\x18\x04 \x01(\tR\x06detail\"\xa6\x01\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"\xd1\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
@@ -12492,7 +12512,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\vdrop_fields\x18\x05 \x03(\tR\n" +
 	"dropFields\x12\x1f\n" +
 	"\vaccept_loss\x18\x06 \x01(\bR\n" +
-	"acceptLoss\"\x11\n" +
+	"acceptLoss\x12)\n" +
+	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\"\x11\n" +
 	"\x0fResolveResponse\"+\n" +
 	"\x13TakeSnapshotRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xe4\x02\n" +

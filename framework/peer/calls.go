@@ -151,7 +151,9 @@ func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine 
 		call = p.TryUpgrade
 	}
 	ctx, sent := WatchSent(ctx)
-	reply, err := call(ctx, &peerpb.MachineRequest{Group: group[:], Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom})
+	reply, err := call(ctx, &peerpb.MachineRequest{
+		Group: group[:], Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom, RefuseDowngrade: o.RefuseDowngrade,
+	})
 	if err != nil {
 		return rep, p.CallError(err, !o.DryRun, sent.Load())
 	}

@@ -2870,9 +2870,11 @@ type MachineRequest struct {
 	Replay     bool   `protobuf:"varint,5,opt,name=replay,proto3" json:"replay,omitempty"`
 	AcceptFrom uint64 `protobuf:"varint,6,opt,name=accept_from,json=acceptFrom,proto3" json:"accept_from,omitempty"`
 	// For a trial with replay: the position of the snapshot from which the machine starts.
-	ReplayAfter   uint64 `protobuf:"varint,7,opt,name=replay_after,json=replayAfter,proto3" json:"replay_after,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	ReplayAfter uint64 `protobuf:"varint,7,opt,name=replay_after,json=replayAfter,proto3" json:"replay_after,omitempty"`
+	// As in service.UpgradeOptions. Only a request to the leader has it.
+	RefuseDowngrade bool `protobuf:"varint,8,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *MachineRequest) Reset() {
@@ -2952,6 +2954,13 @@ func (x *MachineRequest) GetReplayAfter() uint64 {
 		return x.ReplayAfter
 	}
 	return 0
+}
+
+func (x *MachineRequest) GetRefuseDowngrade() bool {
+	if x != nil {
+		return x.RefuseDowngrade
+	}
+	return false
 }
 
 type MachineReply struct {
@@ -3235,15 +3244,16 @@ func (x *TakeStateRequest) GetGroup() []byte {
 }
 
 type ResolveRequest struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	At            uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
-	Skip          bool                   `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
-	Upgrade       string                 `protobuf:"bytes,4,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
-	DropFields    []string               `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
-	AcceptLoss    bool                   `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state           protoimpl.MessageState `protogen:"open.v1"`
+	Group           []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	At              uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
+	Skip            bool                   `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
+	Upgrade         string                 `protobuf:"bytes,4,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	DropFields      []string               `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	AcceptLoss      bool                   `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	RefuseDowngrade bool                   `protobuf:"varint,7,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ResolveRequest) Reset() {
@@ -3314,6 +3324,13 @@ func (x *ResolveRequest) GetDropFields() []string {
 func (x *ResolveRequest) GetAcceptLoss() bool {
 	if x != nil {
 		return x.AcceptLoss
+	}
+	return false
+}
+
+func (x *ResolveRequest) GetRefuseDowngrade() bool {
+	if x != nil {
+		return x.RefuseDowngrade
 	}
 	return false
 }
@@ -4031,7 +4048,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x19\n" +
 	"\bbased_on\x18\x04 \x01(\x04R\abasedOn\x12\x14\n" +
-	"\x05force\x18\x05 \x01(\bR\x05force\"\xcd\x01\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\"\xf8\x01\n" +
 	"\x0eMachineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x0e\n" +
@@ -4041,7 +4058,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x06replay\x18\x05 \x01(\bR\x06replay\x12\x1f\n" +
 	"\vaccept_from\x18\x06 \x01(\x04R\n" +
 	"acceptFrom\x12!\n" +
-	"\freplay_after\x18\a \x01(\x04R\vreplayAfter\"<\n" +
+	"\freplay_after\x18\a \x01(\x04R\vreplayAfter\x12)\n" +
+	"\x10refuse_downgrade\x18\b \x01(\bR\x0frefuseDowngrade\"<\n" +
 	"\fMachineReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\":\n" +
@@ -4055,7 +4073,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\rShrinkRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\fR\x05group\"\xa6\x01\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"\xd1\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
@@ -4064,7 +4082,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vdrop_fields\x18\x05 \x03(\tR\n" +
 	"dropFields\x12\x1f\n" +
 	"\vaccept_loss\x18\x06 \x01(\bR\n" +
-	"acceptLoss\":\n" +
+	"acceptLoss\x12)\n" +
+	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\":\n" +
 	"\x0ePayloadRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\"a\n" +

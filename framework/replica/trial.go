@@ -120,7 +120,7 @@ func (t Trial) on(m *member, to codec.Successor, progress *trial.Progress) *tria
 	running, _ := m.state.openedAs()
 	return &trial.Trial{
 		To: to, CompareFields: t.CompareFields, UpgradeOptions: t.UpgradeOptions, Progress: progress,
-		Launcher: m.launcher, StateBytes: m.stateBytes(to), PassesFiles: instance.CanPassFiles(&running),
+		Launcher: m.launcher, StateBytes: m.stateBytes(to), PassesFiles: instance.CanPassFiles(&running), Running: running.Version,
 		Recent: m.tail.Newest, Select: m.runStatement,
 		TryHalted: func(ctx context.Context, next script.Player, w *statefile.PayloadWriter) error {
 			return t.tryHalted(ctx, m, next.Machine, next.Opened.Capabilities, w)

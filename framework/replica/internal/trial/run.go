@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
+	"github.com/diarchy/diarchy/internal/machine/versions"
 )
 
 // A run has the machines and the findings of one attempt at a Trial.
@@ -72,6 +73,10 @@ func (r *run) check(ctx context.Context) (err error) {
 		return err
 	}
 	r.pause.Copy = time.Since(began)
+	// Before the state is loaded: an older version may fail at that too, with advice that leads past this mistake.
+	if err := versions.RefuseDowngrade(r.Running, r.next.Opened.Version); err != nil && r.RefuseDowngrade {
+		return err
+	}
 	if err := r.loadAndCompare(ctx); err != nil {
 		return err
 	}

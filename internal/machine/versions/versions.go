@@ -1,0 +1,46 @@
+// Package versions orders the versions that state machines report in fsm.Opened. Restores and upgrades both ask it.
+//
+// Versions such as "2" or "v1.3.0-rc1" have the order of Semantic Versioning. Other versions have none.
+package versions
+
+import (
+	"fmt"
+	"regexp"
+	"strings"
+
+	"golang.org/x/mod/semver"
+)
+
+// Reads reports whether a state machine must be able to restore the snapshots of another version: those of its own
+// version and of older ones (see fsm.Machine). A state machine without a version is the oldest.
+func Reads(machine, wrote string) bool {
+	return wrote == machine || wrote == "" || isLower(wrote, machine)
+}
+
+// IsDowngrade reports whether a change of version certainly leads to an older one. A hash or a date may be a valid
+// version by chance, as "4071523" and "5.1.2027" are, and then says nothing about age.
+func IsDowngrade(from, to string) bool {
+	return isLower(to, from) && !hasHashOrDate(from) && !hasHashOrDate(to)
+}
+
+// RefuseDowngrade returns the error for a downgrade that nobody has asked for, or nil for any other change.
+func RefuseDowngrade(from, to string) error {
+	if !IsDowngrade(from, to) {
+		return nil
+	}
+	return fmt.Errorf("version %q is older than version %q, which the group runs, so the next upgrade could run a migration twice. "+
+		"Deploy the current sources, or add --allow-downgrade; 'diarchy group revert' returns to the earlier data too", to, from)
+}
+
+func isLower(a, b string) bool {
+	a, b = "v"+strings.TrimPrefix(a, "v"), "v"+strings.TrimPrefix(b, "v")
+	return semver.IsValid(a) && semver.IsValid(b) && semver.Compare(a, b) < 0
+}
+
+// hashOrDate matches six hexadecimal digits, which YYMMDD has too, or a year.
+var hashOrDate = regexp.MustCompile(`[[:xdigit:]]{6}|(^|\D)20\d\d(\D|$)`)
+
+func hasHashOrDate(version string) bool {
+	ordered, _, _ := strings.Cut(version, "+") // the rest has no part in the order
+	return hashOrDate.MatchString(ordered)
+}
