@@ -308,8 +308,7 @@ func (g *Group) UpgradeAt(ctx context.Context, at uint64, machine string) error 
 
 // UpgradeAtDropping is UpgradeAt with the fields of UpgradeDropping.
 func (g *Group) UpgradeAtDropping(ctx context.Context, at uint64, machine string, fields ...string) error {
-	_, err := unary(ctx, g.c, false, &pb.ResolveRequest{Group: g.name, At: at, Upgrade: machine, DropFields: fields}, pb.DiarchyClient.Resolve)
-	return err
+	return g.UpgradeAtWith(ctx, at, machine, UpgradeOptions{DropFields: fields})
 }
 
 // TakeSnapshot makes the first node's replica take a snapshot now.

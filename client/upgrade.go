@@ -17,6 +17,9 @@ type UpgradeOptions struct {
 	// that command's number is at least AcceptFrom. The refusal names the earliest, and so does a dry run.
 	Replay     bool
 	AcceptFrom uint64
+	// RefuseDowngrade gives CodeInvalid if the new machine reports a lower version than the running one. Hashes, dates and
+	// names have no order. A node may ignore it until [Client.Version] lists clientpb.FeatureRefuseDowngrade.
+	RefuseDowngrade bool
 }
 
 // UpgradeWith is [Group.Upgrade] with options.
@@ -25,7 +28,19 @@ func (g *Group) UpgradeWith(ctx context.Context, machine string, o UpgradeOption
 	if o.DryRun {
 		call = pb.DiarchyClient.TryUpgrade
 	}
-	return unary(ctx, g.c, true, &pb.UpgradeRequest{Group: g.name, Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom}, call)
+	return unary(ctx, g.c, true, &pb.UpgradeRequest{
+		Group: g.name, Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom, RefuseDowngrade: o.RefuseDowngrade,
+	}, call)
+}
+
+// UpgradeAtWith is [Group.UpgradeAt] with options. It has no DryRun and no Replay.
+func (g *Group) UpgradeAtWith(ctx context.Context, at uint64, machine string, o UpgradeOptions) error {
+	if o.DryRun || o.Replay {
+		return &Error{Code: pb.CodeInvalid, Happened: No, Message: "an upgrade at a halted command has no dry run and no replay; nothing was changed"}
+	}
+	q := &pb.ResolveRequest{Group: g.name, At: at, Upgrade: machine, DropFields: o.DropFields, RefuseDowngrade: o.RefuseDowngrade}
+	_, err := unary(ctx, g.c, false, q, pb.DiarchyClient.Resolve)
+	return err
 }
 
 // Revert returns the group to the machine and the state from before its last upgrade. That discards all commands

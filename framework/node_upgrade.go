@@ -13,9 +13,18 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
-var _ service.Upgrader = (*Node)(nil)
+var (
+	_ service.Upgrader       = (*Node)(nil)
+	_ service.DowngradeGuard = (*Node)(nil)
+)
+
+// RefusesDowngrades implements service.DowngradeGuard.
+func (n *Node) RefusesDowngrades() bool {
+	return n.views.Get().State.FeatureLevel() >= level.RefusedDowngrades
+}
 
 // UpgradeWith implements service.Upgrader. If an answer is lost, it asks again. If the first
 // request has committed the upgrade, the second request succeeds without another upgrade.

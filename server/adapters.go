@@ -24,6 +24,7 @@ type adapters struct {
 	copier        optional[service.Copier]
 	crashPolicies optional[service.CrashPolicies]
 	deployer      optional[service.Deployer]
+	downgrades    optional[service.DowngradeGuard]
 	drainer       optional[service.Drainer]
 	events        optional[service.EventSource] // also: only commands end a blocking query
 	exporter      optional[service.Exporter]
@@ -67,6 +68,7 @@ func adapt(s service.Service) adapters {
 		copier:        orRefuse[service.Copier](s, "this node cannot give one group's program to another"),
 		crashPolicies: orRefuse[service.CrashPolicies](s, "this node cannot skip commands that crash"),
 		deployer:      orRefuse[service.Deployer](s, "this node has no deployed programs"),
+		downgrades:    orRefuse[service.DowngradeGuard](s, "this node does not refuse downgrades"),
 		drainer:       orRefuse[service.Drainer](s, "this node cannot drain nodes"),
 		events:        orRefuse[service.EventSource](s, "this node does not serve events"),
 		exporter:      orRefuse[service.Exporter](s, "this node cannot export groups"),
@@ -196,7 +198,7 @@ func (u unownedSessions) CloseSessionAs(ctx context.Context, group string, id se
 	return u.s.CloseSession(ctx, group, id)
 }
 
-// plainUpgrades refuses dry runs and replays. It ignores the other options, which only waive checks.
+// plainUpgrades refuses dry runs and replays. It ignores the other options, as an earlier release does.
 type plainUpgrades struct{ s service.Service }
 
 func (p plainUpgrades) UpgradeWith(ctx context.Context, group, machine string, o service.UpgradeOptions) (service.UpgradeReport, error) {

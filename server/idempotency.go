@@ -4,17 +4,9 @@ import (
 	"cmp"
 	"errors"
 
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
-
-func (s *Server) features() []string {
-	if keys, err := s.opt.keys.get(); err != nil || !keys.HonorsKeys() {
-		return nil
-	}
-	return []string{pb.FeatureKeys}
-}
 
 // keyFromPB leaves the feature level to the service, which refuses a key that it cannot honor.
 func (s *Server) keyFromPB(who sender, name string) (service.IdempotencyKey, error) {

@@ -234,3 +234,13 @@ func (p *rpc) Status(ctx context.Context, _ *pb.StatusRequest) (*pb.StatusRespon
 func (p *rpc) Version(context.Context, *pb.VersionRequest) (*pb.VersionResponse, error) {
 	return &pb.VersionResponse{Version: p.s.cfg.Version, Go: runtime.Version(), Commit: p.s.cfg.Commit, Features: p.s.features()}, nil
 }
+
+func (s *Server) features() (all []string) {
+	if keys, err := s.opt.keys.get(); err == nil && keys.HonorsKeys() {
+		all = append(all, pb.FeatureKeys)
+	}
+	if guard, err := s.opt.downgrades.get(); err == nil && guard.RefusesDowngrades() {
+		all = append(all, pb.FeatureRefuseDowngrade)
+	}
+	return all
+}

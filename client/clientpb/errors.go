@@ -53,6 +53,9 @@ type Row struct {
 // FeatureKeys is in VersionResponse.Features once the whole cluster honors idempotency keys. Until then, a node may ignore them.
 const FeatureKeys = "idempotency_keys"
 
+// FeatureRefuseDowngrade is in VersionResponse.Features once the whole cluster honors UpgradeRequest.RefuseDowngrade.
+const FeatureRefuseDowngrade = "refuse_downgrade"
+
 // Codes. The first group comes from the framework, the second from the server's API
 // layer, the third from the client library itself.
 const (

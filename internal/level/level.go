@@ -140,6 +140,9 @@ const (
 	Consumers = 8
 	// SessionBatches: one entry can open and close several sessions.
 	SessionBatches = 8
+
+	// RefusedDowngrades: every node passes on a request to refuse a lower version of a state machine, and every leader honors it.
+	RefusedDowngrades = 9
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -17,10 +17,16 @@ func Reads(machine, wrote string) bool {
 	return wrote == machine || wrote == "" || isLower(wrote, machine)
 }
 
-// IsDowngrade reports whether a change of version certainly leads to an older one. A hash or a date may be a valid
-// version by chance, as "4071523" and "5.1.2027" are, and then says nothing about age.
+// IsOrdered reports whether a version tells its age for certain. A hash or a date does not, although it may be a valid
+// version by chance, as "4071523" and "5.1.2027" are.
+func IsOrdered(version string) bool {
+	compared, _, _ := strings.Cut(version, "+") // the rest has no part in the order
+	return semver.IsValid(withV(version)) && !hashOrDate.MatchString(compared)
+}
+
+// IsDowngrade reports whether a change of version certainly leads to an older one.
 func IsDowngrade(from, to string) bool {
-	return isLower(to, from) && !hasHashOrDate(from) && !hasHashOrDate(to)
+	return IsOrdered(from) && IsOrdered(to) && isLower(to, from)
 }
 
 // RefuseDowngrade returns the error for a downgrade that nobody has asked for, or nil for any other change.
@@ -33,14 +39,11 @@ func RefuseDowngrade(from, to string) error {
 }
 
 func isLower(a, b string) bool {
-	a, b = "v"+strings.TrimPrefix(a, "v"), "v"+strings.TrimPrefix(b, "v")
+	a, b = withV(a), withV(b)
 	return semver.IsValid(a) && semver.IsValid(b) && semver.Compare(a, b) < 0
 }
 
 // hashOrDate matches six hexadecimal digits, which YYMMDD has too, or a year.
 var hashOrDate = regexp.MustCompile(`[[:xdigit:]]{6}|(^|\D)20\d\d(\D|$)`)
 
-func hasHashOrDate(version string) bool {
-	ordered, _, _ := strings.Cut(version, "+") // the rest has no part in the order
-	return hashOrDate.MatchString(ordered)
-}
+func withV(version string) string { return "v" + strings.TrimPrefix(version, "v") }
