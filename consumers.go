@@ -30,7 +30,7 @@ type ConsumerSpec struct {
 }
 
 // Consume yields the events of a durable consumer, in order and at least once. A batch that the loop's body does not
-// acknowledge comes again. Every node may run the loop: one is active, and the others wait.
+// acknowledge comes again, in halves. Every node may run the loop: one is active, and the others wait.
 //
 // It outlasts outages. When ctx ends, the node closes, or a retry cannot help, it yields an error and ends:
 //   - engine.ErrConsumerRewound: a restore, revert or recovery has undone the events after the error's LastEvent. See [Group.ResumeConsumer], or set Undo.

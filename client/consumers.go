@@ -30,7 +30,7 @@ type ConsumerSpec struct {
 }
 
 // Consume yields the events of a durable consumer, in order and at least once. A batch that the loop's body does not
-// acknowledge comes again. Of all loops over one consumer, one is active, and the others wait.
+// acknowledge comes again, in halves. Of all loops over one consumer, one is active, and the others wait.
 //
 // It outlasts outages. When ctx ends, or when a retry cannot help, it yields an error and ends:
 //   - ErrConsumerRewound: a restore, revert or recovery has undone the events after Error.LastEvent. See [Group.ResumeConsumer], or set Undo.
@@ -65,8 +65,18 @@ func (g *Group) DeleteConsumer(ctx context.Context, consumer string) error {
 
 // SkipEvents drops a consumer's events without delivering them, up to and including the one with the given id.
 func (g *Group) SkipEvents(ctx context.Context, consumer, through string) error {
-	_, err := unary(ctx, g.c, true, &pb.SkipEventsRequest{Group: g.name, Consumer: consumer, Through: through}, pb.DiarchyClient.SkipEvents)
+	_, err := g.SkipAndCountEvents(ctx, consumer, through)
 	return err
+}
+
+// SkipAndCountEvents is like [Group.SkipEvents], and returns how many events it has dropped. That leaves out those of an
+// attempt whose response was lost. The count is -1 if a node runs a release that does not report it.
+func (g *Group) SkipAndCountEvents(ctx context.Context, consumer, through string) (dropped int, _ error) {
+	res, err := unary(ctx, g.c, true, &pb.SkipEventsRequest{Group: g.name, Consumer: consumer, Through: through}, pb.DiarchyClient.SkipEvents)
+	if err != nil || res.Dropped == nil {
+		return -1, err
+	}
+	return int(*res.Dropped), nil
 }
 
 // ResumeConsumer lets a consumer continue after ErrConsumerRewound. Undo the effects of the events after that error's

@@ -13,17 +13,31 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-var _ service.Consumers = (*Node)(nil)
+var (
+	_ service.Consumers    = (*Node)(nil)
+	_ service.EventSkipper = (*Node)(nil)
+)
 
 // A consumerRequest asks a leader for a change, for a fetch, or else for the list.
 type consumerRequest struct {
 	Change *service.ConsumerChange `json:"change,omitempty"`
 	Fetch  *service.Fetch          `json:"fetch,omitempty"`
+	// Counts asks for the number of events that a skip drops, in place of the list. Earlier releases answer null.
+	Counts bool `json:"counts,omitempty"`
 }
 
 type consumerReply struct {
 	list     []service.ConsumerStatus
 	delivery service.Delivery
+	dropped  int
+}
+
+// inJSON returns the part of a reply that peerpb.ConsumersReply.List carries.
+func (q consumerRequest) inJSON(reply *consumerReply) any {
+	if q.Counts {
+		return &reply.dropped
+	}
+	return &reply.list
 }
 
 // ListConsumers implements service.Consumers.
@@ -42,6 +56,16 @@ func (n *Node) ChangeConsumer(ctx context.Context, group string, c service.Consu
 		_, err = consumerRequest{Change: &c}.route(ctx, n, group)
 	}
 	return err
+}
+
+// SkipEvents implements service.EventSkipper.
+func (n *Node) SkipEvents(ctx context.Context, group, consumer string, through service.EventID) (dropped int, _ error) {
+	c := service.ConsumerChange{Op: service.ConsumerSkip, Consumer: consumer, Event: through}
+	if err := c.Validate(); err != nil {
+		return 0, err
+	}
+	reply, err := consumerRequest{Change: &c, Counts: true}.route(ctx, n, group)
+	return reply.dropped, err
 }
 
 // FetchEvents implements service.Consumers.
@@ -76,6 +100,8 @@ func (q consumerRequest) route(ctx context.Context, n *Node, group string) (cons
 
 func (q consumerRequest) answer(ctx context.Context, g *replica.Group) (reply consumerReply, err error) {
 	switch {
+	case q.Change != nil && q.Counts:
+		reply.dropped, err = g.Consumers().Skip(ctx, q.Change.Consumer, q.Change.Event)
 	case q.Change != nil:
 		err = g.Consumers().Change(ctx, *q.Change)
 	case q.Fetch != nil:
@@ -103,7 +129,8 @@ func (q consumerRequest) forward(ctx context.Context, p *peer.Peer, group engine
 			Time: time.Unix(0, e.Time), Topic: string(e.Topic), Data: e.Data, Oversized: e.Oversized,
 		}
 	}
-	err = json.Unmarshal(wire.List, &reply.list)
+	reply.dropped = service.DroppedUnknown
+	err = json.Unmarshal(wire.List, q.inJSON(&reply))
 	return reply, err
 }
 
@@ -125,7 +152,7 @@ func (s *peerService) Consumers(ctx context.Context, request *peerpb.ConsumersRe
 				Time: e.Time.UnixNano(), Topic: []byte(e.Topic), Data: e.Data, Oversized: e.Oversized,
 			})
 		}
-		wire.List, err = json.Marshal(reply.list)
+		wire.List, err = json.Marshal(q.inJSON(&reply))
 		return wire, err
 	})
 }

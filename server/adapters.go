@@ -56,15 +56,17 @@ type adapters struct {
 	resultLimits  resultLimits
 	rulesSource   rulesSource
 	sessions      service.OwnedSessions
+	skipper       service.EventSkipper
 	upgrader      service.Upgrader
 }
 
 func adapt(s service.Service) adapters {
+	consumers := orRefuse[service.Consumers](s, "this node does not serve consumers")
 	return adapters{
 		accepter:      orRefuse[service.Accepter](s, "this node cannot accept a group's state"),
 		access:        orRefuse[service.Access](s, "this node cannot keep access rules"),
 		callers:       orRefuse[service.Callers](s, "this node serves neither sessions with a timeout nor answers that come later"),
-		consumers:     orRefuse[service.Consumers](s, "this node does not serve consumers"),
+		consumers:     consumers,
 		copier:        orRefuse[service.Copier](s, "this node cannot give one group's program to another"),
 		crashPolicies: orRefuse[service.CrashPolicies](s, "this node cannot skip commands that crash"),
 		deployer:      orRefuse[service.Deployer](s, "this node has no deployed programs"),
@@ -99,6 +101,7 @@ func adapt(s service.Service) adapters {
 		resultLimits:  orElse[resultLimits](s, unknownLimits{}),
 		rulesSource:   orElse[rulesSource](s, knownRules{}),
 		sessions:      orElse[service.OwnedSessions](s, unownedSessions{s}),
+		skipper:       orElse[service.EventSkipper](s, uncountedSkips{consumers}),
 		upgrader:      orElse[service.Upgrader](s, plainUpgrades{s}),
 	}
 }
@@ -196,6 +199,17 @@ type unownedSessions struct{ s service.Service }
 
 func (u unownedSessions) CloseSessionAs(ctx context.Context, group string, id service.SessionID, _ service.Owner) error {
 	return u.s.CloseSession(ctx, group, id)
+}
+
+// uncountedSkips drops events without telling how many.
+type uncountedSkips struct{ consumers optional[service.Consumers] }
+
+func (u uncountedSkips) SkipEvents(ctx context.Context, group, consumer string, through service.EventID) (int, error) {
+	svc, err := u.consumers.get()
+	if err != nil {
+		return 0, err
+	}
+	return service.DroppedUnknown, svc.ChangeConsumer(ctx, group, service.ConsumerChange{Op: service.ConsumerSkip, Consumer: consumer, Event: through})
 }
 
 // plainUpgrades refuses dry runs and replays. It ignores the other options, as an earlier release does.

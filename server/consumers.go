@@ -79,6 +79,15 @@ func (s *Server) changeConsumer(ctx context.Context, group string, c service.Con
 	return svc.ChangeConsumer(ctx, group, c)
 }
 
+// skipEvents takes the event in its text form. Its count may be service.DroppedUnknown.
+func (s *Server) skipEvents(ctx context.Context, group, consumer, through string) (dropped int, _ error) {
+	id, err := service.ParseEventID(through)
+	if err != nil {
+		return 0, err
+	}
+	return s.opt.skipper.SkipEvents(ctx, group, consumer, id)
+}
+
 func (p *rpc) ListConsumers(ctx context.Context, m *pb.ListConsumersRequest) (*pb.ListConsumersResponse, error) {
 	list, err := p.s.listConsumers(ctx, m.Group)
 	return &pb.ListConsumersResponse{Consumers: each(list, consumerPB)}, toConnect(err)
@@ -113,7 +122,12 @@ func (p *rpc) AckEvents(ctx context.Context, m *pb.AckEventsRequest) (*pb.Consum
 }
 
 func (p *rpc) SkipEvents(ctx context.Context, m *pb.SkipEventsRequest) (*pb.ConsumerChanged, error) {
-	return p.changeConsumer(ctx, m.Group, service.ConsumerChange{Op: service.ConsumerSkip, Consumer: m.Consumer}, m.Through)
+	dropped, err := p.s.skipEvents(ctx, m.Group, m.Consumer, m.Through)
+	res := &pb.ConsumerChanged{}
+	if dropped != service.DroppedUnknown {
+		res.Dropped = new(int64(dropped))
+	}
+	return res, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
 }
 
 func (p *rpc) ReleaseConsumer(ctx context.Context, m *pb.ReleaseConsumerRequest) (*pb.ConsumerChanged, error) {
@@ -131,7 +145,7 @@ func (p *rpc) changeConsumer(ctx context.Context, group string, c service.Consum
 func consumerPB(c service.ConsumerStatus) *pb.Consumer {
 	return &pb.Consumer{
 		Name: c.Name, Topic: c.Topic, Prefix: c.Prefix, Events: int64(c.Events), Bytes: int64(c.Bytes), Age: int64(c.Age),
-		Position: c.Position.String(), Newest: c.Newest.String(), Process: c.Process,
+		Position: c.Position.String(), Oldest: c.Oldest.String(), Newest: c.Newest.String(), Process: c.Process,
 		Rewound: c.Rewound, Survived: c.Survived.String(), NeedsRebuild: c.NeedsRebuild,
 	}
 }

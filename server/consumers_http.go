@@ -5,6 +5,7 @@ import (
 	"context"
 	"encoding/json"
 	"net/http"
+	"strconv"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -20,6 +21,8 @@ const (
 	skipRoute      = consumerRoute + "/skip"
 	releaseRoute   = consumerRoute + "/release"
 	resumeRoute    = consumerRoute + "/resume"
+
+	headerDropped = "Diarchy-Dropped"
 )
 
 type consumerList struct {
@@ -67,8 +70,17 @@ func (s *Server) onConsumer(op service.ConsumerOp) func(http.ResponseWriter, *re
 			return err
 		}
 		defer cancel()
-		if err := s.changeConsumer(ctx, r.group, c, event); err != nil {
+		dropped := service.DroppedUnknown
+		if op == service.ConsumerSkip {
+			dropped, err = s.skipEvents(ctx, r.group, r.consumer, event)
+		} else {
+			err = s.changeConsumer(ctx, r.group, c, event)
+		}
+		if err != nil {
 			return err
+		}
+		if dropped != service.DroppedUnknown {
+			w.Header().Set(headerDropped, strconv.Itoa(dropped))
 		}
 		w.WriteHeader(http.StatusNoContent)
 		return nil

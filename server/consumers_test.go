@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
 	"github.com/diarchy/diarchy/server"
 )
@@ -61,17 +62,61 @@ func TestConsumerGetsAgainWhatItHasNotAcknowledged(t *testing.T) {
 	withConsumer(t, func(t *testing.T, c *tenants, mail *client.Group) {
 		c.emit("a", "b", "c", "d")
 		expect, _ := c.consume(mail, client.ConsumeOptions{MaxEvents: 2})
-		late, again := expect("ab"), expect("ab")
+		late, again := expect("ab"), expect("a")
 		if err := late.Ack(c.ctx); !errors.Is(err, client.ErrInvalid) {
 			t.Errorf("a late acknowledgement: %v", err)
 		}
-		c.must(again.AckThrough(c.ctx, again.Events[0].ID))
-		c.must(expect("bc").Ack(c.ctx))
+		c.must(again.Ack(c.ctx))
+		c.must(expect("b").Ack(c.ctx))
+		grown := expect("cd")
+		c.must(grown.AckThrough(c.ctx, grown.Events[0].ID))
 		c.must(c.admin.Group("kv").SkipEvents(c.ctx, "mail", expect("d").Last))
 		time.AfterFunc(time.Minute, func() { c.emit("e") })
 		expect("e")
 		c.must(c.admin.Group("kv").DeleteConsumer(c.ctx, "mail"))
 		expect(pb.CodeNoSuchConsumer)
+	})
+}
+
+func TestEveryNodeCountsSkippedEvents(t *testing.T) {
+	withConsumer(t, func(t *testing.T, c *tenants, _ *client.Group) {
+		for _, addr := range c.addrs {
+			c.emit("a", "b", "c")
+			rpc := door{tenants: c, addr: addr, token: "admin"}.rpc()
+			list, err := rpc.ListConsumers(c.ctx, &pb.ListConsumersRequest{Group: "kv"})
+			c.must(err)
+			for i, through := range []string{list.Consumers[0].Position, list.Consumers[0].Oldest, list.Consumers[0].Newest} {
+				res, err := rpc.SkipEvents(c.ctx, &pb.SkipEventsRequest{Group: "kv", Consumer: "mail", Through: through})
+				if err != nil || res.Dropped == nil || *res.Dropped != int64(i) {
+					t.Errorf("%s has dropped %v, want %d: %v", addr, res, i, err)
+				}
+			}
+		}
+	})
+}
+
+func TestServiceThatCannotCountStillSkips(t *testing.T) {
+	withConsumer(t, func(t *testing.T, c *tenants, _ *client.Group) {
+		type released struct {
+			service.Service
+			service.Consumers
+		}
+		node := c.Running()[1].Node
+		l, err := c.Listen("n2")
+		c.must(err)
+		s, err := server.New(server.Config{Service: released{node, node}, AdminToken: "admin"})
+		c.must(err)
+		go func() { _ = s.Serve(l) }()
+		defer func() { c.must(s.Close(c.ctx)) }()
+		c.emit("a", "b")
+		list, err := node.ListConsumers(c.ctx, "kv")
+		c.must(err)
+		rpc := door{tenants: c, addr: l.Addr().String(), token: "admin"}.rpc()
+		res, err := rpc.SkipEvents(c.ctx, &pb.SkipEventsRequest{Group: "kv", Consumer: "mail", Through: list[0].Oldest.String()})
+		c.must(err)
+		if list, err = node.ListConsumers(c.ctx, "kv"); err != nil || list[0].Events != 1 || res.Dropped != nil {
+			t.Errorf("it has answered %v, and left %+v: %v", res, list, err)
+		}
 	})
 }
 

@@ -408,7 +408,9 @@ func useConsumers(a *describedAPI) {
 	a.call(200, "getGroup", g)
 	a.call(412, "resumeConsumer", g, c, "last_event="+got.Last)
 	a.call(204, "resumeConsumer", g, c, "last_event="+got.LastEvent)
-	a.call(204, "skipEvents", g, c, "through="+got.LastEvent)
+	if dropped := a.call(204, "skipEvents", g, c, "through="+got.LastEvent).Header.Get("Diarchy-Dropped"); dropped != "1" {
+		a.t.Errorf("the skip has dropped %q events", dropped)
+	}
 	a.call(204, "deleteConsumer", g, c)
 }
 

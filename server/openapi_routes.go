@@ -106,7 +106,8 @@ var operations = map[string]operation{
 	},
 	"POST " + fetchRoute: {
 		tag: "consumers", id: "fetchEvents", summary: "Fetch a consumer's next events",
-		more: "Makes the caller the active process if no other is, and renews its lease. It acknowledges nothing, and may be repeated.",
+		more: "Makes the caller the active process if no other is, and renews its lease. It acknowledges nothing, and may be repeated. " +
+			"A batch that begins with the same event as the one before is halved.",
 		params: map[string]parameter{
 			"wait":       {aDuration, "How long to wait for the turn and for events: not at all unless given, at most 30s and half of the lease."},
 			"after":      {aText, "The id of the last event that you have. Without it, the last one that was acknowledged."},
@@ -123,7 +124,8 @@ var operations = map[string]operation{
 	},
 	"POST " + skipRoute: {
 		tag: "consumers", id: "skipEvents", summary: "Drop events without delivering them",
-		answers: givesNothing("The events are dropped."), errors: []string{pb.CodeNoSuchConsumer},
+		answers: givesNothing("The events are dropped."), gets: []string{headerDropped},
+		errors: []string{pb.CodeNoSuchConsumer},
 	},
 	"POST " + releaseRoute: {
 		tag: "consumers", id: "releaseConsumer", summary: "End a turn",
@@ -408,6 +410,7 @@ var answerHeaders = map[string]parameter{
 	headerKeyed:    {aFlag, "The request's Idempotency-Key was honored. A cluster below feature level 8 ignores it."},
 	headerAge:      {aDuration, "How long ago this replica last heard from its leader."},
 	headerRevision: {aCount, "The number of the last command that wrote the key."},
+	headerDropped:  {aCount, "How many events this request has dropped. It is missing if the leader's release does not count them."},
 	headerExpires:  {aTime, "When the key expires."},
 	"Location":     {aText, "The path of the call that waits."},
 	"Retry-After":  {aCount, "Try again after so many seconds."},

@@ -2,6 +2,7 @@ package health
 
 import (
 	"cmp"
+	"fmt"
 	"slices"
 	"strconv"
 	"time"
@@ -53,8 +54,12 @@ func (e *examination) checkConsumers() {
 }
 
 func describeProcess(c *service.ConsumerStatus) string {
-	if c.Process == "" {
-		return "no process runs it"
+	text := "no process runs it"
+	if c.Process != "" {
+		text = "its process is " + strconv.Quote(c.Process)
 	}
-	return "its process is " + strconv.Quote(c.Process)
+	if c.DeliveredAlone > 1 {
+		text += fmt.Sprintf("; event %s was delivered alone %d times, and not acknowledged", c.Oldest, c.DeliveredAlone)
+	}
+	return text
 }

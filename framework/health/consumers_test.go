@@ -51,6 +51,17 @@ func TestAdviceForARewoundConsumer(t *testing.T) {
 	}
 }
 
+func TestLaggingConsumerNamesTheEventThatFailsAlone(t *testing.T) {
+	for alone, want := range []bool{false, false, true} {
+		c := service.ConsumerStatus{Age: time.Hour, Oldest: service.EventID{Number: 1}, DeliveredAlone: alone}
+		e := examination{GroupStatus: &service.GroupStatus{Replicas: []service.ReplicaStatus{{Role: "leader", Consumers: []service.ConsumerStatus{c}}}}}
+		e.checkConsumers()
+		if len(e.found) != 1 || strings.Contains(e.found[0].Text, c.Oldest.String()) != want {
+			t.Errorf("after %d deliveries: %v", alone, e.found)
+		}
+	}
+}
+
 func TestProblemsOfKeys(t *testing.T) {
 	for percent, want := range map[int]string{79: "", 99: "warning near-key-limit", 100: "critical keys-full"} {
 		e := examination{GroupStatus: &service.GroupStatus{Replicas: []service.ReplicaStatus{

@@ -83,11 +83,12 @@ type applier struct {
 	backoff      time.Duration   // the last pause after a loss
 
 	// The batch in hand.
-	batch      batch
-	early      earlyOutputs
-	skipTick   bool // the group has decided to skip the tick of the control entry in hand
-	pace       batchPace
-	executedAt time.Time // when the machine got its last batch
+	batch        batch
+	early        earlyOutputs
+	skipTick     bool   // the group has decided to skip the tick of the control entry in hand
+	controlValue []byte // the Receipt.Value for the proposer of the control entry in hand
+	pace         batchPace
+	executedAt   time.Time // when the machine got its last batch
 
 	// Captures.
 	schedule       cadence.Schedule

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"encoding/binary"
 	"fmt"
 	"sync/atomic"
 
@@ -37,7 +38,11 @@ func (a *applier) changeConsumer(d *codec.Decoder, at engine.Position) (refusal,
 	if !d.Ended() {
 		return nil, unknownEntry(at, errUnknownControl)
 	}
+	before := a.st.consumers.Events(change.Consumer)
 	refusal = a.st.consumers.Apply(&change, a.st.momentAt(a.st.number, a.st.time))
+	if change.Op == service.ConsumerSkip {
+		a.controlValue = binary.AppendUvarint(nil, uint64(before-a.st.consumers.Events(change.Consumer)))
+	}
 	if a.storesEvents() && a.newestSnapshot.Load().At == 0 && change.Op == service.ConsumerCreate {
 		a.schedule.Urge(at) // only a snapshot can reset data that the machine keeps outside its directory
 	}

@@ -6,9 +6,11 @@ import (
 	"encoding/hex"
 	"fmt"
 	"io"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -95,11 +97,19 @@ func (s *shared) archiveWith(played *service.PlayReport, w io.Writer, kind stagi
 // for any other file. The argument is the start of the file; 4 KiB are enough.
 func DescribeFile(head []byte) (what string, isGroupBackup bool) { return statefile.Describe(head) }
 
-// InspectBackup reads an archive to its end, checks everything in it and describes it.
+// InspectBackup reads an archive to its end, checks everything in it and describes it, with its consumers.
 func InspectBackup(r io.Reader) (BackupInfo, error) {
-	info, _, err := statefile.ReadBackup(r, io.Discard, io.Discard)
+	info, state, err := statefile.InspectBackup(r)
 	if err != nil {
 		return BackupInfo{}, err
+	}
+	var table consumers.Table
+	if err := table.Load(state.Consumers); err != nil {
+		return BackupInfo{}, err
+	}
+	info.Consumers = nil
+	for c := range table.All() {
+		info.Consumers = append(info.Consumers, c.Status(time.Unix(0, state.Time)))
 	}
 	return info, nil
 }
@@ -131,7 +141,7 @@ func ReadBackup(r io.Reader, machine string, bytesMax int) (BackupInfo, []byte, 
 	}
 }
 
-// BackupInfo describes an archive. Its fields are Group, GroupID, Taken, Members, Played, and those of
+// BackupInfo describes an archive. Its fields are Group, GroupID, Taken, Members, Played, Consumers, and those of
 // [service.SnapshotReport].
 type BackupInfo = statefile.BackupInfo
 

@@ -28,7 +28,7 @@ func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position)
 		if isNewTime { // only now: a halted replica comes to this entry more often than the others
 			a.st.advanceTime(newTickTime(a.st.time, h))
 		}
-		a.skipTick = skip
+		a.skipTick, a.controlValue = skip, nil
 		refusal, err = a.executeControl(h, data, at)
 		return err
 	}
@@ -54,7 +54,7 @@ func newTickTime(before int64, h *codec.Header) int64 { return max(before+1, h.T
 // answered before.
 func (a *applier) answerControl(h *codec.Header, refusal error) {
 	if h.Origin == a.origin {
-		a.pending.answer(h.Ref, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}}, refusal)
+		a.pending.answer(h.Ref, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}, Value: a.controlValue}, refusal)
 	}
 }
 

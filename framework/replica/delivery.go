@@ -3,6 +3,7 @@ package replica
 import (
 	"cmp"
 	"context"
+	"encoding/binary"
 	"errors"
 	"time"
 
@@ -34,8 +35,11 @@ func (cs Consumers) status(l *leader) (list []service.ConsumerStatus) {
 	for c := range table.All() {
 		now, _ := cs.g.cfg.now()
 		s := c.Status(now)
-		if l != nil && l.consumerLeases.Left(table, c.Turn, time.Now()) == 0 {
-			s.Process = ""
+		if l != nil {
+			s.DeliveredAlone = l.consumerBatches.DeliveredAlone(s.Name, s.Oldest)
+			if l.consumerLeases.Left(table, c.Turn, time.Now()) == 0 {
+				s.Process = ""
+			}
 		}
 		list = append(list, s)
 	}
@@ -44,26 +48,42 @@ func (cs Consumers) status(l *leader) (list []service.ConsumerStatus) {
 
 // Change implements service.Consumers.ChangeConsumer.
 func (cs Consumers) Change(ctx context.Context, c service.ConsumerChange) error {
+	_, err := cs.change(ctx, c)
+	return err
+}
+
+// Skip implements service.EventSkipper.
+func (cs Consumers) Skip(ctx context.Context, consumer string, through service.EventID) (dropped int, _ error) {
+	receipt, err := cs.change(ctx, service.ConsumerChange{Op: service.ConsumerSkip, Consumer: consumer, Event: through})
+	n, _ := binary.Uvarint(receipt.Value)
+	return int(n), err
+}
+
+func (cs Consumers) change(ctx context.Context, c service.ConsumerChange) (none service.Receipt, _ error) {
 	g := cs.g
 	if err := cmp.Or(c.Validate(), cs.checkReady()); err != nil {
-		return err
+		return none, err
 	}
 	if cs.checkChange(&c) != nil { // perhaps only because this replica is behind
 		if _, err := cs.catchUp(ctx); err != nil {
-			return err
+			return none, err
 		}
 		if err := cs.checkChange(&c); err != nil {
-			return err
+			return none, err
 		}
 	}
 	if err := g.proposer.followLevel(ctx); err != nil {
-		return err
+		return none, err
 	}
-	_, err := g.proposer.control(ctx, (&consumers.Change{ConsumerChange: c}).Encode())
-	if _, l := g.office.look(); l != nil && errors.Is(err, engine.ErrConsumerReplaced) {
+	receipt, err := g.proposer.control(ctx, (&consumers.Change{ConsumerChange: c}).Encode())
+	switch _, l := g.office.look(); {
+	case l == nil:
+	case c.Op == service.ConsumerDelete:
+		l.consumerBatches.Forget(c.Consumer)
+	case errors.Is(err, engine.ErrConsumerReplaced):
 		l.consumerLeases.NoteLateAck(g.a.consumers.Load(), &c, time.Now())
 	}
-	return err
+	return receipt, err
 }
 
 // checkChange has the checks that depend on the machine. In the log, a replay by another build could decide them otherwise.
@@ -174,7 +194,7 @@ func (f *fetch) run(ctx context.Context) (service.Delivery, error) {
 			return service.Delivery{Turn: c.Turn.ID}, nil
 		case isActive:
 			d.Turn = c.Turn.ID
-			if d.Events, err = c.Next(&f.Fetch); err != nil {
+			if d.Events, err = f.leader.consumerBatches.Next(table, c, f.Fetch); err != nil {
 				return service.Delivery{}, err
 			}
 			if len(d.Events) > 0 {

@@ -46,17 +46,20 @@ func (r *talkRig) fetch(f service.Fetch) (service.Delivery, error) {
 	return r.g.Consumers().Fetch(r.t.Context(), f)
 }
 
-func (r *talkRig) expectBacklog(topics string) []service.DeliveredEvent {
+// expectBacklog fetches one event at a time, because a batch that is fetched again is halved.
+func (r *talkRig) expectBacklog(topics string) (events []service.DeliveredEvent) {
 	r.t.Helper()
-	d, err := r.fetch(service.Fetch{})
 	var got []string
-	for _, e := range d.Events {
-		got = append(got, e.Topic)
+	for f := (service.Fetch{MaxEvents: 1}); ; {
+		d, err := r.fetch(f)
+		if len(d.Events) == 0 {
+			if err != nil || strings.Join(got, " ") != topics {
+				r.t.Fatalf("%q, %v; want %q", got, err, topics)
+			}
+			return events
+		}
+		events, got, f.After = append(events, d.Events[0]), append(got, d.Events[0].Topic), d.Events[0].ID
 	}
-	if err != nil || strings.Join(got, " ") != topics {
-		r.t.Fatalf("%q, %v; want %q", got, err, topics)
-	}
-	return d.Events
 }
 
 func (r *talkRig) expectRewind(survived service.EventID) {
@@ -289,6 +292,65 @@ func TestStalledProcessIsReplaced(t *testing.T) {
 		expectTurn("at the same event", "bob", "ann", 2*time.Minute)
 		r.changeConsumer(service.ConsumerAck, first)
 		expectTurn("after a quick acknowledgement", "ann", "bob", time.Minute)
+	})
+}
+
+func TestRepeatedBatchIsHalvedAcrossProcesses(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		for range 4 {
+			r.say(0, "emit a 1")
+		}
+		events := r.expectBacklog("a a a a")
+		for i, want := range []int{4, 2, 1, 1} {
+			time.Sleep(service.LeaseDefault) // the process before has died
+			if d, err := r.fetch(service.Fetch{Process: string(rune('a' + i))}); len(d.Events) != want {
+				t.Fatalf("process %d got %d events, want %d: %v", i, len(d.Events), want, err)
+			}
+		}
+		if c := r.g.Status().Consumers[0]; c.Oldest != events[0].ID || c.DeliveredAlone != 2 {
+			t.Errorf("%+v", c)
+		}
+		r.changeConsumer(service.ConsumerDelete, service.EventID{})
+		r.changeConsumer(service.ConsumerCreate, service.EventID{})
+		for range 4 {
+			r.say(0, "emit a 1")
+		}
+		if d, err := r.fetch(service.Fetch{}); len(d.Events) != 4 {
+			t.Errorf("a new consumer of that name got %d events: %v", len(d.Events), err)
+		}
+	})
+}
+
+func TestSkipCountsWhatItDrops(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		for range 4 {
+			r.say(0, "emit a 1")
+		}
+		events := r.expectBacklog("a a a a")
+		for _, c := range []struct{ through, want int }{{0, 1}, {0, 0}, {3, 3}, {1, 0}} {
+			if got, err := r.g.Consumers().Skip(t.Context(), "c", events[c.through].ID); got != c.want || err != nil {
+				t.Errorf("%+v: %d, %v", c, got, err)
+			}
+		}
+		if c := r.g.Status().Consumers[0]; !c.Oldest.IsZero() {
+			t.Errorf("%+v", c)
+		}
+	})
+}
+
+func TestInspectionOfABackupHasItsConsumers(t *testing.T) {
+	consuming(t, nil, func(t *testing.T, r *talkRig) {
+		r.say(0, "emit a 1")
+		r.say(0, "emit b 1")
+		var archive bytes.Buffer
+		_, err := r.g.Backup(t.Context(), &archive)
+		r.must(err)
+		r.say(0, "emit c 1")
+		info, err := InspectBackup(&archive)
+		r.must(err)
+		if c := info.Consumers; len(c) != 1 || c[0].Name != "c" || c[0].Events != 2 || c[0].Newest != r.expectBacklog("a b c")[1].ID {
+			t.Errorf("%+v", c)
+		}
 	})
 }
 

@@ -42,8 +42,9 @@ type leader struct {
 	peersAside   atomic.Pointer[[]service.Shortage] // the other members that stand aside, or nil
 	clockWarning atomic.Value                       // a string; "" unless this node's clock differs from the other voters'
 
-	consumerLeases consumers.Leases
-	consumerStalls consumers.Stalls
+	consumerLeases  consumers.Leases
+	consumerStalls  consumers.Stalls
+	consumerBatches consumers.Batches
 
 	// Only the office's goroutine uses these.
 	race   health.Race

@@ -23,13 +23,24 @@ type Consumers interface {
 	// ErrNoSuchConsumer.
 	ChangeConsumer(ctx context.Context, group string, c ConsumerChange) error
 	// FetchEvents makes the caller the consumer's active process if no other is, and returns the next events. It
-	// acknowledges nothing, and may be repeated. Further errors, of which the last two have Error.LastEvent:
+	// acknowledges nothing, and may be repeated. A batch that begins with the same event as the one before has half
+	// as many events, and batches grow again after it. Further errors, of which the last two have Error.LastEvent:
 	//   - ErrConsumerReplaced: Fetch.Turn has ended.
 	//   - ErrConsumerRewound: a restore, revert or recovery has stopped the consumer, or has undone Fetch.After.
 	//   - ErrCompacted: events after Fetch.After were acknowledged already, so the caller's store has lost them. Or a
 	//     corrected restore has stopped the consumer, and has brought back acknowledged events that the store has undone.
 	FetchEvents(ctx context.Context, group string, f Fetch) (Delivery, error)
 }
+
+// EventSkipper is for services that count the events of a ConsumerSkip. framework.Node implements it.
+type EventSkipper interface {
+	// SkipEvents makes a ConsumerSkip, and returns how many events it has dropped. That leaves out those of an earlier
+	// attempt whose response was lost. It is DroppedUnknown if the group's leader runs a release that does not count.
+	SkipEvents(ctx context.Context, group, consumer string, through EventID) (dropped int, err error)
+}
+
+// DroppedUnknown stands for the count of a skip that nobody has counted.
+const DroppedUnknown = -1
 
 // Limits and defaults of consumers.
 const (
@@ -156,6 +167,10 @@ type ConsumerStatus struct {
 	// The backlog has the events after Position, through Newest. At first, both stand for the consumer's creation.
 	Position EventID `json:"position,omitzero"`
 	Newest   EventID `json:"newest,omitzero"`
+	// Oldest is the first event of the backlog, if there is one. DeliveredAlone is how often in a row the leader has
+	// delivered it as a batch's only event. Fetches that ask for one event do not count.
+	Oldest         EventID `json:"oldest,omitzero"`
+	DeliveredAlone int     `json:"delivered_alone,omitempty"`
 	// Process is the active process, if there is one. Only the leader knows when its lease has expired.
 	Process string `json:"process,omitempty"`
 	// Rewound says that a restore, revert or recovery has stopped the consumer until a ConsumerResume. Survived is its

@@ -38,6 +38,7 @@ var lanes = [][]struct {
 	{
 		{"consumer", consumer}, {"consumer takeover", consumerTakeover}, {"consumer after a restore", consumerAfterRestore},
 		{"consumer undoes", consumerUndoes}, {"consumer after a corrected restore", consumerAfterCorrectedRestore},
+		{"consumer isolates a failing event", consumerIsolatesAFailingEvent},
 	},
 	{{"old site", oldSite}, {"replaced server", replacedServer}, {"watch without nodes", watchWithoutNodes}, {"failover elsewhere", failoverElsewhere}},
 	{{"holder after outages", holderAfterOutages}, {"waiter after an outage", waiterAfterOutage}, {"paused waiter", pausedWaiter}, {"interrupted waiter", interruptedWaiter}},

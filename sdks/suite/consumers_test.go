@@ -4,6 +4,7 @@ package suite
 
 import (
 	"bytes"
+	"fmt"
 	"strings"
 	"syscall"
 	"testing"
@@ -57,9 +58,11 @@ func consumer(t *testing.T, c *cluster) {
 	d.emit("a")
 	d.consume(2, longLease)
 	a := d.batch("", "a").Position
-	d.emit("bcdef")
-	d.batch("", "ab")
-	d.do(mail("ack", a))
+	d.do(mail("ack", ""))
+	d.emit("Abcdef")
+	partial := d.do(mail("oldest", "")).Position
+	d.batch("", "Ab")
+	d.do(mail("ack", partial))
 	stored := d.batch("", "bc").Position
 	next := d.batch(stored, "de")
 	equal(t, "the previous position", next.Key, stored)
@@ -77,6 +80,47 @@ func consumer(t *testing.T, c *cluster) {
 
 	d.consume(2, longLease)
 	equal(t, "the last event that is gone", d.fails(mail("batch", a), "compacted", "no").Position, last)
+}
+
+// consumerIsolatesAFailingEvent has a sink that commits whole batches, and fails at "X". It expects no exact sizes,
+// because an election starts the halving again.
+func consumerIsolatesAFailingEvent(t *testing.T, c *cluster) {
+	for _, exits := range []bool{false, true} {
+		t.Run(fmt.Sprint("exits=", exits), func(t *testing.T) {
+			admin, d := c.connect(t), c.connect(t)
+			admin.createMail()
+			admin.emit("abXcdefghij")
+			d.consume(4, longLease)
+			var position, stored string
+			failures, largest := 0, 0
+			for !strings.HasSuffix(stored, "j") {
+				batch := d.do(mail("batch", position))
+				letters := strings.ReplaceAll(batch.Value, `"`, "")
+				if !strings.Contains(letters, "X") {
+					position, stored = batch.Position, stored+letters
+					d.do(mail("ack", ""))
+					largest = max(largest, len(letters))
+					continue
+				}
+				if failures++; failures > 10 {
+					t.Fatalf("the batch still has %s", letters)
+				}
+				if exits {
+					d.do(mail("leave", ""))
+					check(t, d.close())
+					d = c.connect(t)
+					d.consume(4, longLease)
+				}
+				if letters == "X" {
+					equal(t, "the oldest event", d.do(mail("oldest", "")).Position, batch.Position)
+					d.do(mail("skip", batch.Position))
+				}
+			}
+			equal(t, mark.Unsafe+"the stored events", stored, "abcdefghij")
+			equal(t, "the largest batch after the skip", largest, 4)
+			equal(t, "the oldest event of an empty backlog", d.do(mail("oldest", "")).Position, "")
+		})
+	}
 }
 
 func consumerTakeover(t *testing.T, c *cluster) {

@@ -57,6 +57,7 @@ type settings struct {
 //
 //	create-consumer value (a prefix)
 //	consumers                          value: "NAME:EVENTS" of each, joined by spaces
+//	oldest                             position: the first event of its backlog
 //	skip, resume    after (an event's id)
 //	delete-consumer
 //	consume   name number ttl          at once. "number" limits the events of a batch, and "ttl" is the lease

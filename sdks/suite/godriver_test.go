@@ -177,6 +177,14 @@ func (d *goDriver) serveConsumer(ctx context.Context, g *client.Group, r request
 		for _, c := range list {
 			a.Value = strings.TrimSpace(fmt.Sprintf("%s %s:%d", a.Value, c.Name, c.Events))
 		}
+	case "oldest":
+		var list []*pb.Consumer
+		list, err = g.Consumers(ctx)
+		for _, c := range list {
+			if c.Name == r.Key {
+				a.Position = c.Oldest
+			}
+		}
 	case "skip":
 		err = g.SkipEvents(ctx, r.Key, r.After)
 	case "resume":

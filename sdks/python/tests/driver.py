@@ -99,6 +99,8 @@ def serve_consumer(group, sink, r):
             group.create_consumer(r.key, topic=r.value, prefix=True)
         case "consumers":
             return {"value": " ".join(f"{c.name}:{c.events}" for c in group.consumers())}
+        case "oldest":
+            return {"position": next(c.oldest for c in group.consumers() if c.name == r.key)}
         case "skip":
             group.skip_events(r.key, r.after)
         case "resume":

@@ -97,6 +97,8 @@ async function serveConsumer(group: Group, r: Request): Promise<object | void> {
       return group.createConsumer(r.key, { topic: r.value, prefix: true });
     case "consumers":
       return { value: (await group.consumers()).map((c) => `${c.name}:${c.events}`).join(" ") };
+    case "oldest":
+      return { position: (await group.consumers()).find((c) => c.name === r.key)!.oldest };
     case "skip":
       return group.skipEvents(r.key, r.after);
     case "resume":

@@ -164,7 +164,8 @@ func (c *Consumer) Status(now time.Time) service.ConsumerStatus {
 		Rewound: c.isRewound, Survived: c.survived, NeedsRebuild: c.needsRebuild(),
 	}
 	if s.Events > 0 {
-		s.Age = max(0, now.Sub(time.Unix(0, c.backlog.firstOf(0).time)))
+		oldest := c.backlog.firstOf(0)
+		s.Oldest, s.Age = oldest.id, max(0, now.Sub(time.Unix(0, oldest.time)))
 	}
 	return s
 }

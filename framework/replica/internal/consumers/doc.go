@@ -9,5 +9,6 @@
 //   - A group's ids only rise, also across the deletion of all consumers.
 //
 // Read table.go first. consumer.go has the rules for positions, change.go the log entries, queue.go the bytes of a
-// backlog, encoding.go those of a snapshot, and leases.go the leader's deadlines.
+// backlog, encoding.go those of a snapshot, leases.go the leader's deadlines, and batches.go how it finds an
+// event at which a sink fails.
 package consumers

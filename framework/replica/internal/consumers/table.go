@@ -152,6 +152,14 @@ func (t *Table) Backlog() (bytes int, largest string) {
 	return bytes, largest
 }
 
+// Events returns the length of a consumer's backlog, or 0 if there is no such consumer.
+func (t *Table) Events(name string) int {
+	if i, found := t.search(name); found {
+		return t.list[i].backlog.count
+	}
+	return 0
+}
+
 // AppendDigest appends a hash of each backlog.
 func (t *Table) AppendDigest(b []byte) []byte {
 	for c := range t.All() {

@@ -41,6 +41,9 @@ type BackupInfo struct {
 	service.SnapshotReport
 	// Played is set only by a service.Player.
 	Played *service.PlayReport `json:"played,omitempty"`
+	// Consumers is set only by replica.InspectBackup, from the payload. The state includes the effects of each one's
+	// events through Newest, and of no later one.
+	Consumers []service.ConsumerStatus `json:"consumers,omitempty"`
 }
 
 // WriteBackup writes a backup. The payload must have info.Bytes bytes, and the given SHA-256.
@@ -75,23 +78,34 @@ func checksums(meta, payloadSum []byte) string {
 // ReadBackup checks a backup to its end, and returns its payload's hash. Meanwhile it copies the payload to one
 // writer, and the machine's own bytes to the other.
 func ReadBackup(r io.Reader, payload, state io.Writer) (_ BackupInfo, hash [32]byte, err error) {
+	info, _, hash, err := readBackup(r, payload, state)
+	return info, hash, err
+}
+
+// InspectBackup is like ReadHead, but checks the backup to its end.
+func InspectBackup(r io.Reader) (BackupInfo, Info, error) {
+	info, head, _, err := readBackup(r, io.Discard, io.Discard)
+	return info, head, err
+}
+
+func readBackup(r io.Reader, payload, state io.Writer) (_ BackupInfo, head Info, hash [32]byte, err error) {
 	t, meta, metaJSON, err := openBackup(r)
 	if err != nil {
-		return meta.BackupInfo, hash, err
+		return meta.BackupInfo, head, hash, err
 	}
 	sum := sha256.New()
-	if err := CheckPayload(io.TeeReader(t, io.MultiWriter(payload, sum)), state); err != nil {
-		return meta.BackupInfo, hash, err
+	if head, err = checkPayload(io.TeeReader(t, io.MultiWriter(payload, sum)), state); err != nil {
+		return meta.BackupInfo, head, hash, err
 	}
 	copy(hash[:], sum.Sum(nil))
 	sums, err := archiveFile(t, sumsFile, metaBytesMax)
 	if err != nil {
-		return meta.BackupInfo, hash, err
+		return meta.BackupInfo, head, hash, err
 	}
 	if checksums(metaJSON, hash[:]) != string(sums) {
-		return meta.BackupInfo, hash, codec.Damaged("the backup's checksums do not match")
+		return meta.BackupInfo, head, hash, codec.Damaged("the backup's checksums do not match")
 	}
-	return meta.BackupInfo, hash, nil
+	return meta.BackupInfo, head, hash, nil
 }
 
 // openBackup reads up to the payload.

@@ -212,20 +212,25 @@ func damaged(err error) error {
 
 // CheckPayload reads a payload to its end, and copies the machine's own bytes to a writer.
 func CheckPayload(r io.Reader, state io.Writer) error {
+	_, err := checkPayload(r, state)
+	return err
+}
+
+func checkPayload(r io.Reader, state io.Writer) (Info, error) {
 	p, err := OpenPayload(r)
 	if err != nil {
-		return err
+		return Info{}, err
 	}
 	defer p.Close()
 	if _, err := io.Copy(state, p); err != nil {
-		return err
+		return Info{}, err
 	}
 	if n, err := io.Copy(io.Discard, p.chunks.r); err != nil {
-		return readFault(err)
+		return Info{}, readFault(err)
 	} else if n > 0 {
-		return codec.Damaged("bytes after the end of the snapshot")
+		return Info{}, codec.Damaged("bytes after the end of the snapshot")
 	}
-	return nil
+	return p.Info, nil
 }
 
 // MeasurePayload is CheckPayload that returns the number of the machine's own bytes.

@@ -41,6 +41,7 @@ class Consumer:
     rewound: bool  # a restore, revert or recovery has stopped it
     survived: str  # its last event that the latest of these has kept
     needs_rebuild: bool  # it is rewound, and its destination lacks events that cannot be delivered again
+    oldest: str = ""  # the id of the backlog's first event; "" if it has none, or if a node's release does not report it
 
 
 class Events:

@@ -25,6 +25,8 @@ export interface Consumer {
   /** The age of the oldest event. */
   readonly ageMs: number;
   readonly position: string;
+  /** The id of the backlog's first event; "" if it has none, or if a node's release does not report it. */
+  readonly oldest: string;
   readonly newest: string;
   /** The active process, or "". */
   readonly process: string;
@@ -42,8 +44,9 @@ export abstract class Consumers {
   abstract readonly route: Route;
 
   /**
-   * Yields a consumer's events, in order and at least once. A batch that is not acknowledged comes again. Of all loops over one
-   * consumer, one is active. It outlasts outages. Without `undo`, it throws ConsumerRewound after a restore, revert or recovery.
+   * Yields a consumer's events, in order and at least once. A batch that is not acknowledged comes again, in halves.
+   * Of all loops over one consumer, one is active. It outlasts outages. Without `undo`, it throws ConsumerRewound after a
+   * restore, revert or recovery.
    */
   async *consume(consumer: string, options: ConsumeOptions = {}): AsyncGenerator<Batch, void> {
     yield* batches(this.route, text(consumer), options);
@@ -63,9 +66,9 @@ export abstract class Consumers {
     const attempts = new Attempts(this.route, this.route.cluster.limit(options));
     const { consumers } = await attempts.ask((rpc, call) => rpc.listConsumers({ group: this.route.group }, call));
     return consumers.map(
-      ({ name, topic, prefix, events, bytes, age, position, newest, process, rewound, survived, needsRebuild }) => {
+      ({ name, topic, prefix, events, bytes, age, position, oldest, newest, process, rewound, survived, needsRebuild }) => {
         const backlog = { events: Number(events), bytes: Number(bytes), ageMs: Number(age / 1_000_000n) };
-        return { name, topic, prefix, ...backlog, position, newest, process, rewound, survived, needsRebuild };
+        return { name, topic, prefix, ...backlog, position, oldest, newest, process, rewound, survived, needsRebuild };
       },
     );
   }

@@ -28,7 +28,7 @@ class Consumers:
         max_bytes: int = 0,
         lease: float = 10,
     ) -> AsyncGenerator[Batch, None]:
-        """Yields a consumer's events, in order and at least once. A batch that is not acknowledged comes again.
+        """Yields a consumer's events, in order and at least once. A batch that is not acknowledged comes again, in halves.
 
         Of all loops over one consumer, one is active. Another takes over when it ends, or `lease` seconds after its death.
         `position` returns the id of the last event in the sink's own store, if that has one. It is called whenever this
@@ -81,6 +81,7 @@ class Consumers:
                 rewound=c.rewound,
                 survived=c.survived,
                 needs_rebuild=c.needs_rebuild,
+                oldest=c.oldest,
             )
             for c in answer.consumers
         ]
