@@ -15,6 +15,9 @@ type file interface {
 	Sync() error
 }
 
+// writeBytes is about the size of one write. A pipe makes room in steps of a page, so a slow reader's progress shows no sooner.
+const writeBytes = 4 << 10
+
 // WriteLines writes a line for each event. It syncs a regular file before it acknowledges them.
 func WriteLines(w io.Writer, b *consuming.Batch) error {
 	f, info := regularFile(w)
@@ -22,17 +25,31 @@ func WriteLines(w io.Writer, b *consuming.Batch) error {
 	if beginsTurn := b.Previous == ""; beginsTurn && f != nil && mayEndMidLine(f, info) {
 		lines = append(lines, '\n')
 	}
+	p := newProgress(b)
+	if f != nil {
+		p.sync = func() error { return unwritten(f.Sync()) }
+	}
 	for _, e := range b.Events {
 		lines = append(append(lines, encode(e)...), '\n')
+		if len(lines) < writeBytes && e.ID != b.Last {
+			continue
+		}
+		if _, err := w.Write(lines); err != nil {
+			return unwritten(err)
+		}
+		if err := p.delivered(e.ID); err != nil {
+			return err
+		}
+		lines = lines[:0]
 	}
-	_, err := w.Write(lines)
-	if err == nil && f != nil {
-		err = f.Sync()
+	return nil
+}
+
+func unwritten(err error) error {
+	if err == nil {
+		return nil
 	}
-	if err != nil {
-		return fmt.Errorf("write the events, which will be delivered again: %w", err)
-	}
-	return ack(b, b.Last)
+	return fmt.Errorf("write the events, which will be delivered again: %w", err)
 }
 
 // regularFile returns nil for any other writer.

@@ -39,6 +39,36 @@ func encode(e consuming.Event) []byte {
 	return b
 }
 
+// ackEvery is how often a slow batch is acknowledged in part. A process that acknowledges nothing for long is replaced,
+// and its successor repeats the whole batch.
+const ackEvery = time.Second
+
+// progress acknowledges a batch while it is being delivered.
+type progress struct {
+	batch *consuming.Batch
+	sync  func() error // makes the delivered events durable; may be nil
+	due   time.Time
+}
+
+func newProgress(b *consuming.Batch) *progress {
+	return &progress{batch: b, due: time.Now().Add(ackEvery)}
+}
+
+// delivered notes that the events through an id have arrived. It acknowledges them if that is due, or if they end the batch.
+func (p *progress) delivered(through string) error {
+	if through != p.batch.Last && time.Now().Before(p.due) {
+		return nil
+	}
+	if p.sync != nil {
+		if err := p.sync(); err != nil {
+			return err
+		}
+	}
+	err := ack(p.batch, through)
+	p.due = time.Now().Add(ackEvery) // only now, or a slow cluster would get an acknowledgement for each event
+	return err
+}
+
 // ackGrace lets a process that is told to stop acknowledge what it has delivered.
 const ackGrace = 3 * time.Second
 

@@ -152,6 +152,44 @@ func TestWebhookAcknowledgesOnlyWhatWasAccepted(t *testing.T) {
 	}
 }
 
+type writer func([]byte) (int, error)
+
+func (w writer) Write(b []byte) (int, error) { return w(b) }
+
+func TestSlowBatchIsAcknowledgedInParts(t *testing.T) {
+	for name, open := range map[string]func(receive func()) func(*consuming.Batch) error{
+		"webhook": func(receive func()) func(*consuming.Batch) error {
+			w, _ := NewWebhook("https://hook.test", []string{publishedSecret}, io.Discard)
+			w.client.Transport = endpoint(func(*http.Request) (*http.Response, error) {
+				receive()
+				return &http.Response{StatusCode: http.StatusOK, Body: http.NoBody}, nil
+			})
+			return w.Deliver
+		},
+		"lines": func(receive func()) func(*consuming.Batch) error {
+			pipe := writer(func(b []byte) (int, error) { receive(); return len(b), nil })
+			return func(b *consuming.Batch) error { return WriteLines(pipe, b) }
+		},
+	} {
+		// The length of the backlog as each event arrives.
+		for takes, want := range map[time.Duration]string{0: "55555", ackEvery * 6 / 10: "55331", 4 * ackEvery: "54321"} {
+			synctest.Test(t, func(t *testing.T) {
+				b, got := &backlog{}, ""
+				for _, id := range "abcde" {
+					b.events = append(b.events, consuming.Event{ID: string(id), Data: make([]byte, writeBytes)})
+				}
+				err := b.drain(t.Context(), open(func() {
+					got += fmt.Sprint(len(b.events))
+					time.Sleep(takes)
+				}))
+				if err != nil || got != want {
+					t.Errorf("%s, at %s for an event: %s, want %s: %v", name, takes, got, want, err)
+				}
+			})
+		}
+	}
+}
+
 func TestWebhookRetriesOnANewConnection(t *testing.T) {
 	var failed atomic.Value
 	server := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

@@ -72,9 +72,13 @@ func NewWebhook(address string, secrets []string, log io.Writer) (*Webhook, erro
 // Deliver stops at the first event that fails, and returns when that is due again. The loop then fetches it anew, so an
 // operator can skip it meanwhile.
 func (w *Webhook) Deliver(b *consuming.Batch) error {
+	p := newProgress(b)
 	for i, e := range b.Events {
 		retryAfter, err := w.post(b.Context(), e)
 		if err == nil {
+			if err := p.delivered(e.ID); err != nil {
+				return err
+			}
 			continue
 		}
 		if i > 0 {
@@ -94,7 +98,7 @@ func (w *Webhook) Deliver(b *consuming.Batch) error {
 		}
 		return nil
 	}
-	return ack(b, b.Last)
+	return nil
 }
 
 func (w *Webhook) backOff(event string) time.Duration {
