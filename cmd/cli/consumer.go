@@ -80,6 +80,7 @@ type consumerRow struct {
 	Bytes        int64         `json:"bytes"`
 	Age          time.Duration `json:"age"`
 	Position     string        `json:"position"`
+	Oldest       string        `json:"oldest,omitempty"`
 	Newest       string        `json:"newest"`
 	Process      string        `json:"process,omitempty"`
 	Rewound      bool          `json:"rewound"`
@@ -92,7 +93,7 @@ func consumerRows(list []*pb.Consumer) []consumerRow {
 	for i, c := range list {
 		rows[i] = consumerRow{
 			Name: c.Name, Topic: c.Topic, Prefix: c.Prefix, Events: c.Events, Bytes: c.Bytes, Age: time.Duration(c.Age),
-			Position: c.Position, Newest: c.Newest, Process: c.Process,
+			Position: c.Position, Oldest: c.Oldest, Newest: c.Newest, Process: c.Process,
 			Rewound: c.Rewound, Survived: c.Survived, NeedsRebuild: c.NeedsRebuild,
 		}
 	}
@@ -102,19 +103,19 @@ func consumerRows(list []*pb.Consumer) []consumerRow {
 func writeConsumers(w io.Writer, list []consumerRow) error {
 	var rows [][]string
 	for _, c := range list {
-		topic, oldest, process := c.Topic, "-", orDash(c.Process)
+		topic, waited, process := c.Topic, "-", orDash(c.Process)
 		if c.Prefix {
 			topic += "*"
 		}
 		if c.Events > 0 {
-			oldest = age(c.Age)
+			waited = age(c.Age)
 		}
 		if c.Rewound {
 			process = "(rewound)"
 		}
-		rows = append(rows, []string{c.Name, topic, strconv.FormatInt(c.Events, 10), bytesText(c.Bytes), oldest, process})
+		rows = append(rows, []string{c.Name, topic, strconv.FormatInt(c.Events, 10), bytesText(c.Bytes), waited, process, orDash(c.Oldest)})
 	}
-	return writeTable(w, []string{"CONSUMER", "TOPIC", "EVENTS", "SIZE", "AGE", "PROCESS"}, rows)
+	return writeTable(w, []string{"CONSUMER", "TOPIC", "EVENTS", "SIZE", "AGE", "PROCESS", "OLDEST"}, rows)
 }
 
 func findConsumer(ctx context.Context, g *client.Group, name string) (*pb.Consumer, error) {
@@ -136,7 +137,9 @@ func consumerSkipCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "skip GROUP NAME", Short: "Drop a consumer's events without delivering them",
 		Long: "Drop a consumer's events, for example one that its process cannot handle. That cannot be undone.\n" +
-			"A process that has already fetched them may still deliver them.",
+			"A process that has already fetched them may still deliver them.\n\n" +
+			"--through also drops ALL EARLIER events. To drop only one, pass the id that 'diarchy consumer list'\n" +
+			"shows as OLDEST. A batch that keeps failing is halved until its failing event is the oldest.",
 		Example: "  diarchy consumer skip orders reporting --through ID\n  diarchy consumer skip orders reporting --all", Args: exactly("GROUP", "NAME"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if all == (through != "") {
@@ -151,10 +154,15 @@ func consumerSkipCommand() *cobra.Command {
 					}
 					through = c.Newest
 				}
-				if err := g.SkipEvents(ctx, args[1], through); err != nil {
+				dropped, err := g.SkipAndCountEvents(ctx, args[1], through)
+				if err != nil {
 					return err
 				}
-				return done(cmd, map[string]string{"group": args[0], "consumer": args[1], "through": through}, "consumer %s no longer has the events through %s", args[1], through)
+				value, count := map[string]any{"group": args[0], "consumer": args[1], "through": through}, ""
+				if dropped >= 0 {
+					value["dropped"], count = dropped, "dropped "+countOf(dropped, "event")+": "
+				}
+				return done(cmd, value, "%sconsumer %s no longer has the events through %s", count, args[1], through)
 			})
 		},
 	}

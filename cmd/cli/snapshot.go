@@ -245,6 +245,9 @@ func catalogueText(c *pb.CatalogueReport) string {
 func snapshotInspectCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "inspect FILE", Short: "Check a backup file and describe it; needs no running node",
+		Long: "Check a backup file and describe it. This needs no running node.\n\n" +
+			"For each consumer it prints the newest id: the backup's state includes the effects of the\n" +
+			"consumer's events through that id, and of no later one.",
 		Example: "  diarchy group snapshot inspect orders.backup", Args: exactly("FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f, err := openBackup(cmd, args[0])
@@ -260,11 +263,15 @@ func snapshotInspectCommand() *cobra.Command {
 			for _, m := range b.Members {
 				members += fmt.Sprintf("%s (%s) ", m.ID, m.Suffrage)
 			}
-			return table(cmd, b, []string{"FIELD", "VALUE"}, [][]string{
+			rows := [][]string{
 				{"Group", b.Group}, {"Group id", b.GroupID.String()}, {"Taken", b.Taken.UTC().String()},
 				{"Command number", fmt.Sprint(b.Number)}, {"Position", fmt.Sprint(b.Position)}, {"History", b.History.String()},
 				{"Machine", orDash(b.MachineName) + " " + b.MachineVersion}, {"State", bytesText(b.Bytes)}, {"Members then", orDash(members)},
-			})
+			}
+			for _, c := range b.Consumers {
+				rows = append(rows, []string{"Consumer " + c.Name, fmt.Sprintf("newest %s, %s in its backlog", c.Newest, countOf(c.Events, "event"))})
+			}
+			return table(cmd, b, []string{"FIELD", "VALUE"}, rows)
 		},
 	}
 }
