@@ -26,7 +26,7 @@ const (
 )
 
 // temporaryKeys is a credentials.Provider that renews its keys halfway to their expiry. If that fails, it
-// uses them until they expire. The S3 library makes one call at a time.
+// uses them until they expire, which keys without an expiry never do. The S3 library makes one call at a time.
 type temporaryKeys struct {
 	fetch   func(context.Context) (credentials.Value, error)
 	keys    credentials.Value
@@ -48,12 +48,12 @@ func (k *temporaryKeys) RetrieveWithCredContext(cc *credentials.CredContext) (cr
 	}
 	now := time.Now().Round(0) // by the wall clock, like the expiry
 	switch left := k.keys.Expiration.Sub(now); {
-	case err != nil && left <= 0:
+	case k.keys.AccessKeyID != "" && k.keys.Expiration.IsZero():
+		k.renewAt = now.Add(refetchKeysAfter)
+	case err != nil && left <= 0: // also if no fetch has succeeded yet
 		return credentials.Value{}, err
 	case err != nil:
 		k.renewAt = now.Add(min(left, refetchKeysAfter))
-	case k.keys.Expiration.IsZero():
-		k.renewAt = now.Add(refetchKeysAfter)
 	default:
 		k.renewAt = now.Add(left / 2)
 	}

@@ -163,3 +163,25 @@ func TestTemporaryKeysAreRenewedAndOutlastAnOutage(t *testing.T) {
 		}
 	})
 }
+
+func TestKeysWithoutAnExpiryOutlastAnyOutage(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		var failure error
+		fetches, began, down := 0, time.Now(), errors.New("down")
+		keys := credentials.New(&temporaryKeys{fetch: func(context.Context) (credentials.Value, error) {
+			fetches++
+			return credentials.Value{AccessKeyID: fmt.Sprint(fetches)}, failure
+		}})
+		for _, step := range []struct {
+			second  time.Duration
+			failure error
+			key     string
+		}{{0, down, ""}, {0, nil, "2"}, {59, nil, "2"}, {60, down, "2"}, {119, nil, "2"}, {86400, down, "2"}, {86460, nil, "5"}} {
+			time.Sleep(step.second*time.Second - time.Since(began))
+			failure = step.failure
+			if v, err := keys.GetWithContext(nil); v.AccessKeyID != step.key || (err != nil) != (step.key == "") {
+				t.Errorf("second %d: key %q, %v; expected %q", step.second, v.AccessKeyID, err, step.key)
+			}
+		}
+	})
+}
