@@ -6,8 +6,6 @@ import os
 import queue
 import random
 import re
-import subprocess
-import sys
 import time
 import unittest
 from pathlib import Path
@@ -16,7 +14,7 @@ from unittest import mock
 import grpc
 
 import diarchy
-from diarchy import If, Op, _kv, aio
+from diarchy import If, Op, _background, _kv, aio
 from diarchy.aio import _cluster, _link, _retry, _settings, _stream
 
 NODE = os.environ.get("DIARCHY_TEST_NODE", "")
@@ -65,12 +63,18 @@ class PureTest(unittest.TestCase):
                     case code:
                         _kv.Reader(data).outcome(None, code)
 
-    def test_blocking_client_refuses_gevent(self):
-        for part in ("_thread.start_new_thread", "selectors.DefaultSelector"):
-            patch = f"{part} = type('Green', (), dict(__module__='gevent.any'))"
-            program = f"import _thread, selectors, diarchy; {patch}; diarchy.Client('127.0.0.1:1').close()"
-            ended = subprocess.run([sys.executable, "-c", program], capture_output=True, text=True, timeout=60, check=False)
-            self.assertRegex(ended.stderr, "RuntimeError: gevent")
+    def test_clients_refuse_green_threads(self):
+        for part, module, cause in (
+            ("_thread.start_new_thread", "gevent.thread", "gevent has replaced the threads"),
+            ("_thread.start_new_thread", "eventlet.green.thread", "eventlet has replaced the threads"),
+            ("selectors.DefaultSelector", "gevent.selectors", "gevent has replaced the selectors"),
+        ):
+            green = type("Green", (), {"__module__": module})
+            with self.subTest(cause), mock.patch(part, green), mock.patch.dict(_background._loops, clear=True):
+                self.assertRaisesRegex(RuntimeError, cause, diarchy.Client("127.0.0.1:1", timeout=0.1).kv("kv").put, "k", "")
+                if "threads" in cause:
+                    with self.assertRaisesRegex(RuntimeError, cause):
+                        asyncio.run(aio.Client("127.0.0.1:1", timeout=0.1).kv("kv").put("k", ""))
 
     def test_forms_of_addresses(self):
         for given in (["a:1", "[::1]:2"], [["a:1", "[::1]:2"]], [" a:1 , [::1]:2\n"], [{"a:1"}, "[::1]:2"]):

@@ -37,13 +37,23 @@ async def run(work: Callable[[], Coroutine[Any, Any, T]], undo: Callable[[], obj
         raise
 
 
-def _start() -> asyncio.AbstractEventLoop:
-    needed = (_thread.start_new_thread, selectors.DefaultSelector)
-    if any(str(getattr(part, "__module__", "")).startswith("gevent") for part in needed):
+def check_threads() -> None:
+    """Raises if threads are green. grpcio's own thread waits in C, so no other would run again, not even a timeout."""
+    _refuse_patched(_thread.start_new_thread, "threads")
+
+
+def _refuse_patched(part: object, what: str) -> None:
+    library = str(getattr(part, "__module__", "")).partition(".")[0]
+    if library in ("gevent", "eventlet"):
         raise RuntimeError(
-            "gevent has replaced the threads or selectors of this process, so this client would hang: "
+            f"{library} has replaced the {what} of this process, so this client would hang: "
             "use it in a process without that monkey patching, or use the HTTP API"
         )
+
+
+def _start() -> asyncio.AbstractEventLoop:
+    check_threads()
+    _refuse_patched(selectors.DefaultSelector, "selectors")
     new = asyncio.new_event_loop()
     new.set_exception_handler(_report)
     threading.Thread(target=_serve, args=(new,), name="diarchy", daemon=True).start()

@@ -87,6 +87,7 @@ class Scopes:
         key = process, _background.is_current()
         if (scope := self._scopes.get(key)) is None:
             check_grpc()
+            _background.check_threads()
             scope = self._scopes.setdefault(key, Scope(self.settings))
             scope.cluster.closed |= self._is_closed
         return scope if scope.loop is loop else None
