@@ -1,6 +1,7 @@
 package client_test
 
 import (
+	"log"
 	"os"
 	"path/filepath"
 	"slices"
@@ -33,6 +34,12 @@ func TestConfigFromEnv(t *testing.T) {
 	}
 	if c, err := from("TOKEN_FILE", file); err != nil || c.Token != "the-token-of-the-shop" {
 		t.Errorf("with a token's file: %+v, %v", c, err)
+	}
+	var logged strings.Builder
+	defer log.SetOutput(log.Writer())
+	log.SetOutput(&logged)
+	if _, err := from("TOKEN_FILE", os.DevNull); err != nil || !strings.Contains(logged.String(), os.DevNull) {
+		t.Errorf("with an empty file: %v, and the warning %q", err, &logged)
 	}
 	if _, err := from("CERT_FILE", file, "KEY_FILE", file); err == nil || !strings.Contains(err.Error(), "DIARCHY_CA_FILE") {
 		t.Errorf("without an authority: %v", err)

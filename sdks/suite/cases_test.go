@@ -10,6 +10,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
@@ -193,7 +194,7 @@ func security(t *testing.T, c *cluster) {
 	if out, err := grant.CombinedOutput(); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	d := with(settings{CA: ca.Cert, Cert: own.Cert, Key: own.Key})
+	d := with(savedByPeople(t, settings{CA: ca.Cert, Cert: own.Cert, Key: own.Key}, stranger.Cert))
 	equal(t, "the caller", d.do(toDesk("who")).Value, `"shop"`)
 	admin := with(settings{CA: ca.Cert, Token: token})
 	for _, each := range []*driver{admin, d} {
@@ -209,7 +210,22 @@ func security(t *testing.T, c *cluster) {
 	onlyConsumes(with(settings{CA: ca.Cert, Token: token}), with(settings{CA: ca.Cert, Token: strings.TrimSpace(string(granted))}))
 
 	put.Timeout = 0.5
-	with(settings{CA: stranger.Cert, Token: token}).fails(put, "", "no")
+	foreign := pair("foreign")
+	check(t, certs.CreateLeaf(stranger, foreign, certs.LeafOptions{Identity: certs.Identity{Role: certs.RoleClient, Name: "shop"}}))
+	refused := map[string]settings{stranger.Cert: {CA: stranger.Cert, Token: token}}
+	isGo := slices.Equal(c.command, goCommand()) // it gets no paths, and its driver verifies the certificate first
+	if !isGo {
+		refused[foreign.Cert] = settings{CA: ca.Cert, Cert: foreign.Cert, Key: foreign.Key}
+	}
+	for file, s := range refused {
+		d := with(s)
+		// On a busy computer, the time may run out before the handshake has failed.
+		for ctx := eventually.Context(t); !strings.Contains(d.fails(put, "", "no").Message, file) && !isGo; {
+			if ctx.Err() != nil {
+				t.Fatalf("the error does not name %s: %s", file, d.fails(put, "", "no").Message)
+			}
+		}
+	}
 }
 
 func watch(t *testing.T, c *cluster) {

@@ -1,10 +1,11 @@
 """The variables by which the command line finds a cluster: see docs/developing/clients.md."""
 
-import codecs
+import logging
 import os
 import re
 from pathlib import Path
 
+from ._textfile import read_token
 from ._values import TLS
 
 
@@ -28,9 +29,9 @@ def _token() -> str | None:
     token, file = os.environ.get("DIARCHY_TOKEN", "").strip(), os.environ.get("DIARCHY_TOKEN_FILE")
     if token or not file:
         return token or None
-    data = Path(file).read_bytes()
-    text = data.decode("utf-16" if data.startswith((codecs.BOM_UTF16_LE, codecs.BOM_UTF16_BE)) else "utf-8-sig")
-    return next((line for line in map(str.strip, text.splitlines()) if line and not line.startswith("#")), None)
+    if (found := read_token(Path(file))) is None:
+        logging.getLogger("diarchy").warning("%s has no token: it is empty, or has only comments", file)
+    return found
 
 
 def _tls() -> TLS | None:

@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 
 import { DiarchyError } from "../errors.js";
 import type { ListNodesResponse } from "../gen/diarchy_pb.js";
-import { CLUSTER_HEADER, Link } from "./link.js";
+import { CLUSTER_HEADER, Link, NodeError } from "./link.js";
 import { Credentials } from "./tls.js";
 import type { ClientOptions, RequestOptions } from "./values.js";
 import { Limit, milliseconds, within } from "./waiting.js";
@@ -277,7 +277,8 @@ export class Cluster {
       link.fail(new DiarchyError(`the connection to ${address} was closed`, "unavailable"));
     } catch (error) {
       if (!(error instanceof DiarchyError)) throw error;
-      link.fail(error.happened === "no" ? error : new DiarchyError(error.message, "unavailable"));
+      const advice = link.isSettled || error instanceof NodeError ? "" : (this.#credentials?.advice(error.message) ?? "");
+      link.fail(error.happened === "no" && !advice ? error : new DiarchyError(error.message + advice, "unavailable"));
       if (this.#links.get(address) === link) {
         this.#down.add(address);
         await delay(RECONNECT_AFTER_MS, undefined, { ref: false });

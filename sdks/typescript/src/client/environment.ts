@@ -1,6 +1,6 @@
 // The variables by which the command line finds a cluster: see docs/developing/clients.md.
 
-import { readText } from "./textfile.js";
+import { readToken } from "./textfile.js";
 import type { ClientOptions, TlsOptions } from "./values.js";
 
 /** It reads no file for what the program has given itself. */
@@ -22,8 +22,9 @@ function hostPort(address: string): string {
 
 function tokenOf({ DIARCHY_TOKEN: token, DIARCHY_TOKEN_FILE: file }: NodeJS.ProcessEnv): string | undefined {
   if (token?.trim() || !file) return token?.trim() || undefined;
-  const lines = readText(file).split(/[\r\n]/);
-  return lines.map((line) => line.trim()).find((line) => line !== "" && !line.startsWith("#"));
+  const found = readToken(file);
+  if (!found) process.emitWarning(`${file} has no token: it is empty, or has only comments`, "DiarchyWarning");
+  return found;
 }
 
 function tlsOf(env: NodeJS.ProcessEnv): TlsOptions | undefined {

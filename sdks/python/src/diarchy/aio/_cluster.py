@@ -302,7 +302,8 @@ class Cluster:
             link.settled.set()
             await link.attend(self.dead_after)
         except Error as error:
-            link.fail(error if error.happened is Happened.NO else Error(error.message, "unavailable"))
+            advice = self._credentials.advice(error.message) if self._credentials and not link.settled.is_set() else ""
+            link.fail(error if error.happened is Happened.NO else Error(error.message + advice, "unavailable"))
             if self._links.get(link.address) is link:
                 self._down.add(link.address)
                 await asyncio.sleep(_RECONNECT_AFTER)
