@@ -17,45 +17,50 @@
 // Package streamnet carries connections between nodes. Packages health and plan have the pure
 // decisions: how a group is, and where its replicas go.
 //
-// # What a node stands on
+// # The parts of a node
 //
-// These packages are below internal/. Each owns its state, knows nothing of Node, and has a doc of
-// its own. Again each imports only those before it:
+// The parts are packages below internal/. Each owns its state, gets what it needs in a Config, and knows nothing of
+// Node. Each imports only those before it.
 //
-//	view      the catalogue as this node knows it
-//	gossip    which nodes are alive, gone or joining
-//	others    short calls to other nodes, and what they have answered
-//	lineage   whether the data directory is an old copy of the node's
-//	takeover  how the nodes of a site agree to recover the system group
-//	datadir   the data directory, its records, and offline recovery
-//	room      memory and disk: who is short, and who can take a replica
-//	rollcall  whether this node's clock is right, and whether a group was recovered without it
-//	donor     whose state may replace whose, after a change of builds
-//	links     whether this node's links are too narrow for it to lead
-//	probation which nodes keep failing, and are offered no leadership
-//	helm      one replica's way through a switch of engines
+// What the node has and knows:
+//
+//	view          the catalogue as this node knows it
+//	gossip        which nodes are alive, gone or joining
+//	others        short calls to other nodes, and their last responses
+//	lineage       whether the data directory is a clone or an old image
+//	takeover      how the nodes of a site agree to recover the system group
+//	datadir       the data directory, its records, and offline recovery
+//	identity      the node's cluster and feature level
+//	room          memory and disk: which node is low, and which can take a replica
+//	rollcall      whether this node's clock is right, and whether a group was recovered without it
+//	links         whether this node's links are too slow for it to lead
+//	probation     which nodes keep failing, and are offered no leadership
+//	helm          one replica's steps in a switch of engines
+//	supervisor    opens the node's replicas, reopens them after failures, and closes them
+//	survey        collects status reports from all nodes
+//
+// How requests reach their groups:
+//
+//	router        finds a group's leader, forwards requests and retries them
+//	metadata      the client of the system group; raises the feature level
+//
+// What changes the cluster, or watches it:
+//
+//	registration  the node's own entry in the catalogue
+//	reconciler    starts and stops replicas as the catalogue says
+//	builds        verifies, distributes and deletes deployed builds
+//	rollout       upgrades, reverts, restores and rebuilds, on the leader's node
+//	placer        decides which replicas move
+//	mover         changes the members of a group
+//	failover      lets one site continue without the other
+//	suspender     suspends followers while memory or disk is low
+//	followers     finds followers that make no progress
+//	monitor       cluster health, readiness probes and metrics
+//	inbound       serves the calls of other nodes
 //
 // # What is here
 //
-// Read node.go first: it lists the parts of a node and connects them. Then, by question:
-//
-//	how a request finds its leader      node_route.go, node_router.go, node_retry.go
-//	how another replica is asked        node_elsewhere.go
-//	how a forwarded request is served   peer_serve.go
-//	how a node follows the catalogue    node_reconcile.go, node_catalogue.go
-//	how a replica is kept running       node_replica.go, node_reopen.go
-//	when a replica's data is deleted    node_reconcile.go, node_leftovers.go
-//	how members change                  node_mover.go, node_move.go
-//	which replicas move, and where to   node_placement.go
-//	how a standby takes over            node_sites.go, node_sites_takeover.go, node_recover.go
-//	what a shortage does to replicas    node_aside.go
-//	how the feature level is raised     node_level.go
-//	how a quota is set                  node_quota.go
-//	how a group is told to skip         node_crash.go
-//	if a committed entry is lost        node_contradicted.go
-//	if the node is a copy               node_copy.go
-//	if the network only half works      node_links.go
-//	what needs no running node          node_offline.go
-//
-// Older programs use the names in alias_*.go and node_deprecated.go.
+// Read node.go first, then wiring.go, which connects the parts. The other files have Node's methods by subject, such as
+// commands.go, reads.go and groups.go. offline.go has what needs no running node. Older programs use the names in
+// aliases.go and deprecated.go.
 package framework

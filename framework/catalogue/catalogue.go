@@ -16,7 +16,7 @@ import (
 )
 
 // The catalogue is the machine of the system group. It runs inside the nodes that host
-// that group. All other nodes read it over the peer service (node_catalogue.go). Its state
+// that group. All other nodes read it over the peer service (package metadata). Its state
 // is in state.go, and its commands are in apply.go.
 
 // MachineName is the catalogue's name in GroupSpec.Machine.

@@ -5,6 +5,6 @@
 // Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
 //
 // The package itself does not start or move replicas. Each node compares its replicas
-// with the catalogue and acts on the difference (package framework, node_reconcile.go).
+// with the catalogue and acts on the difference (framework/internal/reconciler).
 // Read state.go first, then apply.go.
 package catalogue

@@ -5,5 +5,5 @@
 // Audience: those who work on Diarchy. It is a part of the node, and programs do not need it.
 //
 // Package framework decides which node to call and what to do with the answer. Package
-// framework also serves the calls (peer_serve.go). Read peer.go first, then link.go and lane.go.
+// framework also serves the calls (internal/inbound). Read peer.go first, then link.go and lane.go.
 package peer

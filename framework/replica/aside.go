@@ -9,7 +9,7 @@ import (
 )
 
 // A replica that stands aside has closed its machine, to spare its node's memory. Its engine goes on storing
-// and voting, as it does beside a machine that was lost. The node decides when (framework/node_aside.go).
+// and voting, as it does beside a machine that was lost. The node decides when (framework/internal/suspender).
 
 // CanStandAside reports whether the replica stops growing in memory without its machine. A log in memory would
 // go on growing, and a replica that dropped it could not vote.

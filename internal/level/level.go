@@ -4,7 +4,7 @@
 // level. No node writes the format before the cluster has reached that level.
 //
 // The catalogue has the cluster's level. This level rises when all nodes support the next
-// one (framework/node_level.go). Then each group raises its own level by an entry in its
+// one (framework/internal/metadata). Then each group raises its own level by an entry in its
 // log, so that all replicas change their behaviour at the same command. CONTRIBUTING.md
 // describes how to add a level.
 package level

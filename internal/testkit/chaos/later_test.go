@@ -40,10 +40,10 @@ var laterChanges = []edit{
 		s.Invented++
 		return nil, nil
 `},
-	{"framework/node_level.go", "		changed := lv.views.Changed()\n", `		if s := lv.views.Get().State; s.Invented > 0 {
-			lv.log.Info("invented catalogue command")
+	{"framework/internal/metadata/levels.go", "		changed := lv.cfg.Views.Changed()\n", `		if s := lv.cfg.Views.Get().State; s.Invented > 0 {
+			lv.cfg.Log.Info("invented catalogue command")
 		} else if s.FeatureLevel() == LATER {
-			_, _ = lv.catalogue.propose(ctx, catalogue.Command{Op: "invented"}, nil)
+			_, _ = lv.catalogue.Propose(ctx, catalogue.Command{Op: "invented"}, nil)
 		}
 `},
 

@@ -1,0 +1,138 @@
+package framework
+
+import (
+	"context"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/catalogue"
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/router"
+	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
+)
+
+var _ service.Access = (*Node)(nil)
+
+// AccessRules implements service.Access.
+func (n *Node) AccessRules() ([]service.Grant, <-chan struct{}) {
+	changed := n.views.Changed()
+	return n.views.Get().State.Access, changed
+}
+
+// KnowsAccessRules reports whether AccessRules returns those of the cluster. It is false until the node has the catalogue,
+// and after a restart until it has the changes that it missed.
+func (n *Node) KnowsAccessRules() bool { return !n.views.InDoubt() && n.views.Get().Formed() }
+
+// SetAccess implements service.Access.
+func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
+	isNew := len(g.Token) > 0 || g.Certificate != ""
+	if !isNew && g.Owner != "" {
+		return engine.ErrInvalid.Because("only a new token or certificate can take over the sessions of another")
+	}
+	if !isNew && len(g.Rules) == 0 && g.RateLimit != nil {
+		return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpLimit, Grant: &g}, nil)
+	}
+	if err := g.Validate(); err != nil {
+		return err
+	}
+	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g}, func(s *catalogue.State) (err error) {
+		if g.Owner != "" {
+			g.Owner, err = ownerBehind(s.Access, g.Owner)
+		}
+		return err
+	})
+}
+
+// ownerBehind returns the name under which the sessions of a grant are kept. So they pass from one
+// token to the next through any number of replacements.
+func ownerBehind(list []service.Grant, name string) (string, error) {
+	if i := slices.IndexFunc(list, func(g service.Grant) bool { return g.Name == name }); i >= 0 {
+		return list[i].OwnerName(), nil
+	}
+	if slices.ContainsFunc(list, func(g service.Grant) bool { return g.Owner == name }) {
+		return name, nil
+	}
+	return "", engine.ErrInvalid.Because("the access to replace does not exist; 'diarchy access list' shows all. " +
+		"To get the sessions of one that was removed, add the new one under its name")
+}
+
+// RemoveAccess implements service.Access.
+func (n *Node) RemoveAccess(ctx context.Context, name string) error {
+	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpRevoke, Grant: &service.Grant{Name: name}}, func(s *catalogue.State) error {
+		if !slices.ContainsFunc(s.Access, func(g service.Grant) bool { return g.Name == name }) {
+			return engine.ErrInvalid.Because("there is no access %q; 'diarchy access list' shows all", name)
+		}
+		return nil
+	})
+}
+
+// changeAccess executes a command of the catalogue and waits until this node knows the
+// result, and briefly for the others. If check is not nil and returns an error for the current state, changeAccess returns this
+// error and does not execute the command.
+func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func(*catalogue.State) error) error {
+	ctx, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
+	defer cancel()
+	n.catalogue.Renew(ctx)
+	if err := n.views.Get().NeedsLevel("an access rule", level.AccessRules); err != nil {
+		return err
+	}
+	if c.Grant.Owner != "" || c.Grant.RateLimit != nil {
+		if err := n.views.Get().NeedsLevel("a rate limit or the replacement of a token", level.GrantSettings); err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(c.Grant.Rules, service.AccessRule.IsNarrow) {
+		if err := n.views.Get().NeedsLevel("an access rule for commands, queries and consumers", level.NarrowRights); err != nil {
+			return err
+		}
+	}
+	if check != nil {
+		if err := check(n.views.Get().State); err != nil {
+			return err
+		}
+	}
+	if known, err := n.catalogue.Change(ctx, c); err != nil {
+		return n.router.ClientError(err)
+	} else if !known {
+		return engine.ErrMaybe.Because("the change is stored, but this node does not know it yet")
+	}
+	n.awaitCatalogueElsewhere(ctx)
+	return nil
+}
+
+// spreadWait is how long a change of the access rules waits for a node that is behind.
+const spreadWait = time.Second
+
+// awaitCatalogueElsewhere waits until the other live nodes have this node's catalogue. Otherwise they could reject a token
+// that its holder has just received, and clients do not retry that.
+func (n *Node) awaitCatalogueElsewhere(ctx context.Context) {
+	wait := spreadWait
+	if deadline, ok := ctx.Deadline(); ok {
+		wait = min(wait, time.Until(deadline)/2)
+	}
+	ctx, cancel := context.WithTimeout(ctx, wait)
+	defer cancel()
+	v := n.views.Get()
+	request := &peerpb.CatalogueRequest{Incarnation: v.Incarnation, Number: v.State.Number - 1, WaitNs: int64(wait)}
+	var asking sync.WaitGroup
+	for _, node := range v.State.Nodes {
+		if node.ID == n.cfg.ID || n.gossip.Gone(node.ID) {
+			continue
+		}
+		asking.Go(func() {
+			for { // a node without a replica of the system group does not wait, but fails
+				_, err := others.Call(ctx, n.others, node.ID, (*peer.Peer).Catalogue, request)
+				if err == nil || !notify.Sleep(ctx, spreadWait/50) {
+					return
+				}
+			}
+		})
+	}
+	asking.Wait()
+}

@@ -1,0 +1,3 @@
+// Package followers polls the followers of the groups that a node leads. It keeps their statuses in others.Heard
+// fresh, and tells each leader which of them make no progress. tracker.go polls, and progress.go has the rule.
+package followers

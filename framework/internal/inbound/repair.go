@@ -1,0 +1,53 @@
+package inbound
+
+import (
+	"context"
+
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
+)
+
+// AcceptState implements peerpb.PeerServer.
+func (s *Server) AcceptState(ctx context.Context, q *peerpb.AcceptRequest) (*peerpb.Empty, error) {
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		return s.cfg.Rollout.Accept(ctx, engine.UUID(q.Group), g)
+	})
+}
+
+// Rebuild implements peerpb.PeerServer.
+func (s *Server) Rebuild(ctx context.Context, q *peerpb.RebuildRequest) (*peerpb.Empty, error) {
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		return s.cfg.Rollout.Rebuild(ctx, engine.UUID(q.Group), g, engine.NodeID(q.Node))
+	})
+}
+
+// TakeState implements peerpb.PeerServer.
+func (s *Server) TakeState(ctx context.Context, q *peerpb.TakeStateRequest) (*peerpb.Empty, error) {
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		from, err := callerOf(ctx)
+		if err != nil {
+			return err
+		}
+		return s.cfg.Others.TakeState(ctx, g, engine.UUID(q.Group), from)
+	})
+}
+
+// Shrink implements peerpb.PeerServer.
+func (s *Server) Shrink(ctx context.Context, q *peerpb.ShrinkRequest) (*peerpb.ReportReply, error) {
+	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.ReportReply, error) { return reportReply(g.Shrink(ctx)) })
+}
+
+// CheckStates implements peerpb.PeerServer.
+func (s *Server) CheckStates(ctx context.Context, q *peerpb.CheckStatesRequest) (*peerpb.ReportReply, error) {
+	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.ReportReply, error) { return reportReply(g.CheckStates(ctx)) })
+}
+
+// Resolve implements peerpb.PeerServer.
+func (s *Server) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*peerpb.Empty, error) {
+	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
+		r := service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade, AcceptLoss: q.AcceptLoss, RefuseDowngrade: q.RefuseDowngrade}
+		return s.cfg.Rollout.Resolve(ctx, engine.UUID(q.Group), g, r, q.DropFields)
+	})
+}
