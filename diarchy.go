@@ -1,10 +1,13 @@
 package diarchy
 
 import (
+	"cmp"
 	"context"
+	"errors"
 	"fmt"
 	"log/slog"
 	"maps"
+	"net"
 	"slices"
 	"strings"
 	"sync"
@@ -15,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/assembly"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/base/system/loopback"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -235,4 +239,101 @@ func (n *Node) untilClosing(ctx context.Context) (_ context.Context, release fun
 
 func (n *Node) closed() error {
 	return engine.ErrStopped.Because("node %s has been closed", n.cfg.Name)
+}
+
+// settings sets the defaults of c, and returns it in the form that an agent's configuration has.
+func (c *Config) settings() *config.Config {
+	c.Gossip = cmp.Or(c.Gossip, config.DefaultGossip)
+	host, _, err := net.SplitHostPort(c.Gossip)
+	if err != nil { // the check reports that, and should not report Peer too
+		host = "127.0.0.1"
+	}
+	c.Peer = cmp.Or(c.Peer, net.JoinHostPort(host, "0"))
+	c.Logger = cmp.Or(c.Logger, slog.Default())
+	if c.Nodes == 0 && len(c.Join) == 0 {
+		c.Nodes = 1
+	}
+	s := config.New()
+	if loopback.Addr(cmp.Or(c.AdvertiseGossip, c.Gossip)) {
+		s.Gossip.Timing = "local"
+	}
+	s.Embedded, s.Fields = true, maps.Clone(fields)
+	s.Name, s.DataDir, s.Zone, s.ReplaceAfter = c.Name, c.Dir, c.Zone, c.ReplaceAfter
+	s.Gossip = config.Gossip{
+		Listener: config.Listener{Bind: c.Gossip, Advertise: c.AdvertiseGossip},
+		Join:     c.Join, BootstrapExpect: c.Nodes, EncryptFile: c.GossipKeyFile, Timing: cmp.Or(c.Timing.Gossip, s.Gossip.Timing),
+	}
+	s.Peer, s.Client = config.Listener{Bind: c.Peer, Advertise: c.AdvertisePeer}, config.Client{}
+	s.Timing = config.Timing{Heartbeat: c.Timing.Heartbeat, Election: c.Timing.Election}
+	s.TLS, s.Insecure = config.TLS{CAFile: c.TLS.CAFile, CertFile: c.TLS.CertFile, KeyFile: c.TLS.KeyFile}, c.Insecure
+	mayHaveSecrets := []string{c.Gossip, c.Peer, c.AdvertiseGossip, c.AdvertisePeer, c.TLS.CAFile, c.TLS.CertFile}
+	s.Secrets.Add(strings.Join(append(mayHaveSecrets, c.Join...), "\n"))
+	return s
+}
+
+// fields has the name in Config of each setting that it has.
+var fields = map[string]string{
+	"name":                    "Config.Name",
+	"data_dir":                "Config.Dir",
+	"zone":                    "Config.Zone",
+	"replace_after":           "Config.ReplaceAfter",
+	"insecure":                "Config.Insecure",
+	"gossip.bind":             "Config.Gossip",
+	"gossip.advertise":        "Config.AdvertiseGossip",
+	"gossip.join":             "Config.Join",
+	"gossip.bootstrap_expect": "Config.Nodes",
+	"gossip.encrypt_file":     "Config.GossipKeyFile",
+	"gossip.timing":           "Config.Timing.Gossip",
+	"peer.bind":               "Config.Peer",
+	"peer.advertise":          "Config.AdvertisePeer",
+	"timing.heartbeat":        "Config.Timing.Heartbeat",
+	"timing.election":         "Config.Timing.Election",
+	"tls":                     "Config.TLS",
+	"tls.ca_file":             "Config.TLS.CAFile",
+	"tls.cert_file":           "Config.TLS.CertFile",
+	"tls.key_file":            "Config.TLS.KeyFile",
+}
+
+// WhileLeader calls run once for each term in which this node leads a group, and ends run's context when
+// the node learns that the term is over. It waits for run to return before it calls it again. Open the
+// group on this node first. WhileLeader returns an error when ctx ends or the node is closed, after run
+// has returned.
+//
+// It is no [Lock]. A leader that is cut off or paused learns late that it was replaced, so two nodes may
+// be in run at once, with different terms. Terms rise, so a resource that refuses a lower term than the
+// highest it has seen is safe. They begin anew if the group is destroyed and created again.
+// Work that must not be lost belongs into the machine's state, as in examples/queue.
+func (n *Node) WhileLeader(ctx context.Context, group string, run func(ctx context.Context, term uint64)) error {
+	n.mu.Lock()
+	opened := n.groups[group] != nil
+	n.mu.Unlock()
+	if !opened {
+		return engine.ErrNoSuchGroup.Because("node %s has not opened group %q: call OpenGroup first", n.cfg.Name, group)
+	}
+	ctx, release := n.untilClosing(ctx)
+	defer release()
+	for term := engine.Term(0); ; {
+		term = n.Framework().AwaitLeading(ctx, group, term)
+		switch {
+		case n.closing.Err() != nil:
+			return n.closed()
+		case ctx.Err() != nil:
+			return ctx.Err()
+		case term != 0:
+			n.lead(ctx, group, term, run)
+		}
+	}
+}
+
+var errLeadsNoMore = errors.New("this node no longer leads the group")
+
+// lead calls run for one term.
+func (n *Node) lead(ctx context.Context, group string, term engine.Term, run func(context.Context, uint64)) {
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() {
+		n.Framework().AwaitLeading(ctx, group, term)
+		cancel(errLeadsNoMore)
+	}()
+	run(ctx, uint64(term))
 }

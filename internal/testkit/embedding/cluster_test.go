@@ -1,4 +1,4 @@
-package diarchy_test
+package embedding
 
 import (
 	"context"
@@ -27,6 +27,9 @@ import (
 )
 
 func TestMain(m *testing.M) {
+	if err := os.Chdir("../../.."); err != nil {
+		panic(err)
+	}
 	slog.SetDefault(slog.New(slog.DiscardHandler))
 	// A probe that is under way outlives memberlist's Shutdown, until its own timeout.
 	goleak.VerifyTestMain(m, goleak.IgnoreAnyFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode"))

@@ -1,4 +1,4 @@
-package diarchy_test
+package embedding
 
 import (
 	"log"
@@ -94,11 +94,11 @@ func TestProgramWithoutWAL_long(t *testing.T) {
 	if race.Enabled {
 		t.Skip("the race detector does not watch the program")
 	}
-	out := goTool(t, "run", "-tags=diarchy_nowal", "./testdata/nowal", t.TempDir())
+	out := goTool(t, "run", "-tags=diarchy_nowal", "./internal/testkit/embedding/testdata/nowal", t.TempDir())
 	if want := "journal works\nboltdb works\nwal is refused\n"; out != want {
 		t.Errorf("the program printed\n%s\nexpected\n%s", out, want)
 	}
-	out = goTool(t, "run", "-tags=diarchy_nooldstores", "./testdata/nowal", t.TempDir())
+	out = goTool(t, "run", "-tags=diarchy_nooldstores", "./internal/testkit/embedding/testdata/nowal", t.TempDir())
 	if want := "journal works\nboltdb is refused\nwal is refused\n"; out != want {
 		t.Errorf("without both stores, the program printed\n%s\nexpected\n%s", out, want)
 	}

@@ -1,4 +1,4 @@
-package diarchy_test
+package embedding
 
 import (
 	"context"
@@ -69,7 +69,7 @@ func TestEmbeddingPageHasTheTestedCode(t *testing.T) {
 	}
 	for _, code := range blocks {
 		code, _, _ = strings.Cut(code, "```")
-		if !strings.Contains(code, "\nfunc ") || !strings.HasSuffix(code, "\n}\n") || !strings.Contains(textOf(t, "embedding_test.go"), code) {
+		if !strings.Contains(code, "\nfunc ") || !strings.HasSuffix(code, "\n}\n") || !strings.Contains(textOf(t, "internal/testkit/embedding/embedding_test.go"), code) {
 			t.Errorf("docs/developing/embedding.md has code that is not in embedding_test.go:\n%s", code)
 		}
 	}

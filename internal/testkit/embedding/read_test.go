@@ -1,4 +1,4 @@
-package diarchy_test
+package embedding
 
 import (
 	"context"
