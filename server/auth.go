@@ -109,6 +109,7 @@ func (g *guard) hostIsOurs(r *http.Request) bool {
 type callInfo struct {
 	sender
 	from    string
+	header  http.Header // of the request
 	in      *meteredBody
 	out     *stallWriter
 	allowed bool // the call has passed gate.check

@@ -40,6 +40,9 @@ func (g gate) check(ctx context.Context, procedure string, message any) error {
 		err = g.s.checkLimited(ctx, who, n.permission, group, m.GetData())
 	}
 	call.allowed = err == nil
+	if call.allowed {
+		err = g.s.refuseKeyOfCall(ctx, procedure)
+	}
 	return toConnect(err)
 }
 
@@ -105,7 +108,10 @@ func (gate) WrapStreamingClient(next connect.StreamingClientFunc) connect.Stream
 func (g gate) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
 		if procedures[conn.Spec().Procedure].about == noData {
-			err := next(ctx, conn)
+			err := toConnect(g.s.refuseKeyOfCall(ctx, conn.Spec().Procedure))
+			if err == nil {
+				err = next(ctx, conn)
+			}
 			g.ended(callInfoFrom(ctx), conn.Spec().Procedure, nil, err)
 			return err
 		}

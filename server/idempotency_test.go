@@ -2,12 +2,14 @@ package server_test
 
 import (
 	"context"
+	"fmt"
 	"net/http"
 	"strings"
 	"sync/atomic"
 	"testing"
 	"testing/synctest"
 
+	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
@@ -24,11 +26,23 @@ func (d door) proposeWithKey(key string, data []byte) string {
 	switch d.way {
 	case "HTTP":
 		return d.plain("POST", "propose", string(data), http.Header{"Idempotency-Key": {key}, "Content-Type": {"application/octet-stream"}})
+	case "gRPC with the header":
+		return d.proposeWithBoth(key, "", data)
 	case "gRPC":
 		res, err := d.rpc().Propose(d.ctx, &pb.ProposeRequest{Group: "kv", Data: data, IdempotencyKey: key})
 		return verdictOf(res.GetDuplicate(), err)
 	}
 	return d.stream(&pb.Run{Group: "kv", Proposals: []*pb.Proposal{{Id: 1, Data: data, IdempotencyKey: key}}})
+}
+
+func (d door) proposeWithBoth(header, field string, data []byte) string {
+	ctx, call := connect.NewClientContext(d.ctx)
+	call.RequestHeader().Set("Idempotency-Key", header)
+	res, err := d.rpc().Propose(ctx, &pb.ProposeRequest{Group: "kv", Data: data, IdempotencyKey: field})
+	if h := call.ResponseHeader(); err == nil && (h.Get("Diarchy-Idempotent") != "true" || (h.Get("Diarchy-Duplicate") == "true") != res.Duplicate) {
+		return fmt.Sprint("the headers ", h)
+	}
+	return verdictOf(res.GetDuplicate(), err)
 }
 
 // The first node leads the group, and the second forwards.
@@ -37,7 +51,7 @@ func TestIdempotencyKeyBelongsToAnIdentity(t *testing.T) {
 		c, add := newTenants(t, "ann", "bob"), kv.Add("n", 1)
 		c.must(c.add(&pb.Access{Name: "ann2", Owner: "ann"}))
 		for i, addr := range c.addrs[:2] {
-			for _, way := range []string{"HTTP", "gRPC", "Stream"} {
+			for _, way := range []string{"HTTP", "gRPC", "gRPC with the header", "Stream"} {
 				ann, key := door{c, way, addr, "ann"}, way+addr
 				ann.expect("her command", ann.proposeWithKey(key, add), "done")
 				ann.expect("her repeat", ann.proposeWithKey(key, add), "duplicate")
@@ -57,6 +71,10 @@ func TestIdempotencyKeyBelongsToAnIdentity(t *testing.T) {
 				t.Errorf("a rejection: %v, %v", res, err)
 			}
 		}
+		d.expect("a header and a field that differ", d.proposeWithBoth("one", "other", add), pb.CodeInvalid)
+		d.expect("a header and a field that agree", d.proposeWithBoth("one", "one", add), "done")
+		d.expect("the field alone", d.proposeWithKey("one", add), "duplicate")
+		d.expect("an empty header", d.proposeWithBoth("", "", add), pb.CodeInvalid)
 		d.expect("two keys", d.plain("PUT", "kv/a", "", http.Header{"Idempotency-Key": {"a", "b"}}), pb.CodeInvalid)
 	})
 }
@@ -99,6 +117,9 @@ func TestIdempotencyKeyHeader(t *testing.T) {
 			if first, repeat := send(""), send("true"); first != repeat {
 				t.Errorf("%s: first %s, then %s", w.key, first, repeat)
 			}
+		}
+		if e := p.want(p.do("PUT", "/seat", "eve", "Idempotency-Key: cancel"), http.StatusUnprocessableEntity, pb.CodeKeyReused).error(t); e.Index != 3 || e.Happened != "no" {
+			t.Errorf("the key of command 3 with other bytes: %+v", e)
 		}
 		for _, key := range []string{"", `""`} {
 			p.want(p.do("PUT", "/seat", "", "Idempotency-Key: "+key), http.StatusBadRequest, pb.CodeInvalid)

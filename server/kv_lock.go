@@ -29,7 +29,7 @@ func (s *Server) holdKey(w http.ResponseWriter, r *request) error {
 	case r.Header.Get(headerSession) == "":
 		return engine.ErrInvalid.Because("?hold needs the headers %s and %s: first open a session with ?ttl", headerSession, headerSeq)
 	}
-	if err := s.refuseKey(r, "?hold"); err != nil {
+	if err := s.refuseKey(r.Context(), r.Header, "?hold"); err != nil {
 		return err
 	}
 	session, err := sessionOf(r.Header)

@@ -18,9 +18,6 @@ type deletedKeys struct {
 // deleteKeys makes one step of deleting the keys with a prefix. The step is one command, also if no
 // key is left, so that it takes one number of a session.
 func (s *Server) deleteKeys(w http.ResponseWriter, r *request) error {
-	if err := s.refuseKey(r, "deleting a prefix"); err != nil {
-		return err
-	}
 	all, err := r.flag("all")
 	if err != nil {
 		return err

@@ -20,7 +20,8 @@ const aboutAPI = "The plain HTTP routes of a node. Any node answers for any grou
 	"**Streams** (`tail`, `events` and `watch`) do not end by themselves, so read their bodies as they arrive. The schema for " +
 	"`application/x-ndjson` is that of one line. With `Accept: text/event-stream`, each such line is the data of an event. If that is " +
 	"all that a request accepts, an error that may pass comes as the event `error`, with the status 200.\n\n" +
-	"Every `GET` also works as `HEAD`. Unknown parameters are refused. Later releases may add fields and error codes."
+	"Every `GET` also works as `HEAD`. Unknown parameters are refused, and so is `Idempotency-Key` on a write that does not list it. " +
+	"Later releases may add fields and error codes."
 
 var tags = []object{
 	{"name": "machines", "description": "Commands, queries and events of any state machine."},

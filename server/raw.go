@@ -115,16 +115,13 @@ func (s *Server) proposeHTTP(ctx context.Context, r *request, command []byte) (s
 	if err := s.checkData(ctx, r.who, writer, r.group, command); err != nil {
 		return service.Receipt{}, err
 	}
-	key, err := s.keyFromHeader(r)
+	key, err := s.keyFromHeader(r.Context(), r.Header, r.who.owner)
 	if err != nil {
 		return service.Receipt{}, err
 	}
 	rec, err := s.propose(ctx, r.group, service.Command{Data: command, Session: session, Key: key, NoForward: noForward})
-	if key.Name != "" { // here, because a rejection must have these headers too
-		r.out.Header().Set(headerKeyed, "true")
-		if rec.Duplicate {
-			r.out.Header().Set(headerRepeated, "true")
-		}
+	if key.Name != "" {
+		confirmKey(r.out.Header(), rec)
 	}
 	return rec, err
 }

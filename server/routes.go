@@ -238,6 +238,9 @@ func (s *Server) serveAs(w *statusWriter, r *request, rt *route) (err error) {
 	if r.query, err = rt.parse(r.URL.RawQuery); err != nil {
 		return err
 	}
+	if err := s.refuseKeyOfRoute(r, rt); err != nil {
+		return err
+	}
 	ctx, done := whileAllowed(r.Context(), r.who)
 	defer done()
 	if r.who.ended() != nil {

@@ -154,20 +154,24 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 func leaveTimeToAnswer(d time.Duration) time.Duration { return d - min(d/10, 100*time.Millisecond) }
 
 func (p *rpc) Propose(ctx context.Context, m *pb.ProposeRequest) (*pb.ProposeResponse, error) {
-	session, err := sessionFromPB(callInfoFrom(ctx).sender, m.Session, m.Seq, m.AckedBelow)
+	call := callInfoFrom(ctx)
+	session, err := sessionFromPB(call.sender, m.Session, m.Seq, m.AckedBelow)
 	if err == nil {
 		err = p.s.checkSize(m.Data)
 	}
 	var key service.IdempotencyKey
 	if err == nil {
-		key, err = p.s.keyFromPB(callInfoFrom(ctx).sender, m.IdempotencyKey)
+		key, err = p.s.keyOfCall(ctx, call, m.IdempotencyKey)
 	}
 	if err != nil {
 		return nil, toConnect(err)
 	}
 	rec, err := p.s.propose(ctx, m.Group, service.Command{Data: m.Data, Session: session, Key: key, NoForward: m.NoForward})
+	if key.Name != "" && len(call.header[headerKey]) > 0 {
+		confirmKey(call.out.Header(), rec)
+	}
 	if err != nil {
-		return nil, toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
+		return nil, toConnect(call.errorFor(m.Group, err))
 	}
 	return &pb.ProposeResponse{Token: tokenPB(rec.Token), Value: rec.Value, Error: service.ValidText(rec.Err), Duplicate: rec.Duplicate}, nil
 }

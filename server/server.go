@@ -334,7 +334,7 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string, who s
 
 // callRPC passes a request on to the connect library, unless the given error refuses it.
 func (s *Server) callRPC(w *statusWriter, r *http.Request, prefix string, who sender, err error) {
-	call := &callInfo{sender: who, from: r.RemoteAddr, out: w.stallWriter}
+	call := &callInfo{sender: who, from: r.RemoteAddr, header: r.Header, out: w.stallWriter}
 	t := tabOf(r.Context())
 	if err == nil {
 		err = t.weigh(r.Context(), weightOf(r.URL.Path, procedures[r.URL.Path]))
