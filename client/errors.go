@@ -35,8 +35,8 @@ type Error struct {
 	Message  string
 	// Leader and LeaderAddr name the group's leader, if it is known.
 	Leader, LeaderAddr string
-	// Index depends on the code: the command's number (result_gone, refused, waiting, given_up), the
-	// oldest command kept (compacted), or the key's current revision (conflict).
+	// Index depends on the code: the command's number (result_gone, refused, waiting, given_up), that of the earlier
+	// command with the same key (key_reused), the oldest command kept (compacted), or the key's current revision (conflict).
 	Index uint64
 	// RetryAfter is set if an overloaded group has rejected the request (busy). It is the least pause before another.
 	RetryAfter time.Duration

@@ -19,7 +19,8 @@ import (
 // In addition to the errors of [Group.Propose], these say that the command was not executed:
 //   - ErrInvalid: the key is not 1 to 255 bytes of UTF-8.
 //   - ErrUnsupported: the cluster is below feature level 8.
-//   - ErrKeyReused: a command with other bytes has used the key.
+//   - ErrKeyReused: an earlier command with this key and other bytes was executed, as the error's Index.
+//     A release that adds a field to a command causes this for a repeat, so do not report the operation as failed.
 //   - ErrTooManyKeys: the group has no room for a new key.
 //
 // If the first command's result was deferred, a repeat gets ErrWaiting, and later that result or ErrGivenUp.

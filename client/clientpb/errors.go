@@ -183,7 +183,7 @@ var Table = []Row{
 	{CodeNoRoom, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Briefly,
 		"A node of the group is short of memory or disk, or the backlog of its consumers is full; the message names the node or the consumer. Reads and commands that free room still work, and the others do again when there is room."},
 	{CodeKeyReused, no, connect.CodeFailedPrecondition, http.StatusUnprocessableEntity, 1, Return,
-		"A command with other bytes has used this idempotency key. Give each command its own key, and repeat it unchanged."},
+		"An earlier command with this idempotency key was executed, as number `index`; the message says if it was rejected or skipped. This one has other bytes, and was not executed. If it is a repeat, look up the earlier outcome before you use a new key."},
 	{CodeTooManyKeys, no, connect.CodeResourceExhausted, http.StatusInsufficientStorage, 1, Briefly,
 		"The group has no room for a new idempotency key of this caller, until older ones expire or `diarchy group limits` raises the limit. Repeats and commands without a key still work."},
 	{CodeNoSuchConsumer, no, connect.CodeNotFound, http.StatusNotFound, 1, Return,

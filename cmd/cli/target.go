@@ -274,10 +274,11 @@ func errorJSON(err error) any {
 		Code      string `json:"code,omitempty"`
 		Happened  string `json:"happened,omitempty"`
 		Leader    string `json:"leader,omitempty"`
+		Index     uint64 `json:"index,omitempty"`
 		LastEvent string `json:"last_event,omitempty"`
 	}{Error: err.Error(), Code: client.CodeOf(err)}
 	if e, ok := errors.AsType[*client.Error](err); ok {
-		out.Happened, out.Leader, out.LastEvent = e.Happened.String(), e.LeaderAddr, e.LastEvent
+		out.Happened, out.Leader, out.Index, out.LastEvent = e.Happened.String(), e.LeaderAddr, e.Index, e.LastEvent
 	}
 	return out
 }

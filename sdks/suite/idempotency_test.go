@@ -3,6 +3,7 @@
 package suite
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 	"testing"
@@ -36,7 +37,11 @@ func repeatByKey(t *testing.T, c *cluster) {
 		equal(t, "it is a duplicate", a.Duplicate, true)
 	}
 	add.Number = 2
-	d.fails(add, "key_reused", "no")
+	sum, _, _, err := c.witness.Group("kv").KV().Get(eventually.Context(t), add.Key, client.ReadOptions{})
+	check(t, err)
+	reused := d.fails(add, "key_reused", "no")
+	equal(t, "the number of the command that was executed", reused.Index, int64(sum.Revision))
+	equal(t, "the message names it", strings.Contains(reused.Message, fmt.Sprint("was executed, as number ", sum.Revision)), true)
 	d.fails(add.with(""), "invalid", "no")
 	d.fails(add.with(*add.Idempotency+"x"), "invalid", "no")
 	equal(t, mark.Unsafe+"the sum", c.value(t, add.Key), "1")

@@ -138,8 +138,11 @@ func (j *judge) attemptFailed(c *call, w *write, err error) {
 	case pb.CodeResultGone: // the results are far within their budget
 		j.fail(c, RepeatEqual, "got: %v", err)
 	case pb.CodeKeyReused:
-		if !slices.ContainsFunc(j.executionsOf(w.order), func(e *ledger.Entry) bool { return usesKey(e) && !bytes.Equal(e.Command, w.command()) }) {
-			j.fail(c, checkError, "got %s, but no other command has used its key", said.Code)
+		isNamed := func(e *ledger.Entry) bool {
+			return e.Number == said.Index && usesKey(e) && !bytes.Equal(e.Command, w.command())
+		}
+		if !slices.ContainsFunc(j.executionsOf(w.order), isNamed) {
+			j.fail(c, checkError, "got %s, but no other command has used its key as number %d", said.Code, said.Index)
 		}
 	}
 }

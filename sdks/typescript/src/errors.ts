@@ -29,7 +29,10 @@ export class DiarchyError extends Error {
   readonly code: string;
   /** It covers all attempts. */
   readonly happened: Happened;
-  /** The number of a command, or 0n. Its meaning depends on `code`. */
+  /**
+   * The number of a command, or 0n. Its meaning depends on `code`.
+   * After "key_reused", an earlier command with that idempotency key was executed, and this is its number.
+   */
   readonly index: bigint;
   /** This is the outcome of an earlier attempt, or of an earlier call with the same idempotency key. */
   readonly duplicate: boolean;

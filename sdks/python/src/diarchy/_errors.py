@@ -20,7 +20,10 @@ class Happened(enum.StrEnum):
 
 
 class Error(Exception):
-    """A request has failed. `happened` covers all attempts; the meaning of `index` depends on `code`."""
+    """A request has failed. `happened` covers all attempts; the meaning of `index` depends on `code`.
+
+    After "key_reused", an earlier command with that idempotency key was executed, and `index` is its number.
+    """
 
     duplicate = False  # this is the outcome of an earlier attempt, or of an earlier call with the same idempotency key
     last_event = ""  # the id of a consumer's last event that has survived (consumer_rewound), or that is gone (compacted)
