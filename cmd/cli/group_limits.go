@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"strconv"
 	"strings"
 	"time"
 
@@ -69,9 +70,24 @@ func showLimits(ctx context.Context, cmd *cobra.Command, t *target, group string
 	held := s.GetUsage().GetKeys()
 	text := fmt.Sprintf("commands: %d bytes (fixed)\nresults: %d bytes\nsessions: %d, each with %d bytes of results\nidempotency keys: %d, each kept for %s; it holds %d",
 		l.CommandBytes, l.ResultBytes, l.Sessions, l.SessionResultBytes, l.Keys, l.KeyRetention(), held)
+	rate := float64(l.Keys) / l.KeyRetention().Seconds()
+	text += fmt.Sprintf("\nnew keys a second that this sustains: %s (with access control, nine tenths of that for a single identity)", roundedDown(rate))
 	text += fmt.Sprintf("\nbacklog of consumers: %d bytes", l.BacklogBytes)
 	if !strings.HasPrefix(s.GetInfo().GetSpec().GetMachine(), "builtin:") && l.ResultBytes > fsmpb.ResultBytesMax {
 		text += fmt.Sprintf("\nnote: its state machine is a plugin, whose results can have at most %d bytes", fsmpb.ResultBytesMax)
 	}
-	return done(cmd, map[string]any{"group": group, "limits": l, "keys": held}, "group %s has these limits\n%s", group, text)
+	return done(cmd, map[string]any{"group": group, "limits": l, "keys": held, "keys_per_second": rate}, "group %s has these limits\n%s", group, text)
+}
+
+// roundedDown formats a positive rate as a whole number, or with two significant digits if it is below 10.
+func roundedDown(rate float64) string {
+	whole, fraction, _ := strings.Cut(strconv.FormatFloat(rate, 'f', -1, 64), ".")
+	if len(whole) > 1 || fraction == "" {
+		return whole
+	}
+	digits := 1
+	if whole == "0" {
+		digits = len(fraction) - len(strings.TrimLeft(fraction, "0")) + 2
+	}
+	return whole + "." + fraction[:min(digits, len(fraction))]
 }

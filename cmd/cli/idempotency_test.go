@@ -29,6 +29,8 @@ func TestIdempotencyKeysAndTheirLimits_extended(t *testing.T) {
 		{"kv delete --prefix s --idempotency-key all", 2, "is for a single key"},
 		{"kv txn 'if absent n then add n 10' --idempotency-key txn", 0, "10 (revision"},
 		{"kv txn 'if absent n then add n 10' --idempotency-key txn", 0, "10 (revision"},
+		{"group limits kv", 0, "new keys a second that this sustains: 277 ("},
+		{"group limits kv --keys 9000 -o json", 0, `"keys_per_second":2.5`},
 		{"group limits kv --keys 3 --key-retention 2h", 0, "idempotency keys: 3, each kept for 2h0m0s; it holds 3"},
 		{"propose kv 'add n 1' --idempotency-key add", 1, "diarchy group limits kv --keys N"},
 		{"group limits kv --keys 0", 2, "must be above 0"},
@@ -44,6 +46,14 @@ func TestIdempotencyKeysAndTheirLimits_extended(t *testing.T) {
 		out, err := cmd.CombinedOutput()
 		if cmd.ProcessState.ExitCode() != step.exit || !strings.Contains(strings.ReplaceAll(string(out), `": `, `":`), step.want) {
 			t.Fatalf("%s: %v: %s\nexpected the exit code %d and %q", step.line, err, out, step.exit, step.want)
+		}
+	}
+}
+
+func TestRateOfKeysIsRoundedDown(t *testing.T) {
+	for rate, want := range map[float64]string{1e7: "10000000", 277.8: "277", 9.99: "9.9", 2: "2", 0.5: "0.5", 0.29: "0.29", 3.0 / 7200: "0.00041"} {
+		if got := roundedDown(rate); got != want {
+			t.Errorf("%v: %s, want %s", rate, got, want)
 		}
 	}
 }
