@@ -9,7 +9,7 @@ import diarchy
 from machine import Shop
 
 # After any other error the order may exist, even if this attempt has not happened.
-FINAL_STATUS = {"invalid": 400, "refused": 409, "skipped": 409, "key_reused": 422}
+FINAL_STATUS = {"invalid": 400, "refused": 409, "skipped": 409}
 
 app = Flask(__name__)
 app.config["MAX_CONTENT_LENGTH"] = 4096
@@ -22,8 +22,22 @@ def buy(buyer: str) -> ResponseReturnValue:
         case key, {"item": str(item), "quantity": int(quantity)} if key:
             # All buyers share this service's identity, so each needs a prefix for their keys.
             buy_once = shop.typed(Shop.buy, idempotency_key=f"buy/{buyer}/{key}")
-            return {"id": buy_once(buyer, item, quantity)}, 201
+            try:
+                return {"id": buy_once(buyer, item, quantity)}, 201
+            except diarchy.Error as error:
+                if error.code != "key_reused":
+                    raise
+                return earlier_order(buyer, item, quantity, error.index)
     return {"code": "invalid", "message": "send an Idempotency-Key header, and JSON with item and quantity"}, 400
+
+
+def earlier_order(buyer: str, item: str, quantity: int, number: int) -> ResponseReturnValue:
+    """A command with this key and other bytes was executed. It may be this very order, sent by another release."""
+    order = shop.typed(Shop.order_of)(buyer, number)
+    if order and (order.item, order.quantity) == (item, quantity):
+        return {"id": order.id}, 201
+    message = "an earlier request with this key was executed: check your orders before you order again"
+    return {"code": "key_reused", "message": message, "order": order}, 422
 
 
 @app.get("/buyers/<buyer>/orders")

@@ -26,6 +26,24 @@ class ShopTest(unittest.TestCase):
         self.assertEqual([order["cents"] for order in replica.query({"orders": {"buyer": "ada"}})], [30_000, 27_000])
         self.assertEqual([event.topic for event in replica.events], ["ordered"] * 2)
 
+    def test_names(self):
+        replica = Replica(Shop)
+        # The last is a letter in Python 3.12, and unassigned in 3.11.
+        for buyer in "山田\u3000太郎", "\u0639\u0644\u06cc\u200c\u0631\u0636\u0627", "Jean\u00a0Luc", "\U00031350":
+            replica.propose({"buy": {"buyer": buyer, "item": "tea", "quantity": 1}})
+            self.assertEqual(replica.query({"orders": {"buyer": buyer}})[0]["buyer"], buyer)
+        for buyer in "a\0", "a\n", "\x85", "\ud800":
+            with self.assertRaises(Refused):
+                replica.propose(json.dumps({"buy": {"buyer": buyer, "item": "tea", "quantity": 1}}).encode())
+
+    def test_finds_an_order_by_its_command(self):
+        replica = Replica(Shop)
+        replica.propose({"restock": {"item": "tea", "quantity": 1, "cents": 450}})
+        replica.propose({"buy": {"buyer": "ada", "item": "tea", "quantity": 1}})
+        self.assertEqual(replica.query({"order_of": {"buyer": "ada", "number": 2}})["id"], 1)
+        self.assertIsNone(replica.query({"order_of": {"buyer": "ada", "number": 1}}))
+        self.assertIsNone(replica.query({"order_of": {"buyer": "bo", "number": 2}}))
+
     def test_examples(self):
         Replica(Shop).run_examples(20)
 

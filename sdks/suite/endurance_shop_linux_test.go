@@ -44,7 +44,7 @@ func (y *year) openShop() {
 	}
 	y.deployShop("--engine", y.anyOf([]string{"raft", "vsr"}))
 	y.must("consumer", "create", "shop", "reports", "--topic", "ordered")
-	y.must("access", "add", "shop-api", "--command", "shop:buy", "--query", "shop:orders", "--save", "api.token")
+	y.must("access", "add", "shop-api", "--command", "shop:buy", "--query", "shop:orders", "--query", "shop:order_of", "--save", "api.token")
 	y.must("access", "add", "shop-reports", "--consume", "shop:reports", "--save", "reports.token")
 	y.must("propose", "shop", `{"restock":{"item":"tea","quantity":1000000,"cents":450}}`)
 

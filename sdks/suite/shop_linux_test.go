@@ -70,6 +70,13 @@ func TestShop(t *testing.T) {
 	s.awaitSales("1 ada 900,2 bo 900,3 di 1500")
 	equal(t, "the orders of a buyer", s.run("curl", "-fsS", "--noproxy", "*", s.addr+"/buyers/di/orders"),
 		`{"orders":[{"buyer":"di","cents":1500,"id":3,"item":"tea","quantity":3}]}`)
+
+	// Another release has sent the first attempt, with other bytes.
+	s.diarchy("propose", "shop-raft", `{"buy": {"quantity": 1, "item": "tea", "buyer": "ed"}}`, "--idempotency-key", "buy/ed/across")
+	s.expect("ed", "across", tea(1), receipt{Status: 201, ID: 4})
+	s.expect("ed", "across", tea(2), receipt{Status: 422, Code: "key_reused"})
+	s.expect("ada", "much", tea(1), receipt{Status: 422, Code: "key_reused"}) // the first was rejected
+	s.awaitSales("1 ada 900,2 bo 900,3 di 1500,4 ed 500")
 	s.stop()
 }
 
