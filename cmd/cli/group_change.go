@@ -297,10 +297,7 @@ func groupResolveCommand() *cobra.Command {
 			}
 			if plugin != "" {
 				return upgrading(cmd, args[0], func(ctx context.Context, t *target) error {
-					if err := t.Group(args[0]).UpgradeAtDropping(ctx, at, "plugin:"+plugin, drop...); err != nil {
-						return err
-					}
-					return done(cmd, map[string]any{"group": args[0], "at": at, "plugin": plugin}, "group %s switches to %s at command %d", args[0], plugin, at)
+					return resolveByUpgrade(ctx, cmd, t, args[0], at, plugin, drop)
 				})
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {

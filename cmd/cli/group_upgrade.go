@@ -44,7 +44,8 @@ func groupUpgradeCommand() *cobra.Command {
 				return usagef("--accept-from needs --replay")
 			}
 			return upgrading(cmd, args[0], func(ctx context.Context, t *target) error {
-				return upgradeGroup(ctx, cmd, t, args[0], "plugin:"+plugin, o, map[string]any{"group": args[0], "plugin": plugin})
+				from := departure{group: args[0], version: t.runningVersion(ctx, args[0])}
+				return upgradeGroup(ctx, cmd, t, from, "plugin:"+plugin, o, map[string]any{"group": args[0], "plugin": plugin})
 			})
 		},
 	}
@@ -62,10 +63,18 @@ func upgradeFlags(cmd *cobra.Command, o *client.UpgradeOptions) {
 
 // upgradeGroup upgrades a group, or tries to, and prints how that went. It adds to the value for JSON, whose
 // "group" and "plugin" are the names to print.
-func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, group, machine string, o client.UpgradeOptions, value map[string]any) error {
+func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, from departure, machine string, o client.UpgradeOptions, value map[string]any) error {
+	group := from.group
 	up, err := t.Group(group).UpgradeWith(ctx, machine, o)
+	if err == nil && o.DryRun && o.RefuseDowngrade {
+		err = from.refuse(up.GetVersion())
+	}
 	if err != nil {
 		return err
+	}
+	warnings := up.GetTrial().GetWarnings()
+	if !up.GetTrial().GetMigrated() { // a database records which migrations have run
+		warnings = append(warnings, from.warnings(up.GetVersion())...)
 	}
 	names, untried := t.nodeNames(ctx), []string{}
 	for _, id := range up.GetUntried() {
@@ -77,10 +86,10 @@ func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, group, mac
 	maps.Copy(value, map[string]any{
 		"name": up.GetName(), "version": up.GetVersion(), "number": up.GetNumber(), "untried": untried,
 		"fields_compared": up.GetTrial().GetFieldsCompared(), "invariant_checked": up.GetTrial().GetInvariantChecked(),
-		"new_steps": up.GetTrial().GetNewSteps(), "reloaded": up.GetTrial().GetReloaded(), "warnings": notNil(up.GetTrial().GetWarnings()),
+		"new_steps": up.GetTrial().GetNewSteps(), "reloaded": up.GetTrial().GetReloaded(), "warnings": notNil(warnings),
 	})
 	if o.DryRun {
-		return showUpgradeTrial(cmd, up, o.Replay, value)
+		return showUpgradeTrial(cmd, up, o.Replay, warnings, value)
 	}
 	lines := []string{fmt.Sprintf("group %s runs %s: %s, version %s", value["group"], value["plugin"], up.GetName(), up.GetVersion())}
 	kept := up.GetKept()
@@ -95,10 +104,21 @@ func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, group, mac
 	if value["kept"] = kept; kept != "" {
 		lines = append(lines, "the state from before the upgrade is kept in "+kept)
 	}
-	return done(cmd, value, "%s", strings.Join(append(lines, notChecked(up.GetTrial(), o.Replay)...), "\n"))
+	return done(cmd, value, "%s", strings.Join(append(lines, notChecked(up.GetTrial(), o.Replay, warnings)...), "\n"))
 }
 
-func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, value map[string]any) error {
+// resolveByUpgrade makes a plugin execute the command at which a group is halted.
+func resolveByUpgrade(ctx context.Context, cmd *cobra.Command, t *target, group string, at uint64, plugin string, drop []string) error {
+	from := departure{group: group, version: t.runningVersion(ctx, group)}
+	if err := t.Group(group).UpgradeAtDropping(ctx, at, "plugin:"+plugin, drop...); err != nil {
+		return err
+	}
+	warnings := from.warnings(t.runningVersion(ctx, group))
+	return done(cmd, map[string]any{"group": group, "at": at, "plugin": plugin, "warnings": warnings},
+		"%s", withWarnings(fmt.Sprintf("group %s switches to %s at command %d", group, plugin, at), warnings))
+}
+
+func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, warnings []string, value map[string]any) error {
 	t := up.GetTrial()
 	value["faults"] = notNil(t.GetFaults())
 	lines := []string{fmt.Sprintf("%s has loaded a copy of the state of group %s; nothing was changed", value["plugin"], value["group"])}
@@ -110,7 +130,7 @@ func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool,
 		lines = append(lines, pauseText(p, int(t.GetNewSteps())))
 	}
 	lines = append(lines, differences(t, replayed, value)...)
-	if err := done(cmd, value, "%s", strings.Join(append(lines, notChecked(t, replayed)...), "\n")); err != nil || len(t.GetFaults()) == 0 {
+	if err := done(cmd, value, "%s", strings.Join(append(lines, notChecked(t, replayed, warnings)...), "\n")); err != nil || len(t.GetFaults()) == 0 {
 		return err
 	}
 	return &silent{errors.New("faults")}
@@ -148,8 +168,8 @@ func differences(t *pb.TrialReport, replayed bool, value map[string]any) []strin
 	return lines
 }
 
-func notChecked(t *pb.TrialReport, replayed bool) (lines []string) {
-	for _, w := range t.GetWarnings() {
+func notChecked(t *pb.TrialReport, replayed bool, warnings []string) (lines []string) {
+	for _, w := range warnings {
 		lines = append(lines, "WARNING: "+w)
 	}
 	if t != nil && replayed {

@@ -12,6 +12,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/machine/versions"
 )
 
 // Bring brings a group to the build with a label of ClusterConfig.Builds, with its state. It does what an operator does: it
@@ -51,12 +52,16 @@ func (cl *Cluster) Bring(ctx context.Context, group, label string) (changed stri
 	} else if err != nil {
 		return "", err
 	}
-	_, err = cl.AwaitGroup(ctx, group, func(s *pb.GroupStatusResponse) error {
+	after, err := cl.AwaitGroup(ctx, group, func(s *pb.GroupStatusResponse) error {
 		if runs := machineOf(s).GetRuns(); runs != machine {
 			return fmt.Errorf("group %s still runs %s", group, runs)
 		}
 		return settled(s)
 	})
+	// It is not refused: a save or a change of branch says which build is wanted, and the state is for development.
+	if from, to := machineOf(before).GetVersion(), machineOf(after).GetVersion(); versions.IsDowngrade(from, to) {
+		changed += fmt.Sprintf(" (version %s is older than version %s, so a migration may run again)", to, from)
+	}
 	return changed, err
 }
 
