@@ -21,7 +21,10 @@ const (
 	createdFromBuild  = "a group is created from another's build"
 	forgeryRefused    = "a forged program is refused"
 	removedKeyRefused = "a removed key is refused"
+	staleRefused      = "a stale build is refused"
 
+	// StaleBuildNeverRuns is the check of deployStale.
+	StaleBuildNeverRuns = "a stale build never runs"
 	// RemovedKeyStartsNothing is the check of removeKey.
 	RemovedKeyStartsNothing = "a removed key starts no group"
 )
@@ -55,6 +58,27 @@ func (o *Operator) deployPrograms(ctx context.Context, r *rand.Rand) {
 		if o.count(deployed, err); err != nil {
 			return
 		}
+	}
+}
+
+// deployStale deploys a version below all others, as 'diarchy deploy' does without --allow-downgrade.
+func (o *Operator) deployStale(ctx context.Context, r *rand.Rand) {
+	s := o.anyGroup(ctx, r)
+	if !o.isOwn(s) {
+		return
+	}
+	bundle, machine := world.Deployer.Bundle(world.ProgramName, "0", world.Genuine)
+	err := o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Group(nameOf(s)).PutProgram(ctx, bytes.NewReader(bundle))
+		if err == nil {
+			_, err = cl.Group(nameOf(s)).UpgradeWith(ctx, machine, client.UpgradeOptions{RefuseDowngrade: true})
+		}
+		return err
+	}, "deploy %s --group %s", machine, nameOf(s)))
+	if err == nil {
+		o.w.Fail(StaleBuildNeverRuns, "%s runs %s", nameOf(s), machine)
+	} else if client.CodeOf(err) == pb.CodeInvalid {
+		o.w.Count(staleRefused)
 	}
 }
 

@@ -19,6 +19,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("deploy programs", 5, 3, 1*s, 20*s, o.deployPrograms),
 		task("create a group from another", 5, 2, 1*s, 20*s, o.signUp),
 		task("forge a program", 10, 1, 1*s, 10*s, o.forgeProgram),
+		task("deploy a stale build", 10, 1, 1*s, 10*s, o.deployStale),
 		task("remove a key", 10, 1, 1*s, 10*s, o.removeKey),
 		task("switch engines", 1, 3, 1*s, 30*s, o.switchEngine),
 		task("raise the feature level", 2, 1, 10*ms, 10*s, o.raiseLevel),
@@ -69,7 +70,7 @@ func Counters() []string {
 	return []string{
 		"a group is created", "a group is destroyed", "a machine is upgraded", "the feature level is raised by a command",
 		"a leadership is transferred", "a leader is placed", "a snapshot is ordered", "a replica is rebuilt", quotaSet, quotaTried, deployed, forgeryRefused,
-		removedKeyRefused, createdFromBuild, "a replica is shrunk",
+		removedKeyRefused, staleRefused, createdFromBuild, "a replica is shrunk",
 		"group add-learner", "group promote", "group demote", "group remove", "a replica is replaced",
 		"a node is added", "a node is drained", "a drain is refused", "a drained node is started again", "a node is lost for good", "replace_after has emptied a node",
 		"a lost node is needed again", "an interrupted command is repeated", "advice is followed",

@@ -138,6 +138,7 @@ type faultyMachine struct {
 	*ledger.Machine
 	node   string
 	lax    bool // it hides its invariant
+	hashed bool // it reports a hash as its version
 	before func(*faultyMachine, *fsm.Batch)
 	after  func(fsm.Batch, []fsm.Result)
 	query  kv.Op
@@ -151,6 +152,9 @@ func (m *faultyMachine) Open(ctx context.Context) (fsm.Opened, error) {
 	o, err := m.Machine.Open(ctx)
 	if m.lax {
 		o.Invariant = nil
+	}
+	if m.hashed {
+		o.Version += "f0c2a9e"
 	}
 	return o, err
 }

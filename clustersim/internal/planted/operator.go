@@ -57,6 +57,7 @@ func Operator() []world.Kind {
 		{Kind: plan.Kind{Name: "nodes keep a removed key"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
 			w.Signers = append(w.Signers, world.Guest.Allowed("*")...)
 		}},
+		faultyMachine{hashed: true}.kind("versions have no order"),
 		faultyMachine{lax: true}.kind("invariants are not checked"),
 		{Kind: plan.Kind{Name: "stranger upgrades to the broken machine"}, Do: stranger(func(ctx context.Context, g *client.Group) error {
 			_, err := g.Upgrade(ctx, ledger.BrokenMachine)
