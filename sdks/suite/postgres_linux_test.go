@@ -41,6 +41,10 @@ class Orders(SqlMachine):
             self.db.execute("update paid set last = ?", (order,))
         self.emit("audit", through)
 
+    @command
+    def spoil(self) -> None:
+        self.emit("paid/spoiled", b"no JSON")
+
 if __name__ == "__main__":
     serve(Orders)
 `
@@ -75,7 +79,28 @@ func TestPostgresSink(t *testing.T) {
 				select count(*), count(distinct id), count(*) filter (where substring(data::text from '[0-9]+')::int = n and topic = 'paid/' || n || '?')
 				from (select *, row_number() over (order by id) n from events) numbered`), "200000|200000|200000")
 		})
+		t.Run(engine+" with a failing event", func(t *testing.T) { newReporting(t, binary, engine).skipFailingEvent() })
 	}
+}
+
+// skipFailingEvent restarts the sink as a supervisor does, and then follows docs/runbooks/consumers.md.
+func (r *reporting) skipFailingEvent() {
+	for _, command := range []string{`{"pay":{"through":200}}`, `{"spoil":{}}`, `{"pay":{"through":205}}`} {
+		r.must("propose", "orders", command)
+	}
+	for starts := 0; r.stored() < 200; starts++ {
+		if starts == 20 {
+			r.t.Fatalf("PostgreSQL has only %d events:\n%s", r.stored(), r.read("sink.out"))
+		}
+		sink := r.startSink()
+		eventually.True(r.t, "the sink exits", func() bool { return hasExited(sink) })
+	}
+	list := strings.Fields(r.must("consumer", "list", "orders"))
+	if said := r.must("consumer", "skip", "orders", "reporting", "--through", list[len(list)-1]); !strings.Contains(said, "dropped 1 event:") {
+		r.t.Error(said)
+	}
+	r.awaitStored(205, r.startSink())
+	equal(r.t, mark.Unsafe+"the rows, and their topics", r.db.query("select count(*), count(distinct topic) from events"), "205|205")
 }
 
 // reporting is a fleet with the group "orders", and the database of its consumer.
@@ -93,17 +118,22 @@ func newReporting(t *testing.T, binary, engine string) *reporting {
 	}
 	r.write("sink.py", sink)
 	r.db.query(printedBlock(t, "sql sink.sql"))
-	check(t, r.script(`ssh-keygen -q -t ed25519 -N '' -f signer && echo "orders $(cat signer.pub)" > signers`).Run())
+	r.startOrders(engine, ordersMachine)
+	r.must("consumer", "create", "orders", "reporting", "--topic", "paid/", "--prefix")
+	return r
+}
+
+// startOrders starts three servers, and deploys a state machine in Python as the group "orders".
+func (r *reporting) startOrders(engine, machine string) {
+	check(r.t, r.script(`ssh-keygen -q -t ed25519 -N '' -f signer && echo "orders $(cat signer.pub)" > signers`).Run())
 	r.write("node/deploy.hcl", fmt.Sprintf("deploy { signers_file = %q }\n", r.dir+"/signers"))
 	for range 3 {
-		r.launch(r.newServer(), binary, "-c", "node", "--gossip-bootstrap-expect", "3")
+		r.launch(r.newServer(), r.cli, "-c", "node", "--gossip-bootstrap-expect", "3")
 	}
 	r.until("All is well: 3 nodes", "status")
 	r.must("plugin", "new", "orders", "--lang", "python", "--state", "sql")
-	r.write("orders/machine.py", ordersMachine)
+	r.write("orders/machine.py", machine)
 	r.deploy("--engine", engine)
-	r.must("consumer", "create", "orders", "reporting", "--topic", "paid/", "--prefix")
-	return r
 }
 
 func printedBlock(t *testing.T, header string) string {
@@ -169,8 +199,7 @@ func (r *reporting) startSink() *dev.Process {
 	log, err := os.OpenFile(r.dir+"/sink.out", os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o600)
 	check(r.t, err)
 	defer log.Close()
-	env := append(r.db.env(), "PYTHONPATH="+library,
-		"DIARCHY_ADDR="+strings.Join(r.addresses(), ","), "DIARCHY_CA_FILE=client/ca.pem", "DIARCHY_TOKEN_FILE=client/token")
+	env := slices.Concat(r.db.env(), r.clientEnv(), []string{"PYTHONPATH=" + library})
 	sink, err := r.tree.Start(dev.Spec{Name: "sink", Path: interpreter, Args: []string{"-B", "sink.py"}, Dir: r.dir, Env: env, Log: log})
 	check(r.t, err)
 	return sink
