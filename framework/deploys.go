@@ -70,12 +70,9 @@ func (n *Node) RevertFrom(ctx context.Context, group, machine string, dryRun boo
 	return rep, n.router.ClientError(err)
 }
 
-var (
-	_ service.Upgrader       = (*Node)(nil)
-	_ service.DowngradeGuard = (*Node)(nil)
-)
+var _ service.Upgrader = (*Node)(nil)
 
-// RefusesDowngrades implements service.DowngradeGuard.
+// RefusesDowngrades reports whether all nodes honor service.UpgradeOptions.RefuseDowngrade. Once true, it stays so.
 func (n *Node) RefusesDowngrades() bool {
 	return n.views.Get().State.FeatureLevel() >= level.RefusedDowngrades
 }

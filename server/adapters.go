@@ -24,7 +24,6 @@ type adapters struct {
 	copier        optional[service.Copier]
 	crashPolicies optional[service.CrashPolicies]
 	deployer      optional[service.Deployer]
-	downgrades    optional[service.DowngradeGuard]
 	drainer       optional[service.Drainer]
 	events        optional[service.EventSource] // also: only commands end a blocking query
 	exporter      optional[service.Exporter]
@@ -53,6 +52,7 @@ type adapters struct {
 	incarnations  incarnations
 	reader        service.AsyncReader
 	restorer      service.Restorer
+	downgrades    downgradeGuard
 	resultLimits  resultLimits
 	rulesSource   rulesSource
 	sessions      service.OwnedSessions
@@ -70,7 +70,6 @@ func adapt(s service.Service) adapters {
 		copier:        orRefuse[service.Copier](s, "this node cannot give one group's program to another"),
 		crashPolicies: orRefuse[service.CrashPolicies](s, "this node cannot skip commands that crash"),
 		deployer:      orRefuse[service.Deployer](s, "this node has no deployed programs"),
-		downgrades:    orRefuse[service.DowngradeGuard](s, "this node does not refuse downgrades"),
 		drainer:       orRefuse[service.Drainer](s, "this node cannot drain nodes"),
 		events:        orRefuse[service.EventSource](s, "this node does not serve events"),
 		exporter:      orRefuse[service.Exporter](s, "this node cannot export groups"),
@@ -98,6 +97,7 @@ func adapt(s service.Service) adapters {
 		incarnations:  orElse[incarnations](s, firstIncarnation{}),
 		reader:        orElse[service.AsyncReader](s, singleReads{s}),
 		restorer:      oldestRestore{s},
+		downgrades:    orElse[downgradeGuard](s, unguardedDowngrades{}),
 		resultLimits:  orElse[resultLimits](s, unknownLimits{}),
 		rulesSource:   orElse[rulesSource](s, knownRules{}),
 		sessions:      orElse[service.OwnedSessions](s, unownedSessions{s}),
@@ -145,6 +145,13 @@ type incarnations interface{ Incarnation() uint32 }
 type firstIncarnation struct{}
 
 func (firstIncarnation) Incarnation() uint32 { return 0 }
+
+// downgradeGuard has framework.Node's method of that name.
+type downgradeGuard interface{ RefusesDowngrades() bool }
+
+type unguardedDowngrades struct{}
+
+func (unguardedDowngrades) RefusesDowngrades() bool { return false }
 
 // rulesSource has framework.Node's method of that name.
 type rulesSource interface{ KnowsAccessRules() bool }

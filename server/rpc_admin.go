@@ -239,7 +239,7 @@ func (s *Server) features() (all []string) {
 	if keys, err := s.opt.keys.get(); err == nil && keys.HonorsKeys() {
 		all = append(all, pb.FeatureKeys)
 	}
-	if guard, err := s.opt.downgrades.get(); err == nil && guard.RefusesDowngrades() {
+	if s.opt.downgrades.RefusesDowngrades() {
 		all = append(all, pb.FeatureRefuseDowngrade)
 	}
 	return all

@@ -13,12 +13,6 @@ type Upgrader interface {
 	ResolveDropping(ctx context.Context, group string, r Resolution, fields []string) error
 }
 
-// DowngradeGuard is an optional interface of a Service. *Node implements it.
-type DowngradeGuard interface {
-	// RefusesDowngrades reports whether this node knows that all nodes honor UpgradeOptions.RefuseDowngrade, which then stays so.
-	RefusesDowngrades() bool
-}
-
 // UpgradeOptions are the options of a change of a group's machine.
 type UpgradeOptions struct {
 	// DropFields are the fields of a JSON snapshot that the new version is meant to lose, each as its
