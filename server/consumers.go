@@ -81,6 +81,9 @@ func (s *Server) changeConsumer(ctx context.Context, group string, c service.Con
 
 // skipEvents takes the event in its text form. Its count may be service.DroppedUnknown.
 func (s *Server) skipEvents(ctx context.Context, group, consumer, through string) (dropped int, _ error) {
+	if _, err := s.opt.consumers.get(); err != nil {
+		return 0, err
+	}
 	id, err := service.ParseEventID(through)
 	if err != nil {
 		return 0, err
