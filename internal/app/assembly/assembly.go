@@ -77,10 +77,10 @@ func (n *Node) Open(ctx context.Context) (err error) {
 		defer cancel()
 		return errors.Join(err, n.closeParts(ctx))
 	}
-	if conf.Node.FS == nil { // on the real computer
-		if err := saveAdvertised(n.Config); err != nil {
-			n.Log.Warn("cannot save the node's addresses; if its server gains another one, the next start needs the advertise settings", "err", err)
-		}
+	if conf.Node.FS == nil && hasWildcardPort(n.Config) { // on the real computer
+		keeper := &addressKeeper{hostAddrs: config.HostAddrs}
+		_ = keeper.Open(ctx, n) // last, so that a start that fails saves nothing
+		n.opened = append(n.opened, keeper)
 	}
 	return nil
 }

@@ -68,16 +68,16 @@ func (k *checker) warnForeignAddress(path, addr, host string) {
 	if ip == nil || ip.IsUnspecified() || ip.IsLoopback() {
 		return
 	}
-	if ips, err := k.addrs(); err == nil && !slices.ContainsFunc(ips, ip.Equal) {
+	if addrs, err := k.addrs(); err == nil && !hasAddr(addrs, ip) {
 		k.warn(path, "= %q: this machine does not have the address, so the node cannot start here", addr)
 	}
 }
 
-func (k *checker) addrs() ([]net.IP, error) {
+func (k *checker) addrs() ([]HostAddr, error) {
 	if k.known.Addrs != nil {
 		return k.known.Addrs()
 	}
-	return systemAddrs()
+	return HostAddrs()
 }
 
 // resolves reports whether a host is an IP address or a name that resolves.
@@ -129,69 +129,24 @@ func (k *checker) advertise(name string, l *Listener) {
 		l.Advertise = l.Bind
 		return
 	}
-	ip, err := k.chooseAddress(host, k.storedHost(name))
+	ip, err := k.chooseAddress(host, k.formerAddr(name))
 	if err != nil {
-		k.refuse(name+".bind", "= %q means all addresses, and %s is not set: %s; set %s to the address at which other nodes reach this node",
-			l.Bind, k.c.Spell(path), err, k.c.Spell(path))
+		set := "set"
+		if errors.Is(err, errMayBeLate) {
+			set = "otherwise set"
+		}
+		k.refuse(name+".bind", "= %q means all addresses, and %s is not set: %s; %s %s to the address at which other nodes reach this node",
+			l.Bind, k.c.Spell(path), err, set, k.c.Spell(path))
 		return
 	}
-	l.Advertise = net.JoinHostPort(ip, port)
+	l.Advertise = net.JoinHostPort(ip.String(), port)
 }
 
-// storedHost returns the IP address that the node has last advertised for a port, or nil.
-func (k *checker) storedHost(port string) net.IP {
+func (k *checker) formerAddr(port string) FormerAddr {
 	if k.known.StoredAddress == nil || k.c.DataDir == "" {
-		return nil
+		return FormerAddr{}
 	}
-	host, _, _ := net.SplitHostPort(k.known.StoredAddress(k.c.DataDir, port))
-	return net.ParseIP(host)
-}
-
-// chooseAddress returns the address at which other machines reach a port on a wildcard address. Loopback and link-local
-// addresses do not count, and for "::" only IPv6 addresses do. It takes the former address if the machine still has it,
-// else its only IPv4 address, or without any its only IPv6 address. Otherwise it returns an error.
-func (k *checker) chooseAddress(wildcard string, former net.IP) (string, error) {
-	ips, err := k.addrs()
-	if err != nil {
-		return "", fmt.Errorf("this machine's addresses cannot be listed (%w)", err)
-	}
-	var v4, v6 []string
-	for _, ip := range ips {
-		switch isV4 := ip.To4() != nil; {
-		case !ip.IsGlobalUnicast(), isV4 && wildcard == "::":
-		case ip.Equal(former):
-			return ip.String(), nil
-		case isV4:
-			v4 = append(v4, ip.String())
-		default:
-			v6 = append(v6, ip.String())
-		}
-	}
-	found := v4
-	if len(v4) == 0 {
-		found = v6
-	}
-	switch len(found) {
-	case 1:
-		return found[0], nil
-	case 0:
-		return "", errors.New("this machine has no address beyond loopback")
-	}
-	return "", fmt.Errorf("this machine has several (%s)", strings.Join(found, ", "))
-}
-
-func systemAddrs() ([]net.IP, error) {
-	addrs, err := net.InterfaceAddrs()
-	if err != nil {
-		return nil, err
-	}
-	var out []net.IP
-	for _, a := range addrs {
-		if n, ok := a.(*net.IPNet); ok {
-			out = append(out, n.IP)
-		}
-	}
-	return out, nil
+	return k.known.StoredAddress(k.c.DataDir, port)
 }
 
 // CheckAddress parses HOST:PORT, with a numeric port of 1 or higher, and returns the host.
@@ -232,10 +187,10 @@ func (c *Config) CertificateHosts() []string {
 	advertised, _, _ := net.SplitHostPort(c.Client.Advertise)
 	hosts := append([]string{c.Name, bind, advertised, "localhost", "127.0.0.1", "::1"}, c.TLS.Hosts...)
 	if wildcard(bind) {
-		ips, _ := systemAddrs() // the advertised address is enough to serve
-		ips = slices.DeleteFunc(ips, func(ip net.IP) bool { return !ip.IsGlobalUnicast() })
-		for _, ip := range ips[:min(len(ips), certifiedAddrsMax)] {
-			hosts = append(hosts, ip.String())
+		addrs, _ := HostAddrs() // the advertised address is enough to serve
+		addrs = addrsWith(addrs, func(a HostAddr) bool { return a.IP.IsGlobalUnicast() })
+		for _, a := range addrs[:min(len(addrs), certifiedAddrsMax)] {
+			hosts = append(hosts, a.IP.String())
 		}
 	}
 	hosts = slices.DeleteFunc(hosts, func(host string) bool { return !IsHost(host) })

@@ -4,7 +4,6 @@ import (
 	"cmp"
 	"errors"
 	"fmt"
-	"net"
 	"os"
 	"slices"
 	"strings"
@@ -35,14 +34,14 @@ type Known struct {
 	CheckJoin func(string) error
 	// Addrs lists this computer's addresses, Resolve looks up a host name, and Hostname
 	// returns this computer's name. nil means the operating system's functions.
-	Addrs    func() ([]net.IP, error)
+	Addrs    func() ([]HostAddr, error)
 	Resolve  func(host string) error
 	Hostname func() (string, error)
 	// StoredName returns the name of the node in a data directory, or "". It may be nil.
 	StoredName func(dataDir string) string
 	// StoredAddress returns the address that the node in a data directory has last advertised for a port, such as
-	// "peer", or "". It may be nil.
-	StoredAddress func(dataDir, port string) string
+	// "peer". It may be nil.
+	StoredAddress func(dataDir, port string) FormerAddr
 }
 
 // A Check returns its first error and the name of the setting that caused it. If the error is a Warning, the node can

@@ -37,7 +37,9 @@ func known() config.Known {
 			"swift": func(string, map[string]string) error { return nil },
 		},
 		Builtins: []string{"kv"}, ReservedGroups: []string{"system"},
-		Addrs:    func() ([]net.IP, error) { return []net.IP{net.IPv4(127, 0, 0, 1), net.IPv4(10, 1, 2, 3)}, nil },
+		Addrs: func() ([]config.HostAddr, error) {
+			return hostAddrs(net.IPv4(127, 0, 0, 1), net.IPv4(10, 1, 2, 3)), nil
+		},
 		Resolve:  func(host string) error { return errors.New("no such host") },
 		Hostname: func() (string, error) { return "", nil },
 		CheckPlugin: func(p config.Plugin) error {
@@ -324,4 +326,11 @@ func TestSeveralVersionsOfAPlugin(t *testing.T) {
 			t.Errorf("%s means the plugin at %q, expected %q", name, p.Path, want)
 		}
 	}
+}
+
+func hostAddrs(ips ...net.IP) (addrs []config.HostAddr) {
+	for _, ip := range ips {
+		addrs = append(addrs, config.HostAddr{IP: ip})
+	}
+	return addrs
 }

@@ -1,7 +1,6 @@
 package configtext
 
 import (
-	"net"
 	"os"
 	"path/filepath"
 	"runtime/debug"
@@ -9,6 +8,8 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/base/system/race"
+
+	"github.com/diarchy/diarchy/internal/app/config"
 )
 
 func TestFileEncodings(t *testing.T) {
@@ -143,7 +144,7 @@ func FuzzParse(f *testing.F) {
 			return
 		}
 		k := known()
-		k.Addrs = func() ([]net.IP, error) { return nil, nil }
+		k.Addrs = func() ([]config.HostAddr, error) { return nil, nil }
 		for _, p := range c.Plugins {
 			if p.Path != "" {
 				return // without Check, which would read any file that the fuzzer names

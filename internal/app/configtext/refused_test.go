@@ -5,6 +5,8 @@ import (
 	"net"
 	"strings"
 	"testing"
+
+	"github.com/diarchy/diarchy/internal/app/config"
 )
 
 func TestInvalidConfigurations(t *testing.T) {
@@ -142,7 +144,7 @@ func TestWildcardNeedsAnAdvertiseAddress(t *testing.T) {
 				t.Fatal(err)
 			}
 			k := known()
-			k.Addrs = func() ([]net.IP, error) { return row.addrs, row.err }
+			k.Addrs = func() ([]config.HostAddr, error) { return hostAddrs(row.addrs...), row.err }
 			err := c.Check(k).Err()
 			if row.said == "" && (err != nil || c.Peer.Advertise != row.want) {
 				t.Fatalf("advertise %q, %v", c.Peer.Advertise, err)
