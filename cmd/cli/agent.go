@@ -1,6 +1,7 @@
 package cli
 
 import (
+	"bytes"
 	"errors"
 	"fmt"
 	"io"
@@ -9,6 +10,7 @@ import (
 	"path/filepath"
 	"strings"
 	"syscall"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/app/agent"
@@ -63,6 +65,7 @@ func agentCommand(io stdio) *cobra.Command {
 	_ = cmd.Flags().MarkHidden("parent-pipe")
 	_ = cmd.Flags().MarkHidden("parent-faults")
 	settingFlags(cmd)
+	cmd.SetErr(impatientWriter{io.err})
 	return cmd
 }
 
@@ -146,6 +149,7 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	signals := make(chan os.Signal, 4)
 	signal.Notify(signals, os.Interrupt, syscall.SIGTERM, syscall.SIGHUP)
 	defer signal.Stop(signals)
+	surviveBrokenPipes()
 	if f.parentAttach != "" && !f.parentPipe {
 		return usagef("--parent-attach is only for the node of 'diarchy dev': use 'diarchy dev --attach'")
 	}
@@ -177,7 +181,7 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	if err != nil {
 		return err
 	}
-	banner(io.out, c, a.ID())
+	banner(impatientWriter{io.out}, c, a.ID())
 	failure := serveAgent(a, signals, func() { reloadAgent(cmd, f.files, a) })
 	return c.Secrets.HideIn(errors.Join(failure, closeAgent(a, signals)))
 }
@@ -260,3 +264,32 @@ func banner(out io.Writer, c *config.Config, id engine.NodeID) {
 	}
 	fmt.Fprintln(w)
 }
+
+// outputPatience is how long an agent waits for output that is not part of its log: the banner, and its last error.
+const outputPatience = 2 * time.Second
+
+// impatiently runs a function that writes output. If the reader hangs, it returns and leaves the function running.
+func impatiently(write func()) {
+	done := make(chan struct{})
+	go func() { write(); close(done) }()
+	select {
+	case <-done:
+	case <-time.After(outputPatience):
+	}
+}
+
+// impatientWriter writes [impatiently], and never fails. It is for a few writes only, as each may leave a goroutine.
+type impatientWriter struct{ to io.Writer }
+
+func (w impatientWriter) Write(p []byte) (int, error) {
+	text := bytes.Clone(p)
+	impatiently(func() { _, _ = w.to.Write(text) })
+	return len(p), nil
+}
+
+// brokenPipes is never read.
+var brokenPipes = make(chan os.Signal, 1)
+
+// surviveBrokenPipes makes a write to standard output or error fail if the reader is gone. Otherwise SIGPIPE would end
+// the process. It does not ignore the signal, because plugins and other children would inherit that.
+func surviveBrokenPipes() { signal.Notify(brokenPipes, syscall.SIGPIPE) }

@@ -60,8 +60,6 @@ func (e *exitError) Unwrap() error { return e.err }
 // users, machines and nodes, or to keep secrets out of its error: both happen here.
 func run(args []string, io stdio) int {
 	out, errs := display.NewWriter(io.out), display.NewWriter(io.err)
-	defer out.Flush()
-	defer errs.Flush()
 	io.out, io.err = out, errs
 	root := newRoot(io)
 	root.SetArgs(twoDashes(root, args))
@@ -69,11 +67,20 @@ func run(args []string, io stdio) int {
 	root.SetOut(io.out)
 	root.SetErr(io.err)
 	cmd, err := root.ExecuteC()
+	finish := func() {
+		if _, printed := errors.AsType[*silent](err); err != nil && !printed {
+			report(io.err, cmd, secretsGiven(cmd, args).HideIn(err))
+		}
+		errs.Flush()
+		out.Flush()
+	}
+	if cmd.Name() == "agent" { // its service manager waits for the exit, whatever the log's reader does
+		impatiently(finish)
+	} else {
+		finish()
+	}
 	if err == nil {
 		return exitDone
-	}
-	if _, printed := errors.AsType[*silent](err); !printed {
-		report(io.err, cmd, secretsGiven(cmd, args).HideIn(err))
 	}
 	return exitCode(err)
 }

@@ -162,7 +162,8 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 		found = append(found, copyProblems(n.Name, &a.Info)...)
 	}
 	if lines := a.Info.DroppedLogLines; a.Reached && lines > 0 {
-		add("log-drops", "has dropped %d log lines, because the program that reads its standard error hangs or is too slow: restart that program, or log less", lines)
+		add("log-drops", "has dropped %d log lines, because the program that reads its standard error hangs, is too slow or has ended: restart that program, or log less", lines)
+		found[len(found)-1].Command = "diarchy explain log-drops"
 	}
 	if n.Draining {
 		add("draining", "is being drained and gets no new replicas: if that was interrupted, repeat 'diarchy node drain %s', or end it with --cancel", n.Name)

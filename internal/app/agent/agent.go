@@ -42,6 +42,7 @@ type Options struct {
 	Warnings config.Problems
 	Program  Program
 	// Log gets the log, with the configured level and format. If it blocks, lines are queued and then dropped.
+	// If package log writes to it too, its lines go through that queue from then on.
 	Log io.Writer
 	// ForceNew makes the node forget an unfinished attempt to form a new cluster.
 	ForceNew bool

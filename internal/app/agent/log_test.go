@@ -23,11 +23,13 @@ func TestNodeServesWhileItsLogReaderHangs(t *testing.T) {
 		}
 		eventually.True(t, "status reports the dropped lines", func() bool {
 			h, _ := a.Node().ClusterHealth(t.Context())
-			return slices.ContainsFunc(h.Problems, func(p service.Problem) bool { return p.Name == "log-drops" })
+			return slices.ContainsFunc(h.Problems, func(p service.Problem) bool {
+				return p.Name == "log-drops" && p.Command == "diarchy explain log-drops"
+			})
 		})
 		resume()
 		synctest.Wait()
-		if log := p.String(); !strings.Contains(log, "starting the node") || !strings.Contains(log, `too slow" lines=2`) {
+		if log := p.String(); !strings.Contains(log, "starting the node") || !strings.Contains(log, `too slow" lines=`) {
 			t.Errorf("the log lacks its first line, or the number of dropped ones:\n%s", strings.ReplaceAll(log, "xx", ""))
 		}
 	})

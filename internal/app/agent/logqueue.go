@@ -8,49 +8,71 @@ import (
 )
 
 const (
-	// logQueueBytes and logQueueLines bound what waits for the log's reader. Further lines are dropped.
+	// logQueueBytes and logQueueLines bound what waits for the log's reader. A full queue drops a quarter at once,
+	// so that the log has few gaps.
 	logQueueBytes = 4 << 20
 	logQueueLines = 16 << 10
 	// A caller waits until its line is written, so that a crash does not lose it. But all callers together
 	// wait only for logWaitMax in each logWaitPeriod, so a slow reader cannot slow the node down.
 	logWaitMax    = 100 * time.Millisecond
 	logWaitPeriod = 10 * time.Second
-	// logFlush is how long a stopping node waits for the reader.
-	logFlush = 2 * time.Second
+	// A stopping node waits logFlush for the reader. Then it drops all but its last words, and waits logLastFlush.
+	logFlush     = time.Second
+	logLastFlush = 2 * time.Second
+	logLastBytes = 8 << 10
+	logLastLines = 32
 	// logDropsReported is how long the node's status reports dropped lines after the reader has caught up.
 	logDropsReported = 5 * time.Minute
 )
 
-// logQueue stands between the logger and its output, whose reader may hang. Each Write has one line.
+// lineKind is the order in which lines are dropped. Within a kind, the oldest go first.
+type lineKind int
+
+const (
+	printedLine lineKind = iota // ordinary output of a plugin
+	ownLine
+)
+
+// logQueue stands between the logger and its output, whose reader may hang or be gone.
 type logQueue struct {
 	out io.Writer
 	// reportDrops writes a line about dropped lines to "out". It is called in their place.
-	reportDrops func(lines int)
+	reportDrops func(lines int) error
 
 	mu      sync.Mutex
-	lines   []queuedLine // the first is being written; a goroutine runs while there are any
+	lines   [ownLine + 1][]queuedLine // without the one that is being written
 	bytes   int
-	dropped uint64 // since the start
+	added   uint64        // the number of the newest line
+	covered uint64        // each line up to this number is written, or reported as dropped
+	drained chan struct{} // not nil while drain runs, which closes it
 
+	dropped     uint64 // since the start
+	lastDropped uint64 // the highest number of a dropped line
 	recentDrops int
 	droppedAt   time.Time
-	unreported  int // the sum of droppedAfter in lines; not zero until the reader has caught up
 
 	waited      time.Duration
 	periodBegan time.Time
 }
 
 type queuedLine struct {
-	text         []byte
-	written      chan struct{}
-	droppedAfter int
+	number uint64
+	text   []byte
+	done   chan struct{} // closed when the line is written or dropped
+}
+
+// logInput adds lines of one kind to a queue. Each Write has one line.
+type logInput struct {
+	q    *logQueue
+	kind lineKind
 }
 
 // Write implements io.Writer. It never fails.
-func (q *logQueue) Write(line []byte) (int, error) {
-	if written, patience := q.add(line); written != nil && patience > 0 {
+func (in logInput) Write(line []byte) (int, error) {
+	q := in.q
+	if done, patience := q.add(in.kind, line); patience > 0 {
 		began := time.Now()
-		awaitFor(written, patience)
+		awaitFor(done, patience)
 		q.mu.Lock()
 		q.waited += time.Since(began)
 		q.mu.Unlock()
@@ -58,72 +80,129 @@ func (q *logQueue) Write(line []byte) (int, error) {
 	return len(line), nil
 }
 
-// add returns a channel that is closed when the line is written, and how long the caller may wait for
-// that. The channel is nil if the line was dropped.
-func (q *logQueue) add(line []byte) (written chan struct{}, patience time.Duration) {
+// add returns the line's channel "done", and how long the caller may wait for it.
+func (q *logQueue) add(kind lineKind, line []byte) (done chan struct{}, patience time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	now, n := time.Now(), len(q.lines)
-	if n >= logQueueLines || n > 0 && q.bytes+len(line) > logQueueBytes {
-		q.recentDrops, q.droppedAt = q.recentDropsAt(now)+1, now
-		q.lines[n-1].droppedAfter++
-		q.unreported++
-		q.dropped++
-		return nil, 0
+	q.added++
+	done = make(chan struct{})
+	q.lines[kind], q.bytes = append(q.lines[kind], queuedLine{q.added, bytes.Clone(line), done}), q.bytes+len(line)
+	if q.exceeds(logQueueLines, logQueueBytes) {
+		q.shrink(logQueueLines*3/4, logQueueBytes*3/4)
 	}
-	if now.Sub(q.periodBegan) >= logWaitPeriod {
+	if q.drained == nil {
+		q.drained = make(chan struct{})
+		go q.drain()
+	}
+	if now := time.Now(); now.Sub(q.periodBegan) >= logWaitPeriod {
 		q.periodBegan, q.waited = now, 0
 	}
-	written = make(chan struct{})
-	q.lines, q.bytes = append(q.lines, queuedLine{text: bytes.Clone(line), written: written}), q.bytes+len(line)
-	if n == 0 {
-		go q.drain(q.lines[0])
-	}
-	return written, logWaitMax - q.waited
+	return done, logWaitMax - q.waited
 }
 
-// drain writes lines until the queue is empty.
-func (q *logQueue) drain(line queuedLine) {
-	for more := true; more; {
-		_, _ = q.out.Write(line.text) // nobody could be told of an error
-		q.mu.Lock()
-		for q.lines[0].droppedAfter > 0 {
-			dropped := q.lines[0].droppedAfter
-			q.lines[0].droppedAfter, q.droppedAt = 0, time.Now()
-			q.unreported -= dropped
-			q.mu.Unlock()
-			q.reportDrops(dropped)
-			q.mu.Lock()
+// exceeds is false for a single line of any length.
+func (q *logQueue) exceeds(linesMax, bytesMax int) bool {
+	n := len(q.lines[printedLine]) + len(q.lines[ownLine])
+	return n > linesMax || n > 1 && q.bytes > bytesMax
+}
+
+func (q *logQueue) shrink(linesMax, bytesMax int) {
+	for kind := range q.lines {
+		for len(q.lines[kind]) > 0 && q.exceeds(linesMax, bytesMax) {
+			line := q.pop(lineKind(kind))
+			q.countDrop(line)
+			close(line.done)
 		}
-		close(line.written)
-		q.lines[0] = queuedLine{}
-		q.lines, q.bytes = q.lines[1:], q.bytes-len(line.text)
-		if more = len(q.lines) > 0; more {
-			line = q.lines[0]
-		}
-		q.mu.Unlock()
 	}
 }
 
-// flush waits for the queued lines, at most for logFlush.
-func (q *logQueue) flush() {
-	var written chan struct{}
+func (q *logQueue) pop(kind lineKind) queuedLine {
+	line := q.lines[kind][0]
+	q.lines[kind][0] = queuedLine{}
+	q.lines[kind], q.bytes = q.lines[kind][1:], q.bytes-len(line.text)
+	return line
+}
+
+func (q *logQueue) popOldest() (line queuedLine, ok bool) {
+	switch printed, own := q.lines[printedLine], q.lines[ownLine]; {
+	case len(printed) > 0 && (len(own) == 0 || printed[0].number < own[0].number):
+		return q.pop(printedLine), true
+	case len(own) > 0:
+		return q.pop(ownLine), true
+	}
+	return queuedLine{}, false
+}
+
+func (q *logQueue) countDrop(line queuedLine) {
+	now := time.Now()
+	q.recentDrops, q.droppedAt = q.recentDropsAt(now)+1, now
+	q.lastDropped = max(q.lastDropped, line.number)
+	q.dropped++
+}
+
+// drain writes lines until the queue is empty. A line whose write fails is dropped.
+func (q *logQueue) drain() {
 	q.mu.Lock()
-	if n := len(q.lines); n > 0 {
-		written = q.lines[n-1].written
+	defer q.mu.Unlock()
+	for reached := uint64(0); reached < q.added; {
+		line, ok := q.popOldest()
+		if !ok { // the newest lines were dropped
+			reached = q.added
+			q.coverUpTo(reached)
+			continue
+		}
+		reached = line.number
+		if q.coverUpTo(line.number-1) && q.unlocked(func() error { _, err := q.out.Write(line.text); return err }) {
+			q.covered = line.number
+		} else {
+			q.countDrop(line)
+		}
+		close(line.done)
 	}
-	q.mu.Unlock()
-	if written != nil {
-		awaitFor(written, logFlush)
-	}
+	close(q.drained)
+	q.drained = nil
 }
 
-func awaitFor(done <-chan struct{}, limit time.Duration) {
+// coverUpTo reports the gap that ends with the given line, if there is one. It returns false if that fails.
+func (q *logQueue) coverUpTo(number uint64) bool {
+	if gap := int(number - q.covered); gap > 0 {
+		if !q.unlocked(func() error { return q.reportDrops(gap) }) {
+			return false
+		}
+		q.covered, q.droppedAt = number, time.Now()
+	}
+	return true
+}
+
+// unlocked runs a write without the mutex, and reports whether it has succeeded.
+func (q *logQueue) unlocked(write func() error) bool {
+	q.mu.Unlock()
+	defer q.mu.Lock()
+	return write() == nil
+}
+
+// flush waits for the queued lines. If the reader is slow, it skips to the newest, which say why the node stops.
+func (q *logQueue) flush() {
+	q.mu.Lock()
+	drained := q.drained
+	q.mu.Unlock()
+	if drained == nil || awaitFor(drained, logFlush) {
+		return
+	}
+	q.mu.Lock()
+	q.shrink(logLastLines, logLastBytes)
+	q.mu.Unlock()
+	awaitFor(drained, logLastFlush)
+}
+
+func awaitFor(done <-chan struct{}, limit time.Duration) bool {
 	timer := time.NewTimer(limit)
 	defer timer.Stop()
 	select {
 	case <-done:
+		return true
 	case <-timer.C:
+		return false
 	}
 }
 
@@ -142,7 +221,7 @@ func (q *logQueue) droppedLately() int {
 }
 
 func (q *logQueue) recentDropsAt(now time.Time) int {
-	if q.unreported == 0 && now.Sub(q.droppedAt) >= logDropsReported {
+	if isBehind := q.drained != nil && q.covered < q.lastDropped; !isBehind && now.Sub(q.droppedAt) >= logDropsReported {
 		return 0
 	}
 	return q.recentDrops

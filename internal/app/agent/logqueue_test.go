@@ -2,11 +2,15 @@ package agent
 
 import (
 	"fmt"
+	"io"
+	"log"
 	"strings"
 	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/app/config"
 )
 
 // pipe is a log's output. Its reader takes "delay" for each line, and hangs between hang and resume.
@@ -16,6 +20,7 @@ type pipe struct {
 	mu      sync.Mutex
 	text    strings.Builder
 	resumed chan struct{}
+	closed  bool
 }
 
 func (p *pipe) Write(b []byte) (int, error) {
@@ -28,6 +33,9 @@ func (p *pipe) Write(b []byte) (int, error) {
 	time.Sleep(p.delay)
 	p.mu.Lock()
 	defer p.mu.Unlock()
+	if p.closed {
+		return 0, io.ErrClosedPipe
+	}
 	return p.text.Write(b)
 }
 
@@ -45,13 +53,18 @@ func (p *pipe) String() string {
 }
 
 func queueTo(p *pipe) *logQueue {
-	return &logQueue{out: p, reportDrops: func(n int) { fmt.Fprintf(p, "%d dropped\n", n) }}
+	return &logQueue{out: p, reportDrops: func(n int) error {
+		_, err := fmt.Fprintf(p, "%d dropped\n", n)
+		return err
+	}}
 }
+
+func (q *logQueue) say(kind lineKind, line string) { fmt.Fprintln(logInput{q, kind}, line) }
 
 func TestLineIsWrittenBeforeItsCallerGoesOn(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipe{delay: time.Millisecond}
-		fmt.Fprintln(queueTo(p), "last words")
+		queueTo(p).say(ownLine, "last words")
 		if p.String() != "last words\n" {
 			t.Errorf("the log has %q", p)
 		}
@@ -63,7 +76,7 @@ func TestSlowReaderHoldsNobodyUp(t *testing.T) {
 		p := &pipe{delay: 10 * time.Millisecond}
 		q := queueTo(p)
 		for range 100 {
-			fmt.Fprintln(q, "line")
+			q.say(ownLine, "line")
 		}
 		if n := strings.Count(p.String(), "\n"); n > 10 {
 			t.Errorf("the caller has waited for %d lines", n)
@@ -75,47 +88,106 @@ func TestSlowReaderHoldsNobodyUp(t *testing.T) {
 	})
 }
 
-func TestFullQueueDropsAndCountsLines(t *testing.T) {
-	for lineBytes, kept := range map[int]int{2: logQueueLines, 1 << 20: 4} {
+func TestFullQueueDropsAndCountsTheOldestLines(t *testing.T) {
+	for lineBytes, fit := range map[int]int{2: logQueueLines, 1 << 20: 4} {
 		synctest.Test(t, func(t *testing.T) {
-			p, line := &pipe{}, strings.Repeat("x", lineBytes-1)+"\n"
+			p, line := &pipe{}, strings.Repeat("x", lineBytes-1)
 			q, resume := queueTo(p), p.hang()
-			for range kept + 3 {
-				fmt.Fprint(q, line)
+			q.say(ownLine, "first")
+			for range fit + 1 {
+				q.say(ownLine, line)
 			}
-			q.flush() // it gives up
+			q.say(ownLine, "last")
+			kept := fit * 3 / 4
+			dropped := fit + 1 - kept
 			time.Sleep(time.Hour)
-			if q.droppedLately() != 3 {
+			if q.droppedLately() != dropped {
 				t.Errorf("%d lines are reported while the reader hangs", q.droppedLately())
 			}
 			resume()
 			q.flush()
-			fmt.Fprintln(q, "later")
-			if got := p.String(); got != strings.Repeat(line, kept)+"3 dropped\nlater\n" {
-				t.Errorf("the log has %d bytes, and ends with %q", len(got), got[len(got)-30:])
+			if got := p.String(); got != fmt.Sprintf("first\n%d dropped\n%slast\n", dropped, strings.Repeat(line+"\n", kept)) {
+				t.Errorf("the log has %d bytes, and begins with %.30q", len(got), got)
 			}
-			if q.droppedLately() != 3 {
+			if q.droppedLately() != dropped {
 				t.Error("the drops are forgotten at once")
 			}
 			time.Sleep(logDropsReported)
-			if q.droppedLately() != 0 || q.droppedTotal() != 3 {
+			if q.droppedLately() != 0 || q.droppedTotal() != float64(dropped) {
 				t.Errorf("in the end, %d lately and %v in total", q.droppedLately(), q.droppedTotal())
 			}
 		})
 	}
 }
 
-func TestDropsStayReportedIfAShortLineStillFits(t *testing.T) {
+func TestGapAtTheEndIsReported(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pipe{}
 		q, resume := queueTo(p), p.hang()
-		defer resume()
-		for _, line := range []string{"first", strings.Repeat("x", logQueueBytes), "short"} {
-			fmt.Fprintln(q, line)
+		q.say(ownLine, "first")
+		q.say(printedLine, "second")
+		q.say(ownLine, "third")
+		q.say(printedLine, strings.Repeat("x", logQueueBytes))
+		resume()
+		q.flush()
+		if got := p.String(); got != "first\n1 dropped\nthird\n1 dropped\n" {
+			t.Errorf("the log has %.100q", got)
 		}
-		time.Sleep(2 * logDropsReported)
-		if n := q.droppedLately(); n != 1 {
-			t.Errorf("%d lines are reported while the reader hangs", n)
+	})
+}
+
+func TestLastWordsReachASlowReader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, a := &pipe{delay: 10 * time.Millisecond}, &Agent{c: &config.Config{}}
+		a.openLog(p)
+		plugin := a.log.With("plugin", "p")
+		for range 1000 {
+			a.log.Info("busy")
+		}
+		plugin.Error("crash report", "stream", "stderr")
+		a.log.Info("stopping gracefully")
+		for range logQueueLines {
+			plugin.Info("talk", "stream", "stdout")
+		}
+		a.log.Info("stopped")
+		a.queue.flush()
+		for _, want := range []string{"crash report", "stopping gracefully", "were dropped here", "msg=stopped"} {
+			if !strings.Contains(p.String(), want) {
+				t.Errorf("the log lacks %q", want)
+			}
+		}
+	})
+}
+
+func TestFailedWritesCountAsDropped(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p := &pipe{closed: true}
+		q := queueTo(p)
+		q.say(ownLine, "one")
+		q.say(ownLine, "two")
+		if q.droppedLately() != 2 {
+			t.Errorf("%d lines are reported", q.droppedLately())
+		}
+		p.closed = false
+		q.say(ownLine, "three")
+		if p.String() != "2 dropped\nthree\n" {
+			t.Errorf("the next reader gets %q", p)
+		}
+	})
+}
+
+func TestStandardLoggerDoesNotWaitForTheReader(t *testing.T) {
+	defer log.SetOutput(log.Writer())
+	synctest.Test(t, func(t *testing.T) { // a deadlock fails the test
+		p, a := &pipe{}, &Agent{c: &config.Config{}}
+		log.SetOutput(p)
+		a.openLog(p)
+		resume := p.hang()
+		log.Print("from a library")
+		resume()
+		a.queue.flush()
+		if !strings.Contains(p.String(), "from a library") {
+			t.Errorf("the log has %q", p)
 		}
 	})
 }

@@ -24,7 +24,7 @@ func (a *Agent) openMetrics(context.Context) (err error) {
 		return err
 	}
 	return a.metrics.Register(prometheus.NewCounterFunc(prometheus.CounterOpts{
-		Name: "diarchy_log_lines_dropped_total", Help: "Log lines that were dropped, because the log's reader hung or was too slow.",
+		Name: "diarchy_log_lines_dropped_total", Help: "Log lines that were dropped, because the log's reader hung, was too slow or was gone.",
 	}, a.queue.droppedTotal))
 }
 
