@@ -128,7 +128,7 @@ type shared struct {
 	progress      appliedProgress
 	state         machineState
 	usage         usage
-	timekeeper    *timekeeper
+	machineTimers machineTimers
 	noticeFailure atomic.Pointer[noticeFailure]
 	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
 	exportSlot    chan struct{} // holds one token while an export is copied to the disk
@@ -154,7 +154,8 @@ type shared struct {
 	newestSnapshot atomic.Pointer[cadence.Snapshot] // never nil, and never modified
 	trail          digests.Trail
 	checker        stateChecker
-	former         formerBuild
+	buildOrigin    buildOrigin
+	isCuttingLog   atomic.Bool // for a new member: see formerBuild
 	retention      retention
 	reloadSpace    reloadSpace
 
@@ -205,7 +206,7 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.captures.replica, s.captures.slot = s, slot.New()
 	s.retention.replica = s
-	s.timekeeper = newTimekeeper(s)
+	s.machineTimers.due.earlier = make(chan struct{}, 1)
 	s.progress.awaited = s.ring.endGathering
 	s.putOff.none = make(chan struct{}, 1)
 	s.snapshotBytes.Store(-1)

@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
@@ -39,9 +41,14 @@ func (s *shared) loadAudit() audit {
 			s.log.Warn("cannot read which build has run this replica's log: the present one counts as that", "err", err)
 		}
 	}
-	s.former.published.Store(&r.Origin)
+	s.buildOrigin.Store(&r.Origin)
 	return audit{Audit: digests.Audit{Record: r}, saved: r, endAtOpen: s.source.status().Last}
 }
+
+// buildOrigin says which builds have computed this replica's state. The applier publishes it, and never modifies it.
+type buildOrigin struct{ atomic.Pointer[digests.Origin] }
+
+func (o *buildOrigin) get() digests.Origin { return *cmp.Or(o.Load(), &digests.Origin{}) }
 
 // discardRewrittenData is called before a machine starts. A durable one would go on from the state that was rewritten.
 func (a *applier) discardRewrittenData() error {
@@ -120,7 +127,7 @@ func (a *applier) applyAudit() {
 	}
 	// One attempt for each change: the next replay finds the same again.
 	a.audit.saved = a.audit.Record
-	a.former.published.Store(new(a.audit.Origin))
+	a.buildOrigin.Store(new(a.audit.Origin))
 	if err := storage.WriteJSON(a.home.fs, a.home.path(buildsFile), a.audit.Record); err != nil {
 		a.log.Warn("cannot save which build runs this replica's log", "err", err)
 	}

@@ -51,7 +51,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 		snapshotFits = nil
 	}
 	lacksMemory := cfg.shortOf(service.Memory)
-	shortOfMemory := func() bool { return lacksMemory() || s.former.isCutting.Load() } // the log may be in memory
+	shortOfMemory := func() bool { return lacksMemory() || s.isCuttingLog.Load() } // the log may be in memory
 	return eras.Era{Era: e.Era, InMemory: e.Durability == "memory", Start: func(ctx context.Context, h engine.Host, metrics prometheus.Registerer) (engine.Engine, error) {
 		if err := storage.MkdirAll(s.home.fs, EraDir(s.home.dir, e.ID), 0o700); err != nil {
 			return nil, err

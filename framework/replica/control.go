@@ -205,7 +205,7 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 		a.noteDeath(at, err, notices...)
 		return lostIn("tick", err)
 	}
-	a.timekeeper.pace.observe(fb.Late.Fire, time.Since(began), isOverdue(due, fb.Time))
+	a.machineTimers.pace.observe(fb.Late.Fire, time.Since(began), isOverdue(due, fb.Time))
 	a.noteDue(due, fb.Time)
 	a.noteNoticeFailure(fb.Time)
 	return a.syncTickEvents(at)

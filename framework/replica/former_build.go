@@ -1,17 +1,14 @@
 package replica
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/donor"
-	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -21,14 +18,9 @@ import (
 // another build, or if the leader goes on from a former build's durable file. Any replica takes a snapshot of such a file at
 // once, from which a recovery starts. It is safe for concurrent use.
 type formerBuild struct {
-	published atomic.Pointer[digests.Origin] // by the applier; never modified
-	isCutting atomic.Bool
-
 	mu   sync.Mutex
 	last *preparation // nil once its member was let through
 }
-
-func (f *formerBuild) origin() digests.Origin { return *cmp.Or(f.published.Load(), &digests.Origin{}) }
 
 var errCutting = engine.ErrChangeInProgress.Because(
 	"the leader first takes a snapshot, so that the new replica gets the former build's state")
@@ -113,13 +105,13 @@ func bringsOtherBuild(l *leader, node engine.NodeID) bool {
 
 // cutIfNeeded repeats cut until that has a result, or stalls.
 func (f *formerBuild) cutIfNeeded(l *leader, node engine.NodeID) error {
-	if !f.origin().Kept && !bringsOtherBuild(l, node) {
+	if !l.buildOrigin.get().Kept && !bringsOtherBuild(l, node) {
 		return nil
 	}
 	ctx, cancel := context.WithCancel(l.ctx)
 	defer cancel()
-	f.isCutting.Store(true)
-	defer f.isCutting.Store(false)
+	l.isCuttingLog.Store(true)
+	defer l.isCuttingLog.Store(false)
 	result := make(chan error, 1)
 	go func() { // a state machine that hangs may ignore ctx
 		err := f.cut(ctx, l.group)
@@ -150,7 +142,7 @@ func (f *formerBuild) cut(ctx context.Context, g *Group) error {
 		return errors.New("the leader cannot take a snapshot")
 	}
 	purpose := forSnapshot
-	if f.origin().Kept { // a follower with the same build may have replayed the log
+	if g.a.buildOrigin.get().Kept { // a follower with the same build may have replayed the log
 		purpose = forOwnSnapshot
 	}
 	// Status.First cannot tell that this is needless: an engine may send its peers older entries than it gives its host.

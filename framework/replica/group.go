@@ -182,17 +182,19 @@ type member struct {
 // applier. Its methods act on this replica alone and are safe for concurrent use. The
 // framework's Node forwards requests to other replicas.
 type Group struct {
-	cfg       GroupConfig
-	a         *member
-	consensus *consensus
-	proposer  proposer
-	barrier   barrier
-	freshness freshness
-	office    office
-	roomMaker roomMaker
-	changes   *notify.Signal
-	leaders   leaderships
-	catchUp   machineRounds
+	cfg        GroupConfig
+	a          *member
+	consensus  *consensus
+	proposer   proposer
+	barrier    barrier
+	freshness  freshness
+	office     office
+	roomMaker  roomMaker
+	timekeeper timekeeper
+	former     formerBuild
+	changes    *notify.Signal
+	leaders    leaderships
+	catchUp    machineRounds
 	// earlyPause counts down batches of reads. While it is above 0, the machine is not queried before
 	// a quorum has confirmed the leader. See earlyQuestion, and the constant earlyPause.
 	earlyPause atomic.Int64
@@ -277,7 +279,8 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.barrier = barrier{member: g.a, office: &g.office}
 	g.freshness = freshness{member: g.a, office: &g.office}
 	g.roomMaker = roomMaker{member: g.a, group: g}
-	s.source, s.captures.borrower, s.timekeeper.proposer = g.consensus, g.a.borrower, &g.proposer
+	g.timekeeper = timekeeper{replica: s, proposer: &g.proposer}
+	s.source, s.captures.borrower = g.consensus, g.a.borrower
 	g.stalls.replica = s
 	g.lookout = lookout{replica: s, leaders: &g.leaders, stalls: &g.stalls, changes: g.changes, checkEnded: g.barrier.checkEnded}
 	s.checker.enabled = true
@@ -294,7 +297,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.loops.Go(func() { g.relayChanges(loopCtx) })
 	g.loops.Go(func() { g.freshness.run(loopCtx) })
 	g.loops.Go(func() { g.office.run(loopCtx) })
-	g.loops.Go(func() { g.a.timekeeper.run(loopCtx, g.changes) })
+	g.loops.Go(func() { g.timekeeper.run(loopCtx, g.changes) })
 	return g, nil
 }
 

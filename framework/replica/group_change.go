@@ -44,7 +44,7 @@ func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, for
 	}
 	switch {
 	case c.Op == engine.AddLearner && !force:
-		if err := g.a.former.awaitCut(ctx, l, c.Node); err != nil {
+		if err := g.former.awaitCut(ctx, l, c.Node); err != nil {
 			return err
 		}
 	case c.Op == engine.Promote && !force:

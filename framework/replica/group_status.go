@@ -46,7 +46,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		s.RecoveredAfter = g.a.tail.BeforeJump()
 	}
 	s.Overload, s.Consumers = g.a.valves.overload(g.a.life()), g.Consumers().status(l)
-	s.Machine.Timers = g.a.timekeeper.status()
+	s.Machine.Timers = g.timekeeper.status()
 	clock, _ := g.cfg.now()
 	s.Machine.NoticeFailure = g.a.noticeFailure.Load().status(clock)
 	s.Machine.Trial, s.Machine.Kept = g.trials.Status(), g.a.kept.Load().status(s.Machine.UpgradedAt)

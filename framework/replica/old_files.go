@@ -86,7 +86,7 @@ func (f oldFiles) standing(ctx context.Context) (budget.Standing, error) {
 		return budget.Superseded, nil
 	case f.buildDoubt != nil:
 		return budget.Irreplaceable, f.buildDoubt
-	case s.former.origin().NeedsFormerBuild(snapshot):
+	case s.buildOrigin.get().NeedsFormerBuild(snapshot):
 		return budget.Irreplaceable, errOtherBuild
 	}
 	next, err := s.source.scan(snapshot+1, func(e *engine.Entry) bool { return e.Position <= f.through && ctx.Err() == nil })

@@ -133,7 +133,7 @@ func (a *applier) noteCapabilities() {
 	a.stepCtx = fsm.WithProgress(a.ctx, a.state.addFired)
 	a.toldOf, a.storedCalls = map[string]bool{}, storedCallsOf(&a.opened)
 	a.emits.Store(a.opened.Capabilities.Events)
-	a.timekeeper.serve(a.opened.Capabilities)
+	a.machineTimers.reset(a.opened.Capabilities)
 }
 
 // noteDue records the deadline in the last result of a batch, which had the given time.
@@ -144,8 +144,8 @@ func (a *applier) noteDue(at, now int64) {
 		if a.opened.FailingTimers != nil {
 			failing = a.opened.FailingTimers()
 		}
-		a.timekeeper.trouble.note(at, now, failing)
-		a.timekeeper.due.set(at)
+		a.machineTimers.trouble.note(at, now, failing)
+		a.machineTimers.due.set(at)
 	case at != 0:
 		a.lacks("Ticks", "sets a deadline")
 	}

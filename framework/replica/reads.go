@@ -94,7 +94,7 @@ func (b *readBatch) confirmWithFreshTime() {
 		b.fail(b.g.a.notYet())
 		return
 	}
-	fresh := b.g.a.timekeeper.freshenTime(now)
+	fresh := b.g.timekeeper.freshenTime(now)
 	if fresh == nil {
 		b.confirm()
 		return

@@ -48,7 +48,7 @@ func (g *Group) ReadsAsFollower() bool {
 	if !f.pays.Load() || g.StandsAside() || g.a.captures.holdsUp() {
 		return false
 	}
-	if now, ok := g.cfg.now(); !ok || g.a.timekeeper.timeIsOld(now) { // only the leader can commit a newer time
+	if now, ok := g.cfg.now(); !ok || g.timekeeper.timeIsOld(now) { // only the leader can commit a newer time
 		return false
 	}
 	if r := f.rest.Load(); r != nil {

@@ -63,7 +63,7 @@ func (f *askingFollower) read(ctx context.Context) (a service.Answer, took time.
 func TestFollowerLeavesAnOldTimeToTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newAskingFollower(t)
-		f.g.a.timekeeper.timeless.Store(false)
+		f.g.a.machineTimers.timeless.Store(false)
 		f.engine.Append(engine.Entry{Kind: engine.KindCommand, Data: entryOf(&codec.Header{Origin: 1, Time: time.Now().UnixNano()}, num(1))})
 		time.Sleep(queryTimeAge / 2)
 		if !f.g.ReadsAsFollower() {

@@ -88,7 +88,7 @@ func (r *reloadSpace) knownDoubt(s *shared, status *service.ReplicaStatus) error
 		return nil
 	case past != nil && past.snapshot == status.Snapshot:
 		return past.err
-	case s.former.origin().NeedsFormerBuild(status.Snapshot):
+	case s.buildOrigin.get().NeedsFormerBuild(status.Snapshot):
 		return errOtherBuild
 	}
 	return nil

@@ -61,7 +61,7 @@ func (a *applier) discardOutputs() {
 func (a *applier) retainSnapshot(info *statefile.Info, at engine.Position) error {
 	if a.isNew(at) {
 		a.leases.Replace(a.st.sessions)
-		a.timekeeper.due.wake()
+		a.machineTimers.due.wake()
 	}
 	if a.lacksOutputs(at) {
 		return a.calls.Replace(info.Calls)
@@ -96,7 +96,7 @@ func (a *applier) retainHistory(at engine.Position) {
 func (a *applier) retainSession(s *sessions.Session, at engine.Position) {
 	if a.isNew(at) {
 		a.leases.Add(s)
-		a.timekeeper.due.wake()
+		a.machineTimers.due.wake()
 	}
 }
 

@@ -172,7 +172,7 @@ func (c *GroupConfig) stuckPeers(first engine.Position) (all []stuckPeer) {
 // keepsLogShort implements engine.Config.ShortOfDisk.
 func (s *shared) keepsLogShort() bool {
 	c := s.cfg
-	return s.former.isCutting.Load() || c.shortOf(service.Disk)() || len(c.stuckPeers(0)) > 0 || c.ShortLog != nil && c.ShortLog()
+	return s.isCuttingLog.Load() || c.shortOf(service.Disk)() || len(c.stuckPeers(0)) > 0 || c.ShortLog != nil && c.ShortLog()
 }
 
 // ticksBeforeSnapshots has the number of ticks before each snapshot that openWayBack may need. Engines keep the log

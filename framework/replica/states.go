@@ -115,7 +115,7 @@ func (c *stateChecker) status() service.StateStatus {
 func (s *shared) stateStatus(es *engine.Status) service.StateStatus {
 	status := s.checker.status()
 	status.Checkable, status.NotCompared = s.whyNotCheckable(es) == nil, s.whyNotCompared(es)
-	o := s.former.origin()
+	o := s.buildOrigin.get()
 	status.FormerBuildTo, status.UnconfirmedFrom = o.FormerTo, o.Unconfirmed
 	return status
 }

@@ -3,12 +3,11 @@ package replica
 import (
 	"context"
 	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
-	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
@@ -29,45 +28,15 @@ const (
 // a read finds the time too old. It also ends the sessions that time out (leases.go).
 type timekeeper struct {
 	replica    *shared
-	proposer   *proposer // set once, before run starts
-	due        deadline
-	timeless   atomic.Bool // the machine has Capabilities.QueriesIgnoreTime
+	proposer   *proposer
 	freshening freshening
-	hasLate    atomic.Bool // the machine has Capabilities.LateTimers
-	pace       latePace
-	trouble    timerTrouble
 }
 
-func newTimekeeper(of *shared) *timekeeper {
-	return &timekeeper{replica: of, due: deadline{earlier: make(chan struct{}, 1)}}
-}
-
-// deadline is the earliest time that the machine waits for.
-type deadline struct {
-	at      atomic.Int64  // 0 for none
-	earlier chan struct{} // buffers one signal
-}
-
-// set is called only by the applier. A later deadline wakes nobody: the leader finds it when it wakes for
-// the earlier one.
-func (d *deadline) set(at int64) {
-	if before := d.at.Swap(at); at != 0 && (before == 0 || at < before) {
-		d.wake()
+func (k *timekeeper) status() service.TimerStatus {
+	if now, ok := k.replica.cfg.now(); ok {
+		return k.replica.machineTimers.trouble.status(now.UnixNano())
 	}
-}
-
-// wake makes the timekeeper look at its deadlines again.
-func (d *deadline) wake() { notify.Poke(d.earlier) }
-
-// serve is called for each new machine.
-func (k *timekeeper) serve(can fsm.Capabilities) {
-	k.timeless.Store(can.QueriesIgnoreTime)
-	k.hasLate.Store(can.LateTimers)
-	k.trouble.note(0, 0, fsm.FailingTimers{})
-	k.due.set(0)
-	if can.Ticks {
-		k.due.set(1) // make a tick due now: in its answer the machine reports its next deadline
-	}
+	return k.replica.machineTimers.trouble.status(0)
 }
 
 // run is the goroutine that proposes a tick whenever a deadline has come, and ends the sessions
@@ -75,12 +44,12 @@ func (k *timekeeper) serve(can fsm.Capabilities) {
 func (k *timekeeper) run(ctx context.Context, changes *notify.Signal) {
 	gap := tickGap
 	for ctx.Err() == nil {
-		changed, due := changes.Wait(), k.due.at.Load()
+		changed, due := changes.Wait(), k.replica.machineTimers.due.at.Load()
 		var earlier <-chan struct{}
 		var alarm <-chan time.Time
 		if s := k.proposer.consensus.status(); s.Role == engine.RoleLeader {
 			wait, waits := k.expireSessions(ctx, uint64(s.Term))
-			if earlier = k.due.earlier; due != 0 {
+			if earlier = k.replica.machineTimers.due.earlier; due != 0 {
 				untilDue := k.untilDue(due)
 				if untilDue <= 0 {
 					gap = k.tickFor(ctx, due, gap)
@@ -115,8 +84,8 @@ func (k *timekeeper) untilDue(due int64) time.Duration {
 func (k *timekeeper) tickFor(ctx context.Context, due int64, gap time.Duration) time.Duration {
 	began := time.Now()
 	late := 0
-	if k.hasLate.Load() && k.replica.level.Load() >= level.LateTimers {
-		late = k.pace.count()
+	if k.replica.machineTimers.hasLate.Load() && k.replica.level.Load() >= level.LateTimers {
+		late = k.replica.machineTimers.pace.count()
 	}
 	err := k.proposer.controlBriefly(ctx, codec.Tick(late))
 	if err != nil {
@@ -125,7 +94,7 @@ func (k *timekeeper) tickFor(ctx context.Context, due int64, gap time.Duration) 
 	gap = min(2*gap, tickGapMax)
 	_, _, groupTime, _ := k.replica.progress.get()
 	// A tick for late timers is meant to leave the machine overdue.
-	if next := k.due.at.Load(); next == 0 || next > max(due, groupTime) || late > 0 && err == nil {
+	if next := k.replica.machineTimers.due.at.Load(); next == 0 || next > max(due, groupTime) || late > 0 && err == nil {
 		gap = tickGap
 	}
 	select {
@@ -144,7 +113,7 @@ type freshening struct {
 
 // timeIsOld reports whether a linearizable read should first commit a newer time.
 func (k *timekeeper) timeIsOld(now time.Time) bool {
-	if k.timeless.Load() {
+	if k.replica.machineTimers.timeless.Load() {
 		return false
 	}
 	_, _, groupTime, _ := k.replica.progress.get()

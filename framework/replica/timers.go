@@ -7,11 +7,30 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-// This file has what the timekeeper knows of a machine's timers: how many late ones fit into a tick, and whether
-// some fail or lag.
+// machineTimers is what the applier publishes of its state machine's timers: the next deadline, how many late timers
+// fit into a tick, and whether some fail or lag. The timekeeper (ticks.go) acts on it. It is safe for concurrent use.
+type machineTimers struct {
+	due      deadline
+	timeless atomic.Bool // the state machine has Capabilities.QueriesIgnoreTime
+	hasLate  atomic.Bool // the state machine has Capabilities.LateTimers
+	pace     latePace
+	trouble  timerTrouble
+}
+
+// reset is called for each new state machine.
+func (t *machineTimers) reset(can fsm.Capabilities) {
+	t.timeless.Store(can.QueriesIgnoreTime)
+	t.hasLate.Store(can.LateTimers)
+	t.trouble.note(0, 0, fsm.FailingTimers{})
+	t.due.set(0)
+	if can.Ticks {
+		t.due.set(1) // make a tick due now: its result has the next deadline
+	}
+}
 
 // lateFor returns Batch.Late for a machine in a group at a feature level. The count is that of the tick's entry.
 func lateFor(can fsm.Capabilities, groupLevel, count int) fsm.Late {
@@ -89,9 +108,19 @@ func (t *timerTrouble) status(now int64) (s service.TimerStatus) {
 	return s
 }
 
-func (k *timekeeper) status() service.TimerStatus {
-	if now, ok := k.replica.cfg.now(); ok {
-		return k.trouble.status(now.UnixNano())
-	}
-	return k.trouble.status(0)
+// deadline is the earliest time that the machine waits for.
+type deadline struct {
+	at      atomic.Int64  // 0 for none
+	earlier chan struct{} // buffers one signal
 }
+
+// set is called only by the applier. A later deadline wakes nobody: the leader finds it when it wakes for
+// the earlier one.
+func (d *deadline) set(at int64) {
+	if before := d.at.Swap(at); at != 0 && (before == 0 || at < before) {
+		d.wake()
+	}
+}
+
+// wake makes the timekeeper look at its deadlines again.
+func (d *deadline) wake() { notify.Poke(d.earlier) }
