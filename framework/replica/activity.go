@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/internal/budget"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
@@ -49,7 +50,7 @@ func (g *Group) Activity(ctx context.Context, q service.ActivityQuery) service.A
 	if h := out.Machine.Halted; h != nil {
 		_, thrown, _ := strings.Cut(h.Cause, " has thrown: ")
 		out.Halt = &service.SeenHalt{Exception: cmp.Or(strings.TrimPrefix(thrown, "apply: "), h.Cause), Command: service.Excerpt{Size: int(h.Bytes)}}
-		if f, err := storage.Open(s.home.fs, s.commandFile(h.Number)); err == nil {
+		if f, err := storage.Open(s.dataDir.FS, s.commandFile(h.Number)); err == nil {
 			out.Halt.Command.Data, _ = io.ReadAll(io.LimitReader(f, min(h.Bytes, haltedCommandMax))) // Size shows what is missing
 			_ = f.Close()
 		}
@@ -97,7 +98,7 @@ func (a *applier) recordResults(n int) {
 
 // listenToMachine is called for each new machine. A plugin's machine passes its output on.
 func (a *applier) listenToMachine() {
-	speaker := a.recorder.NewSpeaker(buildOf(&a.opened), a.progress.position())
+	speaker := a.recorder.NewSpeaker(fsmhandle.BuildOf(&a.opened), a.progress.Position())
 	if m, ok := a.machine.(interface {
 		OnOutput(func(text string, crash bool))
 	}); ok {
@@ -124,7 +125,7 @@ func (r *roster) get(ctx context.Context, s *shared) service.Activity {
 	listing := r.listing
 	r.mu.Unlock()
 	if asks {
-		s.ring.do(r.renew)
+		s.queue.Do(r.renew)
 	}
 	if listing != nil {
 		select {
@@ -192,14 +193,14 @@ type examples struct {
 }
 
 func (e *examples) get(s *shared) (commands, queries [][]byte) {
-	opened, name := s.state.openedAs()
+	opened, name := s.handle.OpenedAs()
 	if opened.Commands == nil && opened.Queries == nil && s.life().Phase() == life.Running {
 		return nil, nil
 	}
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	retry := len(e.commands)+len(e.queries) == 0 && time.Since(e.ended) >= examplesRetry // the node may have been too busy
-	if build := buildOf(&opened); (e.of == nil || *e.of != build || retry) && !e.making && s.life().Phase() == life.Running {
+	if build := fsmhandle.BuildOf(&opened); (e.of == nil || *e.of != build || retry) && !e.making && s.life().Phase() == life.Running {
 		e.of, e.making = &build, true
 		go func() {
 			commands, queries := s.makeExamples(name)

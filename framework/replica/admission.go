@@ -69,7 +69,7 @@ func (p *proposer) admit(ctx context.Context, cs []service.Command, refused map[
 	p.checkCommands(ctx, cs, refused)
 	for i := range cs {
 		if err := refused[i]; err != nil {
-			p.metrics.failed(err)
+			p.metrics.CountFailure(err)
 			done(i, service.Receipt{}, err)
 		} else {
 			w.commands, w.index = append(w.commands, cs[i]), append(w.index, i)
@@ -115,7 +115,7 @@ func (w *waitingCommands) Reject(i int, err error) {
 	if errors.Is(err, engine.ErrBusy) {
 		w.p.metrics.full.Inc()
 	}
-	w.p.metrics.failed(err)
+	w.p.metrics.CountFailure(err)
 	w.done(w.index[i], service.Receipt{}, err)
 }
 

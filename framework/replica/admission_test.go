@@ -129,7 +129,7 @@ func TestLeaderWithALongBacklogHandsOverToAReplicaWithout(t *testing.T) {
 					r.cfg.PeerState = func(id engine.NodeID) (service.ReplicaStatus, bool) {
 						s := running(r.engine.Status().Last)
 						if !idle || id != "c" {
-							s.Applied = min(s.Applied, r.g.a.progress.position()+30)
+							s.Applied = min(s.Applied, r.g.a.progress.Position()+30)
 						}
 						s.Node, s.Reachable = id, true
 						return s, true

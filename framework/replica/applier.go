@@ -14,15 +14,21 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/budget"
+	"github.com/diarchy/diarchy/framework/replica/internal/applyqueue"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
+	"github.com/diarchy/diarchy/framework/replica/internal/datadir"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/replica/internal/progress"
 	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
+	"github.com/diarchy/diarchy/framework/replica/internal/resultstore"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/slot"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
@@ -38,7 +44,7 @@ import (
 // machine, snapshots and restores.
 //
 // One goroutine (run) owns the applier. Other goroutines use only the struct "shared" in it.
-// To use the other fields, they pass a function to ring.do. The applier's goroutine then calls
+// To use the other fields, they pass a function to queue.Do. The applier's goroutine then calls
 // that function. A machine that hangs blocks only this goroutine: the engine continues to store
 // and vote.
 //
@@ -74,7 +80,7 @@ type applier struct {
 	machineDir   string // where the machine keeps its data
 	opened       fsm.Opened
 	storedCalls  storedCalls
-	stored       storedResults
+	stored       resultstore.Store
 	reopens      failedReopens
 	toldOf       map[string]bool // the capabilities that the log has named as missing
 	stepCtx      context.Context // ctx, for Apply: it counts the timers that fire
@@ -115,18 +121,20 @@ type shared struct {
 	origin   uint64
 	openedAt time.Time // by the clock GroupConfig.Now
 	source   logSource // set once, before the applier starts
-	ring     *ring
-	pending  *pending
+	queue    *applyqueue.Queue[applier]
+	pending  *pending.Table
 	valves   valves
-	home     home
+	dataDir  datadir.Dir
 	staged   *staging.Store
 	ctx      context.Context
 	cancel   context.CancelFunc
 	done     chan struct{}
 	loaded   chan struct{} // closed when the first machine has loaded its state
 
-	progress      appliedProgress
-	state         machineState
+	progress      *progress.Tracker
+	handle        *fsmhandle.Handle
+	upgrading     atomic.Pointer[pendingUpgrade] // nil unless an upgrade waits for its outcome; never modified
+	unsaved       unsaved
 	usage         usage
 	machineTimers machineTimers
 	noticeFailure atomic.Pointer[noticeFailure]
@@ -195,11 +203,11 @@ type replicatedState struct {
 	skippedAt, switchedAt []uint64
 }
 
-func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed func()) *shared {
+func newShared(c *GroupConfig, origin uint64, dir datadir.Dir, st *staging.Store, changed func()) *shared {
 	s := &shared{
 		cfg: c, log: c.Logger, origin: origin, openedAt: c.Now(),
-		ring: newRing(c.Queues.RingBytes), pending: newPending(c.Queues), retained: newRetained(c.Queues),
-		home: h, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
+		queue: applyqueue.New[applier](c.Queues.RingBytes), pending: pending.New(c.Queues.Proposals, c.Queues.ProposalBytes), retained: newRetained(c.Queues),
+		dataDir: dir, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
 		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(),
 		selectSlots: make(chan struct{}, selectsMax), valves: newValves(c),
 	}
@@ -207,25 +215,24 @@ func newShared(c *GroupConfig, origin uint64, h home, st *staging.Store, changed
 	s.captures.replica, s.captures.slot = s, slot.New()
 	s.retention.replica = s
 	s.machineTimers.due.earlier = make(chan struct{}, 1)
-	s.progress.awaited = s.ring.endGathering
+	s.progress = progress.New(historyOf(c.Identity, FirstHistory(c.Identity.ID)), s.queue.EndGathering)
 	s.putOff.none = make(chan struct{}, 1)
 	s.snapshotBytes.Store(-1)
 	s.newestSnapshot.Store(new(cadence.Snapshot))
-	s.state.life.Store(life.New(time.Now()))
+	s.handle = fsmhandle.New(life.New(time.Now()))
 	s.level.Store(int32(max(1, c.CreatedLevel)))
-	s.progress.history = historyOf(c.Identity, FirstHistory(c.Identity.ID))
 	s.limits.Store(&codec.Limits{Limits: c.Limits})
 	s.keys.Store(keys.New(c.Limits))
 	s.consumers.Store(new(consumers.Table))
 	s.consumers.changes = notify.New()
-	s.launcher = newLauncher(c, h, func() service.Limits { return s.limits.Load().Limits })
+	s.launcher = newLauncher(c, dir, func() service.Limits { return s.limits.Load().Limits })
 	s.skipped.Store(new([]uint64))
 	s.renumbering.Store(c.Identity.Incarnation != 0)
 	return s
 }
 
-func newLauncher(c *GroupConfig, h home, limits func() service.Limits) *instance.Launcher {
-	l := &instance.Launcher{Dirs: instance.NewDirs(h.fs, h.dir), Budget: c.MachineBudget, First: c.Machine, Later: c.Machines}
+func newLauncher(c *GroupConfig, dir datadir.Dir, limits func() service.Limits) *instance.Launcher {
+	l := &instance.Launcher{Dirs: instance.NewDirs(dir.FS, dir.Root), Budget: c.MachineBudget, First: c.Machine, Later: c.Machines}
 	if l.Budget == nil {
 		var disk budget.Gauge
 		if c.TempBudget != nil {
@@ -238,6 +245,9 @@ func newLauncher(c *GroupConfig, h home, limits func() service.Limits) *instance
 	}
 	return l
 }
+
+// life returns the present state of the machine's life. It takes no lock.
+func (s *shared) life() *life.State { return s.handle.Life() }
 
 // whileOpen returns a context that also ends when the replica is closed.
 func (s *shared) whileOpen(ctx context.Context) (context.Context, context.CancelFunc) {
@@ -252,14 +262,14 @@ func (s *shared) whileOpen(ctx context.Context) (context.Context, context.Cancel
 // newApplier must be called after the engine has started. Only the goroutine of method run may
 // use the result.
 func newApplier(s *shared) *applier {
-	a := &applier{shared: s, snapshotAtOpen: s.ring.installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
+	a := &applier{shared: s, snapshotAtOpen: s.queue.Installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
 	s.loadUnsaved()
 	s.loadCopied()
-	a.stored.open(s.home)
+	a.stored = resultstore.Open(s.dataDir, s.log)
 	a.openSkipped()
 	a.loadHalt()
 	if a.quarantinedAt != 0 {
-		s.state.on(life.Doubted)
+		s.handle.On(life.Doubted)
 	}
 	return a
 }
@@ -268,13 +278,13 @@ func newApplier(s *shared) *applier {
 func (a *applier) run() {
 	defer close(a.done)
 	defer a.closing.Wait()
-	defer a.stored.close()
-	defer func() { a.runJobs(a.ring.close()) }() // the machine is closed by now, so the waiting jobs (see ring.do) answer with an error
+	defer a.stored.Close()
+	defer func() { a.runJobs(a.queue.Close()) }() // the machine is closed by now, so the waiting jobs (see queue.Do) answer with an error
 	defer a.closeMachine(atClose, nil)
 	var spare []engine.Entry
 	for a.ctx.Err() == nil {
-		t := a.ring.take(spare)
-		a.runJobs(t.jobs)
+		t := a.queue.Take(spare)
+		a.runJobs(t.Jobs)
 		spare = a.advance(t)
 		a.check()
 		if !a.awaitWork() {
@@ -300,14 +310,14 @@ func (a *applier) awaitWork() bool {
 			retry = time.After(leadEvery) // nothing announces that a term has ended, or that the log was cut
 		} else if due, ok := a.retries.next(); ok {
 			retry = time.After(max(time.Until(due), leadEvery)) // it may be held back
-		} else if f := a.state.unsaved.last.Load(); f != nil {
+		} else if f := a.unsaved.last.Load(); f != nil {
 			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
 		}
 	} else if !a.life().MustStandAside() {
 		retry = time.After(time.Until(a.reloadAt))
 	}
 	select {
-	case <-a.ring.wake:
+	case <-a.queue.Wake():
 	case <-retry:
 	case <-ended:
 		a.machineLost(errEndedIdle)
@@ -328,14 +338,14 @@ func lostIn(call string, err error) error {
 	return fmt.Errorf("%w: %s: %w", fsm.ErrLost, call, err)
 }
 
-// advance applies the entries taken from the ring and returns the emptied slice for
+// advance applies the entries taken from the queue and returns the emptied slice for
 // reuse.
-func (a *applier) advance(t taken) []engine.Entry {
+func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 	if a.life().MustStandAside() {
 		a.standAside()
 		return nil
 	}
-	if a.machine == nil || t.install > a.at {
+	if a.machine == nil || t.Installed > a.at {
 		if a.machine == nil && time.Now().Before(a.reloadAt) {
 			return nil
 		}
@@ -343,16 +353,16 @@ func (a *applier) advance(t taken) []engine.Entry {
 			a.machineLost(err)
 			return nil
 		}
-		t = taken{behind: true, through: t.through}
+		t = applyqueue.Taken[applier]{Behind: true, Through: t.Through}
 	} else if a.life().Phase() == life.Halted && !a.resumeHalted() || a.mustWait() {
 		return nil
 	}
-	end := t.through
-	if t.behind { // earlier entries are missing: do not advance past them
+	end := t.Through
+	if t.Behind { // earlier entries are missing: do not advance past them
 		end = 0
 	}
-	err := a.apply(t.entries, end)
-	if err == nil && t.behind {
+	err := a.apply(t.Entries, end)
+	if err == nil && t.Behind {
 		err = a.catchUp()
 	}
 	switch {
@@ -368,17 +378,17 @@ func (a *applier) advance(t taken) []engine.Entry {
 	a.concludeAudit()
 	a.reloadSpace.noteApplied(a)
 	a.snapshotIfDue()
-	clear(t.entries)
-	return t.entries
+	clear(t.Entries)
+	return t.Entries
 }
 
 // catchUp reads entries from the engine's log and applies them, until all committed
 // entries are applied.
 func (a *applier) catchUp() error {
-	for a.ctx.Err() == nil && !a.ring.endBehind(a.at) {
-		a.runJobs(a.ring.takeJobs())
+	for a.ctx.Err() == nil && !a.queue.EndBehind(a.at) {
+		a.runJobs(a.queue.TakeJobs())
 		if a.machine == nil {
-			return nil // one of the jobs (see ring.do) has found that the machine is lost
+			return nil // one of the jobs (see queue.Do) has found that the machine is lost
 		}
 		if a.life().MustStandAside() {
 			return life.ErrAside

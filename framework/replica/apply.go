@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
@@ -49,8 +50,8 @@ type batch struct {
 // step is what remains to be done for a command after the machine has executed the batch.
 // Only commands with a session, a key or a local caller have a step.
 type step struct {
-	ref     uint64 // identifies the waiting caller; 0 if the command was proposed elsewhere
-	waiter  waiter // the caller; zero if the caller has given up
+	ref     uint64         // identifies the waiting caller; 0 if the command was proposed elsewhere
+	waiter  pending.Waiter // the caller; zero if the caller has given up
 	session *sessions.Session
 	seq     uint64
 	number  uint64
@@ -204,7 +205,7 @@ func (a *applier) flush(to engine.Position) error {
 			return err
 		}
 	} else if !isNew {
-		if err := a.stored.recall(b, a.audit.Origin.Kept && a.newestSnapshot.Load().At < a.audit.Origin.FormerTo); err != nil {
+		if err := a.recallKeys(); err != nil {
 			return err
 		}
 		if err := a.recallResults(); err != nil {
@@ -235,7 +236,7 @@ func (a *applier) callApply(to engine.Position) error {
 	fb := fsm.Batch{Entries: b.entries, Time: b.entries[last].Time, Host: a.hostFor(to), Late: lateFor(a.opened.Capabilities, a.st.level, 0)}
 	start := time.Now()
 	a.executedAt = start
-	a.state.begin(start, to)
+	a.handle.BeginCall(start, to)
 	b.began = start
 	a.showcase.outdate(to)
 	a.recorder.Begin(to)
@@ -246,7 +247,7 @@ func (a *applier) callApply(to engine.Position) error {
 	if err != nil {
 		err = a.noteCrash(to, err) // before the answers that wait for the end of the call go on
 	}
-	a.state.end()
+	a.handle.EndCall()
 	b.took = time.Since(start)
 	a.countWork(b.took)
 	if b.took >= a.cfg.MachineStallAfter {
@@ -287,7 +288,7 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 		return
 	}
 	a.keepKeys(steps, resultsKnown)
-	a.pending.takeAll(steps)
+	takeWaiters(a.pending, steps)
 	now := a.cfg.Now().Sub(a.openedAt)
 	for i := range steps {
 		s := &steps[i]
@@ -295,21 +296,30 @@ func (a *applier) finish(steps []step, resultsKnown bool) {
 		if s.session != nil {
 			a.keep(s, known)
 		}
-		if s.waiter.caller == nil {
+		if s.waiter.Caller == nil {
 			continue
 		}
 		r, err := a.answer(s, known)
 		if err == nil && r.Err != "" {
 			r, err = reportLost(r, a.resultSource())
 		}
-		if s.waiter.times != nil {
-			r.Stages = s.waiter.times.stages(&a.batch)
-			r.Stages.Waiting += s.waiter.caller.waited
+		if s.waiter.Times != nil {
+			r.Stages = s.waiter.Times.Stages(a.batch.began, a.batch.took)
+			r.Stages.Waiting += s.waiter.Caller.Waited
 		}
 		if err == nil {
-			a.metrics.latency.observe(now - s.waiter.began)
+			a.metrics.latency.observe(now - s.waiter.Began)
 		}
-		s.waiter.caller.complete(s.waiter.index, r, err)
+		s.waiter.Caller.Complete(s.waiter.Index, r, err)
+	}
+}
+
+// takeWaiters moves the waiters of some steps from the table into the steps. One that was removed before is zero there.
+func takeWaiters(from *pending.Table, steps []step) {
+	from.Lock()
+	defer from.Unlock()
+	for i := range steps {
+		steps[i].waiter, _ = from.TakeLocked(steps[i].ref)
 	}
 }
 
@@ -376,7 +386,7 @@ func (a *applier) publish() {
 	a.st.keys.Expire(a.st.time)
 	a.publishUsage()
 	a.reach(a.at, a.st.number)
-	a.progress.set(a.at, a.st.number, a.st.time, a.history)
+	a.progress.Set(a.at, a.st.number, a.st.time, a.history)
 	a.valves.commands.Applied(a.at)
 	a.audit.Advance(a.at, a.st.number)
 	a.endHoldUp()
@@ -385,6 +395,6 @@ func (a *applier) publish() {
 	}
 	a.runningSince = time.Now()
 	a.applyQuarantine(a.at)
-	a.state.on(life.CaughtUp)
+	a.handle.On(life.CaughtUp)
 	a.changed()
 }

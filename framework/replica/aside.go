@@ -27,11 +27,11 @@ func (r *asideRequests) set(s *shared, field *bool, to bool) {
 	defer r.mu.Unlock()
 	*field = to
 	if r.byNode || r.byTrial {
-		s.state.on(life.AskedAside)
+		s.handle.On(life.AskedAside)
 	} else {
-		s.state.on(life.AskedBack)
+		s.handle.On(life.AskedBack)
 	}
-	s.ring.notify()
+	s.queue.Notify()
 }
 
 // StandAside closes the machine after its present batch, also one that is loading. It does not wait.
@@ -54,10 +54,10 @@ func (a *applier) standAside() {
 
 // sendCallersAway fails those who wait for a machine that will not come.
 func (a *applier) sendCallersAway() {
-	if a.pending.waiting() > 0 {
-		a.pending.failAll(engine.ErrMaybe.Because("the command may have happened: %s", life.ErrAside))
+	if a.pending.Len() > 0 {
+		a.pending.FailAll(engine.ErrMaybe.Because("the command may have happened: %s", life.ErrAside))
 	}
-	a.progress.interrupt(life.ErrAskAnother)
+	a.progress.Interrupt(life.ErrAskAnother)
 }
 
 // unlessAside ends the restore of a snapshot when the replica stands aside, or when a playback has ended.

@@ -49,7 +49,7 @@ func (a *applier) changeConsumer(d *codec.Decoder, at engine.Position) (refusal,
 	return refusal, nil
 }
 
-// storesEvents reports whether a restart would need the events of the entry in hand (see storedResults).
+// storesEvents reports whether a restart would need the events of the entry in hand (see package resultstore).
 func (a *applier) storesEvents() bool {
 	return a.st.consumers.Len() > 0 && a.opened.Capabilities.Durable
 }
@@ -59,10 +59,10 @@ func (a *applier) syncTickEvents(at engine.Position) error {
 	switch {
 	case !a.storesEvents() || a.skipTick:
 	case at <= a.machineStoredTo:
-		return a.stored.recallEvents(&a.st.consumers, at, a.st.momentAt(a.st.number, a.st.time))
+		return a.stored.RecallEvents(&a.st.consumers, at, a.st.momentAt(a.st.number, a.st.time))
 	default:
-		a.stored.addEvents(at, a.st.time)
-		a.flushResults(a.stored.emitted)
+		a.stored.AddEvents(at, a.st.time)
+		a.schedule.AddBytes(a.stored.FlushEvents())
 	}
 	return nil
 }

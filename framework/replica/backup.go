@@ -42,11 +42,11 @@ func (g *Group) backup(ctx context.Context, w io.Writer, withDigests bool, p pur
 // BackupHere works like Backup, but contacts no other replica. It refuses if this replica has no state yet: its empty
 // backup could be taken for the group's data. Otherwise the replica need not have caught up, and a restarted one has only its snapshot.
 func (g *Group) BackupHere(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
-	if g.a.progress.position() == 0 && !g.leaders.noneSince().IsZero() {
+	if g.a.progress.Position() == 0 && !g.leaders.noneSince().IsZero() {
 		return rep, engine.ErrConflict.Because("this replica of group %q has no leader and has applied nothing since it started, so its backup would be empty: "+
 			"save the replica with the highest APPLIED in 'diarchy group status'; if no other is left, 'diarchy group recover' applies its log", g.cfg.Identity.Name)
 	}
-	if g.a.progress.position() == 0 && !g.freshness.servesStale() {
+	if g.a.progress.Position() == 0 && !g.freshness.servesStale() {
 		return rep, engine.ErrConflict.Because("this replica of group %q has not received the group's state yet, so its backup would be empty: "+
 			"retry, or save another replica", g.cfg.Identity.Name)
 	}

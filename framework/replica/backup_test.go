@@ -87,7 +87,7 @@ func TestRestoreOnlyIfEmpty(t *testing.T) {
 	<-entered
 	refused := make(chan error, 1)
 	go func() { _, err := r.g.RestoreStaged(ctx, hash, true); refused <- err }()
-	eventually.True(t, "the restore is proposed", func() bool { return r.g.a.pending.waiting() == 2 })
+	eventually.True(t, "the restore is proposed", func() bool { return r.g.a.pending.Len() == 2 })
 	unblock()
 	if err := <-refused; !errors.Is(err, engine.ErrConflict) || r.sum() != 5 {
 		t.Errorf("restore after a command: %v, the sum is %d", err, r.sum())

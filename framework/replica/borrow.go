@@ -187,12 +187,12 @@ func (b *borrower) check(ctx context.Context, q LoanRequest, s *borrowedState) e
 	if err := s.open(); err != nil {
 		return err
 	}
-	if err := b.progress.waitAt(ctx, max(s.Position, b.consensus.status().Commit)); err != nil { // so it has passed the point too
+	if err := b.progress.WaitAt(ctx, max(s.Position, b.consensus.status().Commit)); err != nil { // so it has passed the point too
 		return err
 	}
-	_, _, _, history := b.progress.get()
+	_, _, _, history := b.progress.Get()
 	own := b.group.Status().Machine
-	switch opened, active := b.state.openedAs(); {
+	switch opened, active := b.handle.OpenedAs(); {
 	case s.Position < q.After || s.History != history:
 		return errors.New("its state is too old")
 	case s.payload.Info.Active.Name != active || s.payload.Info.MachineName != opened.Name || s.payload.Info.MachineVersion != opened.Version:
@@ -285,7 +285,7 @@ func (a *applier) leavesSnapshotToFollower() bool {
 	l, q := &snapshotLoan{from: a.schedule.From(), limit: a.schedule.Limit(), cancel: cancel}, LoanRequest{After: a.schedule.Oldest(a.at), Now: a.at}
 	a.loan = l
 	a.closing.Go(func() {
-		defer a.ring.notify()
+		defer a.queue.Notify()
 		defer l.ended.Store(true)
 		defer cancel()
 		a.borrowSnapshot(ctx, q)
@@ -309,7 +309,7 @@ func (s *shared) borrowSnapshot(ctx context.Context, q LoanRequest) {
 		default:
 			s.log.Info("a follower's snapshot was not stored", "err", err)
 		}
-		now := s.progress.position() // an engine may refuse a snapshot from before a change of members
+		now := s.progress.Position() // an engine may refuse a snapshot from before a change of members
 		q = LoanRequest{After: now, Now: now}
 	}
 }

@@ -21,7 +21,7 @@ func TestLoanOfAnotherBuildIsRefused(t *testing.T) {
 		b, own := r.g.a.borrower, r.g.Status().Machine.Build
 		for build, isTaken := range map[*service.Build]bool{own: true, nil: true, {Version: own.Version, SHA256: "other"}: false} {
 			s := &borrowedState{Loan: Loan{Build: build}, staged: b.staged}
-			_, _, _, s.History = b.progress.get()
+			_, _, _, s.History = b.progress.Get()
 			if err := b.captures.withState(t.Context(), forOwnBackup, func(_ context.Context, w *statefile.PayloadWriter, _ engine.Position) error {
 				defer w.Machine.Release()
 				_, err := w.WriteTo(s)

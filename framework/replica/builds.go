@@ -12,10 +12,10 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -36,7 +36,7 @@ type audit struct {
 
 func (s *shared) loadAudit() audit {
 	var r digests.Record
-	if err := storage.ReadJSON(s.home.fs, s.home.path(buildsFile), &r); err != nil {
+	if err := storage.ReadJSON(s.dataDir.FS, s.dataDir.Path(buildsFile), &r); err != nil {
 		if r = (digests.Record{}); !errors.Is(err, fs.ErrNotExist) {
 			s.log.Warn("cannot read which build has run this replica's log: the present one counts as that", "err", err)
 		}
@@ -56,7 +56,7 @@ func (a *applier) discardRewrittenData() error {
 		return nil
 	}
 	a.discardOutputs()
-	a.state.on(life.DataRewritten)
+	a.handle.On(life.DataRewritten)
 	return a.launcher.Dirs.RemoveAll(instance.MachinePrefix)
 }
 
@@ -66,12 +66,12 @@ func (a *applier) beginAudit(snapshot engine.Position, foreign bool) error {
 		if a.machineStoredTo != 0 {
 			return fmt.Errorf("another build has rewritten the data that machine %q keeps outside its directory, and no snapshot can replace it: delete that data", a.opened.Name)
 		}
-		a.state.on(life.DataReplaced)
+		a.handle.On(life.DataReplaced)
 	}
 	ds := &a.st.digests
 	a.audit.begun = true
 	a.audit.Begin(digests.Start{
-		Number: a.st.number, Epoch: ds.Epoch, Marked: ds.Marked, Foreign: foreign, End: max(a.audit.endAtOpen, a.progress.position()),
+		Number: a.st.number, Epoch: ds.Epoch, Marked: ds.Marked, Foreign: foreign, End: max(a.audit.endAtOpen, a.progress.Position()),
 		Snapshot: snapshot, StoredTo: a.machineStoredTo,
 	})
 	return nil
@@ -82,22 +82,14 @@ func (a *applier) meetBuild() {
 	if !a.audit.begun {
 		return
 	}
-	a.audit.Meet(digests.Machine{Name: a.st.active.Name, Build: buildOf(&a.opened)}, a.st.active.Since)
+	a.audit.Meet(digests.Machine{Name: a.st.active.Name, Build: fsmhandle.BuildOf(&a.opened)}, a.st.active.Since)
 	if a.audit.Holds() {
-		a.state.on(life.MetNewProgram)
+		a.handle.On(life.MetNewProgram)
 	}
 	if o := a.audit.Origin; o.Kept && a.at < o.FormerTo {
 		a.schedule.Urge(o.FormerTo) // see former_build.go
 	}
 	a.applyAudit()
-}
-
-func buildOf(o *fsm.Opened) service.Build {
-	b := service.Build{Version: service.ValidText(o.Version)}
-	if p := o.Process; p != nil {
-		b.SHA256, b.FilesSHA256, b.Interpreter = p.SHA256, p.FilesSHA256, p.Interpreter
-	}
-	return b
 }
 
 // concludeAudit is called when the applier has executed all that it knows to be committed.
@@ -118,7 +110,7 @@ func (a *applier) voidAudit(at engine.Position) {
 func (a *applier) applyAudit() {
 	found := a.audit.Found
 	if found != a.life().Replay() {
-		a.state.setReplay(found)
+		a.handle.SetReplay(found)
 		a.logReplay(found)
 		a.changed()
 	}
@@ -128,7 +120,7 @@ func (a *applier) applyAudit() {
 	// One attempt for each change: the next replay finds the same again.
 	a.audit.saved = a.audit.Record
 	a.buildOrigin.Store(new(a.audit.Origin))
-	if err := storage.WriteJSON(a.home.fs, a.home.path(buildsFile), a.audit.Record); err != nil {
+	if err := storage.WriteJSON(a.dataDir.FS, a.dataDir.Path(buildsFile), a.audit.Record); err != nil {
 		a.log.Warn("cannot save which build runs this replica's log", "err", err)
 	}
 }

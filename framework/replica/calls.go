@@ -44,7 +44,7 @@ func (g *Group) awaitCalls(ctx context.Context, c *service.Calls) ([]service.Cal
 		return nil, err
 	}
 	for history := now.History; ; {
-		now, moved := g.a.progress.watch(func(t service.Token) bool { return t.Number >= newest })
+		now, moved := g.a.progress.Watch(func(t service.Token) bool { return t.Number >= newest })
 		if now.History != history {
 			return nil, service.HistoryEnded(g.cfg.Identity.Name)
 		}
@@ -55,7 +55,7 @@ func (g *Group) awaitCalls(ctx context.Context, c *service.Calls) ([]service.Cal
 		if ends := g.a.calls.Find(c, now, woken); len(ends) > 0 {
 			return ends, nil
 		}
-		g.a.progress.awaited()
+		g.a.progress.NoteWait()
 		err := g.lookout.await(ctx, woken, moved)
 		if g.a.calls.Leave(c, woken); err != nil {
 			return nil, err
@@ -72,7 +72,7 @@ func (g *Group) GiveUp(ctx context.Context, c service.Calls) (service.CallEnd, e
 		return service.CallEnd{}, needsCallers("a call")
 	}
 	pass := g.a.passFor(life.Follower)
-	_, number, _, history := g.a.progress.get()
+	_, number, _, history := g.a.progress.Get()
 	ends := g.a.calls.Find(&c, service.Token{History: history, Number: number}, nil)
 	if refusal := pass.check(); refusal != nil {
 		return service.CallEnd{}, cmp.Or(g.MustLead(), refusal)

@@ -98,7 +98,7 @@ func (a *applier) timeCapture() (end func(succeeded bool)) {
 		if succeeded {
 			c.last.Store(&lastCapture{a.at, time.Since(began)})
 		}
-		a.heldUntil = a.ring.committed()
+		a.heldUntil = a.queue.Committed()
 		a.endHoldUp()
 	}
 }
@@ -113,7 +113,7 @@ func (a *applier) endHoldUp() {
 // excuseCapture amends the status of a follower that is held up: nothing is wrong with it. But a leader of an earlier
 // release knows only the state, and must not take the follower for fit.
 func (s *shared) excuseCapture(m *service.MachineStatus) {
-	inCall := s.captures.inCall.Load() && s.state.busyFor() < health.CaptureMax
+	inCall := s.captures.inCall.Load() && s.handle.BusyFor() < health.CaptureMax
 	m.Capturing = s.captures.holdsUp() && (m.State == life.Running.String() || m.State == life.ShownSlow && inCall)
 	if m.Capturing && s.allRead(level.Capturing) {
 		m.State, m.Err = life.Running.String(), ""

@@ -99,7 +99,7 @@ type stateSource func(context.Context, captureFunc) error
 // function's context ends when ctx ends or the replica is closed. The applier's goroutine must not call it.
 func (c *captures) withState(ctx context.Context, p purpose, f captureFunc) error {
 	if p.borrows {
-		now := c.replica.progress.position()
+		now := c.replica.progress.Position()
 		q := LoanRequest{After: now, Now: now, Handover: p.handover}
 		if err := c.borrow(ctx, p, q, terms{patience: withinHalf(ctx, patienceOfCaller), givesUp: true}, f); err != errCaptureHere {
 			return err
@@ -163,17 +163,17 @@ func (c *captures) reserve(ctx context.Context, p purpose) (*slot.Hold, error) {
 func (c *captures) tryReserve(p purpose) *slot.Hold { return c.slot.TryTake(p.name) }
 
 // reserveBetweenJobs is reserve for the applier's goroutine. The holder may be waiting for one of the applier's jobs (see
-// ring.do), so it runs them meanwhile. One of them may close the machine.
+// queue.Do), so it runs them meanwhile. One of them may close the machine.
 func (c *captures) reserveBetweenJobs(a *applier, p purpose) (*slot.Hold, error) {
 	for {
-		if hold := c.slot.Take(p.name, a.ring.wake, a.ctx.Done()); hold != nil {
-			a.ring.notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
+		if hold := c.slot.Take(p.name, a.queue.Wake(), a.ctx.Done()); hold != nil {
+			a.queue.Notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
 			return hold, nil
 		}
 		if err := a.ctx.Err(); err != nil {
 			return nil, err
 		}
-		a.runJobs(a.ring.takeJobs())
+		a.runJobs(a.queue.TakeJobs())
 	}
 }
 
@@ -196,7 +196,7 @@ func (c *captures) captureIn(ctx context.Context, hold *slot.Hold, p purpose, f 
 	ctx, cancel := c.replica.whileOpen(ctx)
 	defer cancel()
 	j := &captureJob{ctx: ctx, purpose: p, hold: hold, got: make(chan captured, 1)}
-	c.replica.ring.do(j.run)
+	c.replica.queue.Do(j.run)
 	var got captured
 	select {
 	case got = <-j.got:

@@ -5,9 +5,7 @@ import (
 	"errors"
 	"fmt"
 
-	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/invariants"
 )
 
@@ -19,13 +17,13 @@ func (a *applier) check() {
 	}
 	if err := a.violation(); err != nil {
 		panic(fmt.Sprintf("replica %s of group %s: %s (%s, at %d, published %d, number %d)",
-			a.cfg.Self, a.cfg.Identity.Name, err, a.life().Phase(), a.at, a.progress.position(), a.st.number))
+			a.cfg.Self, a.cfg.Identity.Name, err, a.life().Phase(), a.at, a.progress.Position(), a.st.number))
 	}
 }
 
 // violation returns the first invariant that does not hold, of the applier or of a part that it writes to.
 func (a *applier) violation() error {
-	err := cmp.Or(in("life", a.life().Check()), in("applier", a.verify()), in("ring", a.ring.verify()), in("pending", a.pending.verify()),
+	err := cmp.Or(in("life", a.life().Check()), in("applier", a.verify()), in("queue", a.queue.Verify()), in("pending", a.pending.Verify()),
 		in("tail", a.tail.Verify()), in("events", a.events.Verify()), in("calls", a.calls.Verify()))
 	if err == nil && a.machine != nil { // otherwise the table may be half decoded
 		err = cmp.Or(in("sessions", a.st.sessions.Verify()), in("keys", a.st.keys.Verify()), in("consumers", a.st.consumers.Verify()))
@@ -53,7 +51,7 @@ func (a *applier) verify() error {
 	case a.machine == nil:
 		return nil
 	}
-	published, number, _, history := a.progress.get()
+	published, number, _, history := a.progress.Get()
 	switch {
 	case halt != nil && halt.Position <= a.at:
 		return errors.New("3: the machine has passed its halt")
@@ -67,46 +65,6 @@ func (a *applier) verify() error {
 		return errors.New("7: a finding has not reached the gate")
 	case len(a.batch.entries)+len(a.batch.steps) > 0 || a.early.count > 0:
 		return errors.New("8: something is left of the last batch")
-	}
-	return nil
-}
-
-// verify tests the invariants listed on ring.
-func (r *ring) verify() error {
-	r.mu.Lock()
-	defer r.mu.Unlock()
-	var last engine.Position
-	bytes := 0
-	for i := range r.entries {
-		e := &r.entries[i]
-		if e.Position <= last || e.Position > r.through {
-			return errors.New("an entry is out of order, or not committed")
-		}
-		last, bytes = e.Position, bytes+len(e.Data)+service.EntryOverhead
-	}
-	if bytes != r.bytes || bytes > r.max {
-		return errors.New("the bytes are miscounted, or over the limit")
-	}
-	return nil
-}
-
-// verify tests the invariants listed on pending.
-func (p *pending) verify() error {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	count, bytes := 0, 0
-	for i := range p.slots {
-		w := &p.slots[i]
-		if w.ref == 0 {
-			continue
-		}
-		if p.slot(w.ref) != w || w.ref > p.last {
-			return errors.New("a waiter is not in the slot of its ref")
-		}
-		count, bytes = count+1, bytes+w.bytes
-	}
-	if count != p.count || bytes != p.bytes {
-		return errors.New("the waiters are miscounted")
 	}
 	return nil
 }

@@ -7,6 +7,8 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/invariants"
@@ -18,7 +20,7 @@ func init() { invariants.EnableForTests() }
 // onApplier runs a function on the applier's goroutine, and waits for it.
 func (r *rig) onApplier(f func(*applier)) {
 	done := make(chan struct{})
-	r.g.a.ring.do(func(a *applier) { defer close(done); f(a) })
+	r.g.a.queue.Do(func(a *applier) { defer close(done); f(a) })
 	<-done
 }
 
@@ -29,9 +31,11 @@ func swap[T any](p *T, v T) (undo func()) {
 	return func() { *p = was }
 }
 
+// swapLife gives the applier a shared state of its own, so that other goroutines do not see the change.
 func swapLife(a *applier, l *life.State) (undo func()) {
-	was := a.state.life.Swap(l)
-	return func() { a.state.life.Store(was) }
+	return swap(&a.shared, &shared{
+		retained: a.retained, cfg: a.cfg, ctx: a.ctx, queue: a.queue, pending: a.pending, progress: a.progress, handle: fsmhandle.New(l),
+	})
 }
 
 func TestCheckFindsEachViolation(t *testing.T) {
@@ -52,8 +56,10 @@ func TestCheckFindsEachViolation(t *testing.T) {
 			"applier: 6": func(a *applier) func() { return swap(&a.at, a.at-1) },
 			"applier: 7": func(a *applier) func() { return swap(&a.audit.Found, &service.Replay{}) },
 			"applier: 8": func(a *applier) func() { return swap(&a.early.count, 1) },
-			"ring":       func(a *applier) func() { return swap(&a.ring.bytes, 1) },
-			"pending":    func(a *applier) func() { return swap(&a.pending.bytes, 1) },
+			"queue": func(a *applier) func() {
+				a.queue.Announce([]engine.Entry{{Position: a.at + 1}}, a.at) // not committed
+				return func() { a.queue.Take(nil) }
+			},
 		} {
 			r.onApplier(func(a *applier) {
 				defer spoil(a)()

@@ -22,7 +22,7 @@ func (c *GroupConfig) now() (time.Time, bool) { return c.ClusterTime(c.Now()) }
 
 // Time is the group's time, as far as this replica has applied the log.
 func (g *Group) Time() time.Time {
-	_, _, groupTime, _ := g.a.progress.get()
+	_, _, groupTime, _ := g.a.progress.Get()
 	return time.Unix(0, groupTime)
 }
 

@@ -96,10 +96,8 @@ func TestCloseEndsWaitingReads(t *testing.T) {
 		})
 	}
 	r.until("all calls wait", func() bool {
-		p := &r.g.a.progress
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return len(p.waiting) == 1 && p.moved != nil
+		w := r.g.a.progress.Waits()
+		return w.ForPosition+w.ForNumber == 1 && w.IsWatched
 	})
 	r.close()
 	finishes(t, "a waiting call", wg.Wait)

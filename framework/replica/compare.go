@@ -34,11 +34,11 @@ func (l *leader) nextComparison(s *engine.Status) *digests.Comparison {
 	if own == nil || l.cfg.PeerState == nil || l.isDistrusted() {
 		return nil
 	}
-	if len(s.Membership.Members) < 2 && !l.state.healthy(patienceOfLeader) {
+	if len(s.Membership.Members) < 2 && !l.handle.IsHealthy(patienceOfLeader) {
 		return nil // no machine would execute the entry
 	}
 	members := l.collectDigests(s.Membership, own)
-	_, number, _, _ := l.progress.get()
+	_, number, _, _ := l.progress.Get()
 	return digests.Next(own, members, number)
 }
 

@@ -265,7 +265,7 @@ func TestCorrectReplicasAreNeverQuarantined(t *testing.T) {
 				if got := all.quarantined(t); got != nil {
 					t.Fatalf("%v is quarantined", got)
 				}
-				_, number, _, _ := all[0].g.a.progress.get()
+				_, number, _, _ := all[0].g.a.progress.Get()
 				for _, s := range all[0].g.Status().Digests.Standings {
 					if s.Agreed != number {
 						t.Errorf("%s was last compared at %d of %d", s.Node, s.Agreed, number)

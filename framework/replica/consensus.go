@@ -9,6 +9,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/eras"
+	"github.com/diarchy/diarchy/framework/replica/internal/applyqueue"
+	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
@@ -25,14 +27,14 @@ import (
 type consensus struct {
 	log     *eras.Log
 	shared  *shared
-	ring    *ring        // gets the committed entries
-	pending *pending     // gets the outcomes of proposals
-	turns   *turns.Queue // gets the proposals first
+	queue   *applyqueue.Queue[applier] // gets the committed entries
+	pending *pending.Table             // gets the outcomes of proposals
+	turns   *turns.Queue               // gets the proposals first
 }
 
 // startConsensus starts the engine of a replica. The engine may report before this function returns.
 func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
-	c, cfg := &consensus{shared: s, ring: s.ring, pending: s.pending}, s.cfg
+	c, cfg := &consensus{shared: s, queue: s.queue, pending: s.pending}, s.cfg
 	c.turns = turns.New(s.ctx, turns.Config{
 		Node: cfg.Neighbours, Engine: func(batch []engine.Proposal) { c.log.Propose(batch) },
 		KeepAwaited: c.keepAwaited, AwaitedMax: cfg.Queues.Proposals, AwaitedBytesMax: cfg.Queues.ProposalBytes,
@@ -53,7 +55,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 	lacksMemory := cfg.shortOf(service.Memory)
 	shortOfMemory := func() bool { return lacksMemory() || s.isCuttingLog.Load() } // the log may be in memory
 	return eras.Era{Era: e.Era, InMemory: e.Durability == "memory", Start: func(ctx context.Context, h engine.Host, metrics prometheus.Registerer) (engine.Engine, error) {
-		if err := storage.MkdirAll(s.home.fs, EraDir(s.home.dir, e.ID), 0o700); err != nil {
+		if err := storage.MkdirAll(s.dataDir.FS, EraDir(s.dataDir.Root, e.ID), 0o700); err != nil {
 			return nil, err
 		}
 		return e.Driver.New(ctx, engine.Config{
@@ -82,23 +84,23 @@ var errNoState = eras.ErrNoState
 func (c *consensus) Announce(entries []engine.Entry, through engine.Position) {
 	c.shared.leases.NoteCommitted(entries)
 	c.shared.valves.commands.Committed(entries)
-	if c.ring.announce(entries, through) && c.pending.waiting() > 0 {
-		c.ring.endGathering()
+	if c.queue.Announce(entries, through) && c.pending.Len() > 0 {
+		c.queue.EndGathering()
 	}
 	c.turns.Committed(entries)
 }
 
 // Install implements engine.Host.
-func (c *consensus) Install(at engine.Position) { c.ring.announceInstall(at) }
+func (c *consensus) Install(at engine.Position) { c.queue.AnnounceInstall(at) }
 
 // Resolve implements engine.Host.
 func (c *consensus) Resolve(outcomes []engine.Outcome) {
-	c.pending.committed(outcomes)
+	c.pending.NoteCommitted(outcomes)
 	c.turns.Resolved(len(outcomes))
 	c.shared.valves.commands.Resolved(len(outcomes), len(outcomes) > 0 && outcomes[0].Err == nil)
 	for i := range outcomes {
 		if o := &outcomes[i]; o.Err != nil { // otherwise the caller is answered when the entry is applied
-			c.pending.answer(o.Ref, service.Receipt{}, o.Err)
+			c.pending.Complete(o.Ref, service.Receipt{}, o.Err)
 		}
 	}
 }
@@ -110,7 +112,7 @@ func (c *consensus) propose(batch []engine.Proposal) {
 
 // keepAwaited drops the proposals whose callers have gone. They will have no outcome.
 func (c *consensus) keepAwaited(batch []engine.Proposal) []engine.Proposal {
-	kept := c.pending.keepAwaited(batch)
+	kept := c.pending.KeepAwaited(batch)
 	c.shared.valves.commands.Resolved(len(batch)-len(kept), false)
 	return kept
 }

@@ -54,7 +54,7 @@ func newTickTime(before int64, h *codec.Header) int64 { return max(before+1, h.T
 // answered before.
 func (a *applier) answerControl(h *codec.Header, refusal error) {
 	if h.Origin == a.origin {
-		a.pending.answer(h.Ref, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}, Value: a.controlValue}, refusal)
+		a.pending.Complete(h.Ref, service.Receipt{Token: service.Token{History: a.history, Number: a.st.number}, Value: a.controlValue}, refusal)
 	}
 }
 

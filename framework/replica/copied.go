@@ -20,7 +20,7 @@ type copiedRecord struct {
 
 func (s *shared) loadCopied() {
 	var r copiedRecord
-	if err := storage.ReadJSON(s.home.fs, s.home.path(copiedFile), &r); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := storage.ReadJSON(s.dataDir.FS, s.dataDir.Path(copiedFile), &r); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("cannot read whether this replica's state is a copy: it counts as its own", "err", err)
 	}
 	s.checker.copiedAt.Store(uint64(r.Position))
@@ -37,7 +37,7 @@ func (a *applier) noteCopied(at engine.Position) {
 	if !a.checker.enabled || a.st.level < level.StateChecks || a.checker.copiedAt.Swap(uint64(at)) == uint64(at) {
 		return
 	}
-	if err := storage.WriteJSON(a.home.fs, a.home.path(copiedFile), copiedRecord{at}); err != nil {
+	if err := storage.WriteJSON(a.dataDir.FS, a.dataDir.Path(copiedFile), copiedRecord{at}); err != nil {
 		a.log.Warn("cannot save that this replica's state is a copy: after a restart it counts as its own", "err", err)
 	}
 }

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/resultstore"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -89,7 +89,7 @@ func TestBacklogSurvivesRestarts(t *testing.T) {
 			if isDurable { // it has executed nothing again
 				r.expectNotices(fsm.Notice{Kind: fsm.CallerEnded, Caller: 1})
 			}
-			losePower := func() { r.must(os.RemoveAll(filepath.Join(r.cfg.Dir, emittedDir))) }
+			losePower := func() { r.must(os.RemoveAll(filepath.Join(r.cfg.Dir, resultstore.EmittedDir))) }
 			for i, before := range []func(){func() {}, losePower, r.snapshot} {
 				before()
 				r.restart()
@@ -124,15 +124,6 @@ func TestFirstTimerOfABuildCausesNoReplay(t *testing.T) {
 			t.Error("the command was executed again")
 		}
 	})
-}
-
-func TestAcknowledgementsHaveAReserve(t *testing.T) {
-	p := newPending(QueueLimits{Proposals: 1, ProposalBytes: 10})
-	for i, c := range []*call{{}, {}, {control: codec.ControlConsumer}} {
-		if isTaken := p.addLocked(c, 0, 10, 0, nil) != 0; isTaken != (i != 1) {
-			t.Errorf("entry %d: %v", i, isTaken)
-		}
-	}
 }
 
 func TestConsumerGetsWhatTheRingDrops(t *testing.T) {

@@ -1,10 +1,12 @@
 package replica
 
 import (
+	"fmt"
 	"path/filepath"
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/storage"
@@ -39,7 +41,7 @@ func (a *applier) recallResults() error {
 	b := &a.batch
 	for i, e := range b.entries {
 		if a.storesEvents() {
-			if err := a.stored.recallEvents(&a.st.consumers, b.positions[i], a.st.momentAt(e.Index, e.Time)); err != nil {
+			if err := a.stored.RecallEvents(&a.st.consumers, b.positions[i], a.st.momentAt(e.Index, e.Time)); err != nil {
 				return err
 			}
 		}
@@ -108,7 +110,7 @@ func (s *shared) saveLull(l lull) {
 	if l == (lull{}) {
 		return
 	}
-	if err := storage.WriteJSON(s.home.fs, s.home.path(lullFile), l); err != nil {
+	if err := storage.WriteJSON(s.dataDir.FS, s.dataDir.Path(lullFile), l); err != nil {
 		s.log.Warn("a restart may have to load the snapshot", "err", err)
 	}
 }
@@ -119,6 +121,32 @@ func (a *applier) machineHasStateOf(at engine.Position) bool {
 		return true
 	}
 	var l lull
-	return a.machineStoredTo != 0 && storage.ReadJSON(a.home.fs, a.home.path(lullFile), &l) == nil &&
+	return a.machineStoredTo != 0 && storage.ReadJSON(a.dataDir.FS, a.dataDir.Path(lullFile), &l) == nil &&
 		l.Dir == filepath.Base(a.machineDir) && l.From == a.machineStoredTo && at <= l.Through
+}
+
+// putOffReplay counts the next replay as failed if its database fits nowhere, and then returns the reason. Each attempt
+// would fill the disk for all of the node's groups. The first is always made, because the snapshot's state may be smaller.
+func (a *applier) putOffReplay() error {
+	_, err := oldFilesOf(a, a.machineStoredTo).place(a.ctx, a.launcher.Dirs.DatabaseBytes())
+	if err == nil {
+		return nil
+	}
+	a.stored.NoteFailedReplay()
+	return fmt.Errorf("after a crash, the replica must rebuild its database in %s: %w, or copy another replica's state with 'diarchy group rebuild'",
+		a.dataDir.OSPath(a.machineDir), err)
+}
+
+// recallKeys sets the results of the keys in a batch that the machine has stored.
+func (a *applier) recallKeys() error {
+	b, origin := &a.batch, &a.audit.Origin
+	isOfFormerBuild := origin.Kept && a.newestSnapshot.Load().At < origin.FormerTo
+	for i := range b.steps {
+		if s := &b.steps[i]; s.key != nil && s.verdict == sessions.Execute {
+			if err := a.stored.RecallResult(&s.key.record, b.positions[s.result], isOfFormerBuild, b.entries[s.result].Quota != 0); err != nil {
+				return err
+			}
+		}
+	}
+	return nil
 }

@@ -28,7 +28,7 @@ func (g *Group) NextEvents(ctx context.Context, q service.EventQuery) (service.E
 
 // nextEvents waits for a page. With an error, the page has the position up to which nothing matches.
 func (l *lookout) nextEvents(ctx context.Context, q service.EventQuery) (page service.EventPage, err error) {
-	progress, group := &l.replica.progress, l.replica.cfg.Identity.Name
+	progress, group := l.replica.progress, l.replica.cfg.Identity.Name
 	page.Position = q.After
 	now, err := l.enter(ctx, service.Token{History: q.After.History, Number: q.After.Number})
 	if err != nil {
@@ -41,21 +41,15 @@ func (l *lookout) nextEvents(ctx context.Context, q service.EventQuery) (page se
 		return page, engine.ErrUnsupported.Because("the machine of group %q has no events: its Open does not return Capabilities.Events", group)
 	}
 	if q.After == (service.EventPosition{}) {
-		return service.EventPage{Position: progress.presentEvent()}, nil
+		return service.EventPage{Position: progress.PresentEvent()}, nil
 	}
 	q.After.History = now.History
-	page, err = l.replica.events.Next(q, progress.presentEvent, func(woken <-chan struct{}) error {
-		progress.awaited()
+	page, err = l.replica.events.Next(q, progress.PresentEvent, func(woken <-chan struct{}) error {
+		progress.NoteWait()
 		return l.await(ctx, woken, nil)
 	})
 	if errors.Is(err, engine.ErrOtherHistory) {
 		err = service.HistoryEnded(group)
 	}
 	return page, err
-}
-
-// presentEvent returns a position up to which the ring has got all events.
-func (p *appliedProgress) presentEvent() service.EventPosition {
-	at, number, _, history := p.get()
-	return service.EventPosition{History: history, Number: number, Tick: at, Count: service.AllOutputs}
 }

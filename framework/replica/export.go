@@ -35,7 +35,7 @@ func (g *Group) Export(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 	}
 	if g.a.life().Halt() == nil {
 		wait, cancel := context.WithTimeout(ctx, exportPatience)
-		_ = g.a.progress.waitAt(wait, committed) // the report says if it has not got there
+		_ = g.a.progress.WaitAt(wait, committed) // the report says if it has not got there
 		cancel()
 	}
 	x := g.consensus.exporter(committed)
@@ -170,8 +170,8 @@ func (x *exporter) eachEntry(ctx context.Context, after, last engine.Position, e
 // that are committed but not applied too, because the applier may have looked ahead at them.
 func (x *exporter) describe(at engine.Position, first *statefile.Info) *statefile.ExportHead {
 	c := x.cfg
-	opened, _ := x.state.openedAs()
-	applied, number, groupTime, history := x.progress.get()
+	opened, _ := x.handle.OpenedAs()
+	applied, number, groupTime, history := x.progress.Get()
 	rep := service.SnapshotReport{
 		Number: number, Position: applied, History: history, MachineName: opened.Name, MachineVersion: opened.Version, Skipped: *x.skipped.Load(),
 	}
@@ -181,7 +181,7 @@ func (x *exporter) describe(at engine.Position, first *statefile.Info) *statefil
 	rep.Export = &service.ExportReport{AfterNumber: first.Number, AfterTime: first.Time, Time: groupTime, Unexecuted: x.committed > rep.Position}
 	return &statefile.ExportHead{
 		Group: c.Identity.Name, GroupID: c.Identity.ID, Incarnation: c.Identity.Incarnation, SnapshotReport: rep,
-		First: at, Last: max(rep.Position, x.committed, x.ring.committed()), Active: first.Active.Name,
+		First: at, Last: max(rep.Position, x.committed, x.queue.Committed()), Active: first.Active.Name,
 		FirstMachine: c.MachineName, FirstQuota: c.FirstQuota, CreatedLevel: c.CreatedLevel, Limits: c.Limits,
 	}
 }

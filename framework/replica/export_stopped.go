@@ -21,12 +21,12 @@ import (
 func ExportCopy(ctx context.Context, c GroupConfig, w io.Writer) (rep service.SnapshotReport, err error) {
 	c.Snapshots.BytesPerSec = math.MaxInt64
 	c.WithDefaults()
-	h := newHome(&c)
-	staged, err := staging.New(h.fs, h.path(stagedDir), nil)
+	dir := dataDirOf(&c)
+	staged, err := staging.New(dir.FS, dir.Path(stagedDir), nil)
 	if err != nil {
 		return rep, err
 	}
-	s := newShared(&c, drawOrigin(), h, staged, func() {})
+	s := newShared(&c, drawOrigin(), dir, staged, func() {})
 	defer s.cancel()
 	log, err := startConsensus(ctx, s)
 	if err != nil {

@@ -4,6 +4,6 @@ package replica
 // the digests' cost uses it.
 func (g *Group) Blind(blind bool) {
 	done := make(chan struct{})
-	g.a.ring.do(func(a *applier) { a.st.digests.Blind = blind; close(done) })
+	g.a.queue.Do(func(a *applier) { a.st.digests.Blind = blind; close(done) })
 	<-done
 }

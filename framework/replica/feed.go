@@ -11,6 +11,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/spool"
@@ -82,7 +83,7 @@ func (g *Group) Feed(limits SpoolLimits) *Feed {
 // feedApplied is called when the applier has gone on from a position, with entries that include all since.
 func (a *applier) feedApplied(after engine.Position, entries []engine.Entry) {
 	if f := a.feed.Load(); f != nil {
-		if at, number, now, _ := a.progress.get(); at == a.at { // not in a replay; and a.st may be ahead after a failure
+		if at, number, now, _ := a.progress.Get(); at == a.at { // not in a replay; and a.st may be ahead after a failure
 			f.spool.Add(after, entries, service.LogPoint{Position: at, Number: number, Time: now})
 		}
 	}
@@ -217,8 +218,8 @@ func (f *Feed) Runs() *service.MachineBuild {
 	if f.group.a.life().Phase() != life.Running {
 		return nil
 	}
-	opened, active := f.group.a.state.openedAs()
-	return &service.MachineBuild{Machine: cmp.Or(active, f.group.cfg.MachineName), Build: buildOf(&opened)}
+	opened, active := f.group.a.handle.OpenedAs()
+	return &service.MachineBuild{Machine: cmp.Or(active, f.group.cfg.MachineName), Build: fsmhandle.BuildOf(&opened)}
 }
 
 func (f *Feed) head(p *Part, first *statefile.Info) *statefile.ExportHead {

@@ -72,7 +72,7 @@ func (l *lookout) enter(ctx context.Context, seen service.Token) (service.Token,
 	if err := l.checkEnded(ctx, seen); errors.Is(err, engine.ErrNotLeader) {
 		return now, err
 	}
-	if _, now.Number, _, now.History = l.replica.progress.get(); now.History != seen.History {
+	if _, now.Number, _, now.History = l.replica.progress.Get(); now.History != seen.History {
 		return now, service.HistoryEnded(l.replica.cfg.Identity.Name)
 	}
 	return now, nil
@@ -82,7 +82,7 @@ func (l *lookout) enter(ctx context.Context, seen service.Token) (service.Token,
 // state, also with an error. It only listens, so it does not wake a group that rests.
 func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bool) (service.Token, error) {
 	for {
-		now, moved := l.replica.progress.watch(accepts)
+		now, moved := l.replica.progress.Watch(accepts)
 		if moved == nil {
 			return now, l.replica.checkGate(life.Follower)
 		}
@@ -94,7 +94,7 @@ func (l *lookout) awaitState(ctx context.Context, accepts func(service.Token) bo
 
 // awaitLoaded waits while the machine loads or replays a state.
 func (l *lookout) awaitLoaded(ctx context.Context) error {
-	for changed := l.replica.state.whileLoading(); changed != nil; changed = l.replica.state.whileLoading() {
+	for changed := l.replica.handle.WhileLoading(); changed != nil; changed = l.replica.handle.WhileLoading() {
 		if err := l.await(ctx, changed, nil); err != nil {
 			return err
 		}

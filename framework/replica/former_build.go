@@ -162,7 +162,7 @@ func (f *formerBuild) cut(ctx context.Context, g *Group) error {
 	if !health.NeedsSnapshot(0, g.consensus.status().First) {
 		return errors.New("the engine keeps its whole log")
 	}
-	g.a.ring.do(func(a *applier) {
+	g.a.queue.Do(func(a *applier) {
 		if a != nil {
 			a.audit.Origin.Kept = false
 			a.applyAudit()

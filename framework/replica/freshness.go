@@ -122,7 +122,7 @@ func (f *freshness) hasCaughtUp() bool {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.progress.position() >= f.target && f.hasTarget() && !f.awaitsRestore() {
+	if f.progress.Position() >= f.target && f.hasTarget() && !f.awaitsRestore() {
 		f.caughtUp.Store(true)
 	}
 	return f.caughtUp.Load()
@@ -141,7 +141,7 @@ func (f *freshness) servesStale() bool {
 // lacksInherited reports whether a leader has yet to apply entries that its predecessors may have acknowledged.
 // The leader of a sealed log never gets them all.
 func (f *freshness) lacksInherited(l *leader) bool {
-	return (f.progress.position() < l.inherited || f.consensus.isSealed(l.term)) && f.ownHalt() == 0
+	return (f.progress.Position() < l.inherited || f.consensus.isSealed(l.term)) && f.ownHalt() == 0
 }
 
 // awaitInherited waits until lacksInherited is false, or the term has ended. The leader may be nil.
@@ -150,7 +150,7 @@ func (f *freshness) awaitInherited(ctx context.Context, l *leader) error {
 		return nil
 	}
 	for f.lacksInherited(l) {
-		if err := f.checkGate(life.Query); err != nil && f.state.failing(f.cfg.MachineStallAfter) {
+		if err := f.checkGate(life.Query); err != nil && f.handle.IsFailing(f.cfg.MachineStallAfter) {
 			return err
 		}
 		if ctx.Err() != nil {
@@ -160,13 +160,13 @@ func (f *freshness) awaitInherited(ctx context.Context, l *leader) error {
 			return errNewLeader
 		}
 		round, cancel := context.WithTimeout(ctx, leadEvery)
-		err := f.progress.waitAt(round, l.inherited)
+		err := f.progress.WaitAt(round, l.inherited)
 		cancel()
 		if err == engine.ErrStopped {
 			return err
 		}
 	}
-	_ = f.state.awaitLoaded(ctx) // the progress is published before a replay ends; if ctx ends first, the gate refuses
+	_ = f.handle.AwaitLoaded(ctx) // the progress is published before a replay ends; if ctx ends first, the gate refuses
 	return nil
 }
 

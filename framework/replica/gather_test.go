@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/applyqueue"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -67,7 +68,7 @@ func TestGatheringEndsWhenSomebodyWaits(t *testing.T) {
 		awaitNumber := func(number uint64) {
 			t.Helper()
 			start := time.Now()
-			if err := r.g.a.progress.waitNumber(t.Context(), number); err != nil || time.Since(start) != 0 {
+			if err := r.g.a.progress.WaitNumber(t.Context(), number); err != nil || time.Since(start) != 0 {
 				t.Errorf("command %d was applied after %s, %v", number, time.Since(start), err)
 			}
 		}
@@ -123,11 +124,11 @@ func TestFollowerExecutesLargeBatchAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, commit := follower(t)
 		commit(2) // the follower gathers the second command
-		r.engine.Append(slices.Repeat([]engine.Entry{{Kind: engine.KindCommand, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, num(1))}}, manyEntries)...)
+		r.engine.Append(slices.Repeat([]engine.Entry{{Kind: engine.KindCommand, Data: entryOf(&codec.Header{Origin: 1, Time: 1}, num(1))}}, applyqueue.ManyEntries)...)
 		synctest.Wait()
 		commit(1) // and gathers again
-		if got := r.g.Status().Number; got != 2+manyEntries {
-			t.Errorf("%d commands were executed, not %d", got, 2+manyEntries)
+		if got := r.g.Status().Number; got != 2+applyqueue.ManyEntries {
+			t.Errorf("%d commands were executed, not %d", got, 2+applyqueue.ManyEntries)
 		}
 	})
 }

@@ -254,19 +254,19 @@ func (c *GroupConfig) WithDefaults() {
 func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	schedule := cadence.Schedule{SetEntries: c.Snapshots.Entries, SetBytes: c.Snapshots.Bytes}
 	c.WithDefaults()
-	h := newHome(&c)
-	if err := storage.MkdirAll(h.fs, h.dir, 0o700); err != nil {
+	dir := dataDirOf(&c)
+	if err := storage.MkdirAll(dir.FS, dir.Root, 0o700); err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	if err := instance.NewDirs(h.fs, h.dir).RemoveAll(instance.TrialPrefix); err != nil { // left by a crash
+	if err := instance.NewDirs(dir.FS, dir.Root).RemoveAll(instance.TrialPrefix); err != nil { // left by a crash
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
-	staged, err := staging.New(h.fs, h.path(stagedDir), c.TempBudget)
+	staged, err := staging.New(dir.FS, dir.Path(stagedDir), c.TempBudget)
 	if err != nil {
 		return nil, fmt.Errorf("group %s: %w", c.Identity.Name, err)
 	}
 	g := &Group{cfg: c, changes: notify.New(), closed: make(chan struct{}), ended: make(chan struct{})}
-	s := newShared(&g.cfg, drawOrigin(), h, staged, g.changes.Raise)
+	s := newShared(&g.cfg, drawOrigin(), dir, staged, g.changes.Raise)
 	s.retention.enabled = schedule.IsDefault()
 	g.consensus, err = startConsensus(ctx, s)
 	if err != nil {
@@ -293,7 +293,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	loopCtx, stop := context.WithCancel(context.Background())
 	g.stop = stop
 	go a.run()
-	g.a.ring.notify()
+	g.a.queue.Notify()
 	g.loops.Go(func() { g.relayChanges(loopCtx) })
 	g.loops.Go(func() { g.freshness.run(loopCtx) })
 	g.loops.Go(func() { g.office.run(loopCtx) })

@@ -53,12 +53,12 @@ func (g *Group) Close(ctx context.Context) error {
 	}
 	err := g.consensus.close(ctx)
 	g.finishBatch(ctx)
-	g.a.state.on(life.Closed)
+	g.a.handle.On(life.Closed)
 	g.a.cancel()
-	g.a.ring.notify()
+	g.a.queue.Notify()
 	err = errors.Join(err, g.endApplier(ctx))
-	g.a.pending.failAll(engine.ErrMaybe.Because("the replica was closed before the command's result was known"))
-	g.a.progress.end()
+	g.a.pending.FailAll(engine.ErrMaybe.Because("the replica was closed before the command's result was known"))
+	g.a.progress.End()
 	g.unregister()
 	g.changes.Raise()
 	return err
@@ -69,21 +69,21 @@ func (g *Group) drain(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, closeDrain)
 	defer cancel()
 	select {
-	case <-g.a.pending.drained():
+	case <-g.a.pending.Drained():
 	case <-ctx.Done():
 	}
 }
 
 // finishBatch lets a durable machine return what keys and consumers need. It would store the batch all the same, and the
-// next start would have to load the snapshot (see storedResults).
+// next start would have to load the snapshot (see package resultstore).
 func (g *Group) finishBatch(ctx context.Context) {
 	isNeeded := g.Usage().Keys > 0 || g.a.consumers.Load().Len() > 0
-	if opened, _ := g.a.state.openedAs(); !opened.Capabilities.Durable || !isNeeded || !g.a.life().IsSound() || g.destroyed.Load() {
+	if opened, _ := g.a.handle.OpenedAs(); !opened.Capabilities.Durable || !isNeeded || !g.a.life().IsSound() || g.destroyed.Load() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, closeDrain)
 	defer cancel()
-	_ = g.a.progress.waitAt(ctx, g.a.ring.committed())
+	_ = g.a.progress.WaitAt(ctx, g.a.queue.Committed())
 }
 
 // transferBeforeClose hands leadership over, if there is another voter.
@@ -108,7 +108,7 @@ func (g *Group) endApplier(ctx context.Context) error {
 		close(g.ended)
 	}()
 	if !AwaitEnd(ctx, g.a.done) {
-		if h := g.a.state.detach(); h != nil {
+		if h := g.a.handle.Detach(); h != nil {
 			go func() { _ = h.Close() }() // this call may hang as well
 		}
 		if !AwaitEnd(ctx, g.a.done) {

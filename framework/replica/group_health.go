@@ -50,7 +50,7 @@ func (f *followerRounds) observe(s *engine.Status) map[engine.NodeID]health.Foll
 func (g *Group) Report() health.Report {
 	s, l := g.office.look()
 	r := health.Report{Status: g.statusWith(s, l), Incarnation: g.cfg.Identity.Incarnation, Membership: s.Membership, Peers: s.Peers}
-	opened, _ := g.a.state.openedAs()
+	opened, _ := g.a.handle.OpenedAs()
 	r.Durable, r.Unused = opened.Capabilities.Durable, s.Unused
 	if l != nil {
 		r.Followers, r.NoRoom, r.SnapshotBytes = l.followers.observe(&s), g.office.noRoom(), g.roomMaker.snapshotBytes()

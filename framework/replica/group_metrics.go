@@ -91,8 +91,8 @@ func (m *groupMetrics) lost(err error) {
 	m.died.Inc()
 }
 
-// failed counts a command whose answer is an error. The applier counts the other commands, in "latency".
-func (m *groupMetrics) failed(err error) { m.outcomes[engine.HappenedOf(err)].Inc() }
+// CountFailure counts a command whose answer is an error. The applier counts the other commands, in "latency".
+func (m *groupMetrics) CountFailure(err error) { m.outcomes[engine.HappenedOf(err)].Inc() }
 
 // statusMetrics are read from the replica's status when the metrics are collected.
 type statusMetrics struct {
@@ -124,7 +124,7 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	})
 	gauge("replicas_disputed", "Replicas whose machines differ, while none has a majority.", func(s *service.ReplicaStatus) float64 { return float64(s.Digests.Disputed()) })
 	addStateGauges(gauge)
-	gauge("machine_busy_seconds", "Duration of the current call into the machine.", func(*service.ReplicaStatus) float64 { return g.a.state.busyFor().Seconds() })
+	gauge("machine_busy_seconds", "Duration of the current call into the machine.", func(*service.ReplicaStatus) float64 { return g.a.handle.BusyFor().Seconds() })
 	gauge("machine_restarts", "Deprecated: use diarchy_machine_lost_total. Machines lost since this replica started.", func(s *service.ReplicaStatus) float64 { return float64(s.Machine.Restarts) })
 	gauge("snapshots_failing", "1 while the machine cannot write its state.", func(s *service.ReplicaStatus) float64 { return oneIf(s.Machine.SnapshotFailure != nil) })
 	gauge("timers_failing", "Timers whose last attempt has failed.", func(s *service.ReplicaStatus) float64 {
@@ -142,7 +142,7 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("overloaded", "1 while this replica keeps rejecting or delaying requests because its state machine is too slow.", func(s *service.ReplicaStatus) float64 {
 		return oneIf(s.Overload != service.Overload{})
 	})
-	gauge("proposals_waiting", "Commands proposed here that have no result yet.", func(*service.ReplicaStatus) float64 { return float64(g.a.pending.waiting()) })
+	gauge("proposals_waiting", "Commands proposed here that have no result yet.", func(*service.ReplicaStatus) float64 { return float64(g.a.pending.Len()) })
 	return m
 }
 

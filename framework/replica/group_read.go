@@ -29,7 +29,7 @@ func (b *barrier) awaitReadIndex(ctx context.Context) error {
 
 // awaitPosition waits until the machine answers with the log up to a position.
 func (b *barrier) awaitPosition(ctx context.Context, at engine.Position) error {
-	return b.awaitApplied(ctx, func() error { return b.progress.waitAt(ctx, at) })
+	return b.awaitApplied(ctx, func() error { return b.progress.WaitAt(ctx, at) })
 }
 
 // awaitToken waits until the client's own writes are applied on this replica.
@@ -40,12 +40,12 @@ func (b *barrier) awaitToken(ctx context.Context, t service.Token) error {
 		}
 		limited, cancel := context.WithTimeout(ctx, b.cfg.patience())
 		defer cancel()
-		_ = b.progress.waitAt(limited, max(b.consensus.status().Commit, b.ring.committed()))
+		_ = b.progress.WaitAt(limited, max(b.consensus.status().Commit, b.queue.Committed()))
 	}
 	if err := b.checkEnded(ctx, t); err != nil {
 		return err
 	}
-	if err := b.awaitApplied(ctx, func() error { return b.progress.waitNumber(ctx, t.Number) }); err != nil {
+	if err := b.awaitApplied(ctx, func() error { return b.progress.WaitNumber(ctx, t.Number) }); err != nil {
 		return err
 	}
 	// The client's writes may be lost although the number is reached: a restore can raise
@@ -58,7 +58,7 @@ func (b *barrier) awaitToken(ctx context.Context, t service.Token) error {
 func (b *barrier) checkEnded(ctx context.Context, t service.Token) error {
 	// Numbers never fall within a group. So only a replica that has not passed the token's number
 	// can still come to its history. A follower does not know how much it lacks.
-	if _, number, _, history := b.progress.get(); t.History != (engine.UUID{}) && history != t.History && number <= t.Number {
+	if _, number, _, history := b.progress.Get(); t.History != (engine.UUID{}) && history != t.History && number <= t.Number {
 		limited, cancel := context.WithTimeout(ctx, b.cfg.patience())
 		defer cancel()
 		if b.awaitReadIndex(limited) != nil && b.sameHistory(t.History) != nil {
@@ -69,7 +69,7 @@ func (b *barrier) checkEnded(ctx context.Context, t service.Token) error {
 }
 
 func (b *barrier) sameHistory(h engine.UUID) error {
-	if _, _, _, now := b.progress.get(); h != (engine.UUID{}) && h != now {
+	if _, _, _, now := b.progress.Get(); h != (engine.UUID{}) && h != now {
 		return engine.ErrOtherHistory
 	}
 	return nil
@@ -80,7 +80,7 @@ func (b *barrier) sameHistory(h engine.UUID) error {
 func (b *barrier) awaitApplied(ctx context.Context, wait func() error) error {
 	err := wait()
 	if err == nil {
-		err = b.state.awaitLoaded(ctx)
+		err = b.handle.AwaitLoaded(ctx)
 	}
 	if err == nil || errors.Is(err, engine.ErrStopped) || errors.Is(err, engine.ErrHalted) {
 		return err

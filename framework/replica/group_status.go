@@ -31,12 +31,12 @@ func (g *Group) Status() service.ReplicaStatus { return g.statusWith(g.office.lo
 
 // statusWith gets the results of office.look.
 func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
-	at, number, now, history := g.a.progress.get()
+	at, number, now, history := g.a.progress.Get()
 	s := service.ReplicaStatus{
 		Node: g.cfg.Self, Reachable: true, Role: es.Role.String(), Term: es.Term, Leader: es.Leader,
 		Commit: es.Commit, Last: es.Last, First: es.First, Snapshot: es.Snapshot, PerEntry: es.PerEntry,
 		Applied: at, Number: number, History: history, Time: time.Unix(0, now), Clock: g.cfg.Now(),
-		Machine: g.a.state.status(g.cfg.MachineStallAfter), Warning: es.Warning, Impaired: es.Warning != "", Disk: g.disk(),
+		Machine: machineStatus(g.a.shared), Warning: es.Warning, Impaired: es.Warning != "", Disk: g.disk(),
 		SnapshotProgress: g.a.snapshotBytes.Load(), Lag: -1, Digests: g.a.compared.Load(), Skipped: *g.a.skipped.Load(),
 		Leaderships: g.leaders.newest(), Level: int(g.a.level.Load()), Usage: g.Usage(), SkipsCrashes: g.cfg.SkipsCrashes(), LastSkip: g.a.lastSkip.Load(),
 		Archived: g.a.feed.Load().published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),
@@ -58,7 +58,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	if m, ok := es.Membership.Find(g.cfg.Self); ok {
 		s.Suffrage = m.Suffrage.String()
 	}
-	committed := g.a.ring.committed()
+	committed := g.a.queue.Committed()
 	if s.Machine.Backlog = s.Between(at, committed); l == nil {
 		g.a.excuseCapture(&s.Machine)
 	}
@@ -87,6 +87,12 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	return s
 }
 
+func machineStatus(s *shared) service.MachineStatus {
+	m := s.handle.Status(s.cfg.MachineStallAfter)
+	m.Upgrade, m.SnapshotFailure = s.upgrading.Load().status(), s.unsaved.last.Load().status()
+	return m
+}
+
 // disk is zero for a group that does not wait for the disk.
 func (g *Group) disk() service.DiskStatus {
 	if g.cfg.Disk == nil || g.consensus.volatile() {
@@ -94,3 +100,6 @@ func (g *Group) disk() service.DiskStatus {
 	}
 	return g.cfg.Disk()
 }
+
+// HasHad reports whether this replica remembers a history as one of its own that has ended.
+func (g *Group) HasHad(history engine.UUID) bool { return g.a.progress.HasHad(history) }

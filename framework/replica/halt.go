@@ -8,7 +8,9 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
@@ -54,7 +56,7 @@ func (a *applier) needsCare(at engine.Position) bool {
 	if at > a.poison.Until() {
 		return false
 	}
-	if a.poison.Outdated(at, a.opened.Version) || a.poison.HaltedAt(at) && a.life().Halt().BlamesAnother(buildOf(&a.opened)) {
+	if a.poison.Outdated(at, a.opened.Version) || a.poison.HaltedAt(at) && a.life().Halt().BlamesAnother(fsmhandle.BuildOf(&a.opened)) {
 		a.clearHalt()
 	}
 	return a.poison.NeedsCare(at)
@@ -172,7 +174,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 	h.NodeFault, h.Unexplained = a.nodeFault(cause), a.opened.Process != nil && a.crashCause(cause) != fsm.ByException
 	h.Unanswered, h.InReplay = a.pastOf(at)
 	if a.audit.OnProbation() {
-		h.Newcomer = new(buildOf(&a.opened))
+		h.Newcomer = new(fsmhandle.BuildOf(&a.opened))
 		h.ByNewBuild = h.Tried == 0 && a.audit.Holds() && at <= a.audit.endAtOpen
 	}
 	h.Restore, h.TimedOut = isLoadFailure(cause), errors.Is(cause, fsm.ErrHung)
@@ -181,7 +183,7 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 		h.Number, h.Tick, h.Bytes, h.Caller = entries[0].Index, false, int64(len(entries[0].Data)), entries[0].Caller
 		h.File, err = a.saveCommand(&entries[0])
 	}
-	if err = errors.Join(err, storage.WriteJSON(a.home.fs, a.home.path(haltFile), h)); err != nil {
+	if err = errors.Join(err, storage.WriteJSON(a.dataDir.FS, a.dataDir.Path(haltFile), h)); err != nil {
 		a.log.Error("the command that the machine dies on could not be saved", "err", err)
 	}
 	a.recorder.Blame()
@@ -194,21 +196,21 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 // setHalt publishes the command before which the machine is halted.
 func (a *applier) setHalt(h *life.Halt) {
 	a.poison.SetHalt(poison.Halt{At: h.Position, Version: h.Machine, Tried: h.Tried})
-	a.state.setHalt(h)
+	a.handle.SetHalt(h)
 }
 
 func (a *applier) saveCommand(e *fsm.Entry) (file string, err error) {
 	file = a.commandFile(e.Index)
-	if err := storage.WriteFile(a.home.fs, file, e.Data); err != nil {
+	if err := storage.WriteFile(a.dataDir.FS, file, e.Data); err != nil {
 		return "", err
 	}
-	return a.home.outside(file), nil
+	return a.dataDir.OSPath(file), nil
 }
 
 const haltFile = "halted.json"
 
 func (s *shared) commandFile(number uint64) string {
-	return s.home.path(fmt.Sprintf("command-%d", number))
+	return s.dataDir.Path(fmt.Sprintf("command-%d", number))
 }
 
 // loadHalt loads the halt that was saved before a restart. It ignores the file after a
@@ -216,14 +218,14 @@ func (s *shared) commandFile(number uint64) string {
 // command.
 func (a *applier) loadHalt() {
 	h := &life.Halt{}
-	err := storage.ReadJSON(a.home.fs, a.home.path(haltFile), h)
+	err := storage.ReadJSON(a.dataDir.FS, a.dataDir.Path(haltFile), h)
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		a.log.Warn("cannot read where the machine was halted; it will find out again", "err", err)
 	case h.Incarnation == a.cfg.Identity.Incarnation:
 		if h.File != "" {
-			h.File = a.home.outside(a.commandFile(h.Number)) // the directory may have been moved
+			h.File = a.dataDir.OSPath(a.commandFile(h.Number)) // the directory may have been moved
 		}
 		a.setHalt(h)
 	}
@@ -233,10 +235,10 @@ func (a *applier) loadHalt() {
 // last copy.
 func (a *applier) clearHalt() {
 	a.poison.SetHalt(poison.Halt{})
-	a.state.setHalt(nil)
+	a.handle.SetHalt(nil)
 	a.retries.end()
 	a.changed()
-	if err := a.home.fs.Remove(a.home.path(haltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := a.dataDir.FS.Remove(a.dataDir.Path(haltFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		a.log.Warn("remove the record of the halt", "err", err)
 	}
 }
@@ -261,13 +263,13 @@ func (a *applier) enterHalted() {
 		}
 		what += ")"
 	}
-	a.state.onBecause(life.ReachedHalt, fmt.Errorf("it dies on %s: %s", what, h.Cause))
-	a.ring.fallBehind()
+	a.handle.OnBecause(life.ReachedHalt, fmt.Errorf("it dies on %s: %s", what, h.Cause))
+	a.queue.FallBehind()
 	a.retries.plan(&h.HaltedCommand, h.Limits != a.processLimits())
 	a.changed()
 	halted := engine.ErrMaybe.Because("the machine is halted at %s: the command may have happened, or may once the halt is resolved", h.What())
-	a.pending.failUnless(halted, func(c *call) bool { return c.control == codec.ControlDecision }) // scanForDecisions answers those
-	a.progress.interrupt(engine.ErrHalted)
+	a.pending.FailUnless(halted, func(c *pending.Call) bool { return c.Control == codec.ControlDecision }) // scanForDecisions answers those
+	a.progress.Interrupt(engine.ErrHalted)
 }
 
 // resumeHalted lets a halted machine continue once the group has decided about the
@@ -280,8 +282,8 @@ func (a *applier) resumeHalted() bool {
 	if !a.poison.Released() && !a.retryIfDue() {
 		return false
 	}
-	a.replayTo = max(a.replayTo, a.ring.committed())
-	a.state.on(life.Resumed)
+	a.replayTo = max(a.replayTo, a.queue.Committed())
+	a.handle.On(life.Resumed)
 	return true
 }
 
@@ -291,7 +293,7 @@ func (a *applier) resumeHalted() bool {
 // not when it is applied.
 func (a *applier) scanForDecisions() error {
 	from := max(a.scannedTo, a.at) + 1
-	if from > a.ring.committed() {
+	if from > a.queue.Committed() {
 		return nil
 	}
 	next, err := a.source.scan(from, func(e *engine.Entry) bool {
@@ -318,7 +320,7 @@ func (a *applier) readDecisionEntry(e *engine.Entry) {
 		return // malformed: reported when the entry is applied
 	}
 	if refusal := a.poison.Record(s, e.Position); h.Origin == a.origin {
-		a.pending.answer(h.Ref, service.Receipt{}, refusal)
+		a.pending.Complete(h.Ref, service.Receipt{}, refusal)
 	}
 }
 

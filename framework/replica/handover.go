@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -70,7 +71,7 @@ func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
 // observeRace looks how far the other members are while this replica's machine is in a long call. It begins before the
 // machine counts as slow, so that it knows by then who is twice as fast.
 func (l *leader) observeRace(ctx context.Context) {
-	call, ok := l.state.soundCall()
+	call, ok := l.handle.HealthyCall()
 	if !ok || time.Since(call.Began) < l.cfg.MachineStallAfter/4 {
 		return
 	}
@@ -114,14 +115,14 @@ func (l *leader) whyNotLead(s *engine.Status) (why reason, accepts func(service.
 	if stays {
 		stallAfter *= keptStallFactor
 	}
-	if call, onlyBusy := l.state.soundCall(); !l.state.mayLead(stallAfter) {
+	if call, onlyBusy := l.handle.HealthyCall(); !l.handle.MayLead(stallAfter) {
 		if onlyBusy && l.cfg.PeerState != nil {
 			accepts = func(r service.ReplicaStatus) bool {
-				still, _ := l.state.soundCall() // it may have ended while the members were asked
+				still, _ := l.handle.HealthyCall() // it may have ended while the members were asked
 				return still == call && l.race.Outruns(call, time.Now(), r.Node)
 			}
 		}
-		return reason("its machine is " + l.state.status(l.cfg.MachineStallAfter).State), accepts
+		return reason("its machine is " + l.handle.Status(l.cfg.MachineStallAfter).State), accepts
 	}
 	c, majority := l.cfg.clockAmongPeers(s)
 	l.clockWarning.Store(c.warning)
@@ -155,13 +156,13 @@ func (l *leader) whyNotLead(s *engine.Status) (why reason, accepts func(service.
 // hasLongBacklog reports whether the machine has been behind the log for a while, and will stay so. A slow follower that
 // wins an election is such a leader.
 func (l *leader) hasLongBacklog() bool {
-	return l.valves.commands.Excess() > health.CatchUpMax && l.group.catchUp.observe(l.progress.position(), l.ring.committed()) > health.CatchUpMax
+	return l.valves.commands.Excess() > health.CatchUpMax && l.group.catchUp.observe(l.progress.Position(), l.queue.Committed()) > health.CatchUpMax
 }
 
 // isFarAhead reports whether a replica has at most a quarter of this one's backlog. So leadership does not circle
 // between replicas that are about equally busy.
 func (l *leader) isFarAhead(r service.ReplicaStatus) bool {
-	applied, committed := l.progress.position(), l.ring.committed()
+	applied, committed := l.progress.Position(), l.queue.Committed()
 	return applied < committed && r.Applied >= committed-(committed-applied)/4 && clockAgrees(r)
 }
 
@@ -258,12 +259,12 @@ func (g *Group) handOver(ctx context.Context, to engine.NodeID, why string) bool
 		g.cfg.Logger.Warn("leadership was not handed over", "err", err)
 		return false
 	}
-	if g.a.state.failing(g.cfg.MachineStallAfter) && g.consensus.status().Role != engine.RoleLeader {
+	if g.a.handle.IsFailing(g.cfg.MachineStallAfter) && g.consensus.status().Role != engine.RoleLeader {
 		// This machine may never answer the callers, so they get an error now. The new
 		// leader's machine may still execute their commands. A restore waits on: it has no session,
 		// so only this machine can tell its caller what has come of it.
 		moved := engine.ErrMaybe.Because("leadership moved to another replica (%s): the command may have happened, or may yet", why)
-		g.a.pending.failUnless(moved, func(c *call) bool { return c.control.Restores() })
+		g.a.pending.FailUnless(moved, func(c *pending.Call) bool { return c.Control.Restores() })
 	}
 	return true
 }

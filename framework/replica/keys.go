@@ -50,7 +50,7 @@ const expireKeysWithin = time.Minute
 func (l *leader) expireKeys(ctx context.Context) {
 	table := l.keys.Load()
 	now, ok := l.cfg.now()
-	_, _, groupTime, _ := l.progress.get()
+	_, _, groupTime, _ := l.progress.Get()
 	needsTick := table.NeedsTick(groupTime, now.UnixNano())
 	if _, percent := table.Usage(); percent < service.KeysWarnPercent {
 		now = now.Add(-expireKeysWithin)
@@ -114,7 +114,7 @@ func (a *applier) keepKeys(steps []step, resultsKnown bool) {
 			a.keepKey(s, resultsKnown)
 		}
 	}
-	a.flushResults(a.stored.log)
+	a.schedule.AddBytes(a.stored.FlushResults()) // results can be longer than their commands
 }
 
 // keepKey adds the key of an executed or skipped command to the table. For a command that a durable machine had stored,
@@ -128,7 +128,7 @@ func (a *applier) keepKey(s *step, resultsKnown bool) {
 		result := &a.batch.results[s.result]
 		r.Result = keys.Result{Outcome: outcomeOf(result.Err, a.resultSource()), Value: result.Value, Err: []byte(result.Err)}
 		if a.opened.Capabilities.Durable {
-			a.stored.add(a.batch.positions[s.result], r)
+			a.stored.AddResult(a.batch.positions[s.result], r)
 		}
 	}
 	if r.Outcome != keys.Unused {

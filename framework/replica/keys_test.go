@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
+	"github.com/diarchy/diarchy/framework/replica/internal/resultstore"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -241,7 +242,7 @@ func TestDurableMachineReplaysOnlyForLostResults(t *testing.T) {
 		r.expectResult(keyed(fmt.Sprint(sum), num(1)), num(sum), false)
 		r.close()
 		if c.losesResults {
-			r.must(os.RemoveAll(filepath.Join(r.cfg.Dir, resultsDir)))
+			r.must(os.RemoveAll(filepath.Join(r.cfg.Dir, resultstore.ResultsDir)))
 		}
 		all.restored.Store(0)
 		r.open()
@@ -262,7 +263,7 @@ func TestUnloadableSnapshotCostsOnlyTheLostResults(t *testing.T) {
 		r.snapshot()
 		r.expectResult(keyed("b", nil), num(200), false)
 		r.close()
-		r.must(os.RemoveAll(filepath.Join(r.cfg.Dir, resultsDir)))
+		r.must(os.RemoveAll(filepath.Join(r.cfg.Dir, resultstore.ResultsDir)))
 		cannotLoad.Store(true)
 		r.open()
 		r.expectError(keyed("b", nil), engine.ErrResultGone)

@@ -95,7 +95,7 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	switch {
 	case upgrading:
 		return upgradePollEvery
-	case time.Since(l.busyAt) > quietAfter && !l.renumbering.Load() && !l.timers.handOvers.waits && l.state.healthy(patienceOfLeader):
+	case time.Since(l.busyAt) > quietAfter && !l.renumbering.Load() && !l.timers.handOvers.waits && l.handle.IsHealthy(patienceOfLeader):
 		return quietEvery
 	}
 	return leadEvery
@@ -110,7 +110,7 @@ func (l *leader) propose(ctx context.Context, body []byte) {
 
 // proposeIfHealthy is for an entry that can wait for the machine. The body is nil if none is due.
 func (l *leader) proposeIfHealthy(ctx context.Context, body []byte) {
-	if body != nil && l.state.healthy(patienceOfLeader) {
+	if body != nil && l.handle.IsHealthy(patienceOfLeader) {
 		l.propose(ctx, body)
 	}
 }

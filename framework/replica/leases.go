@@ -50,17 +50,17 @@ const leaseRecheck = 50 * time.Millisecond
 func (b *barrier) awaitLease(ctx context.Context, id service.SessionID, readIndex engine.Position) error {
 	for {
 		needed := readIndex
-		if b.ring.committed() >= readIndex { // first, because an entry is noted before it counts as committed
-			needed = min(readIndex, max(b.ring.installed(), b.leases.SettledAt(id)))
+		if b.queue.Committed() >= readIndex { // first, because an entry is noted before it counts as committed
+			needed = min(readIndex, max(b.queue.Installed(), b.leases.SettledAt(id)))
 		}
-		if b.progress.position() >= needed {
+		if b.progress.Position() >= needed {
 			return nil
 		}
 		if err := b.office.checkHalted(); err != nil {
 			return err // the machine would never get there
 		}
 		brief, cancel := context.WithTimeout(ctx, leaseRecheck)
-		err := b.progress.waitAt(brief, needed)
+		err := b.progress.WaitAt(brief, needed)
 		cancel()
 		switch {
 		case isEndOf(ctx, err):

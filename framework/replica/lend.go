@@ -49,7 +49,7 @@ type Loan struct {
 func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan, err error) {
 	ctx, cancel := g.a.whileOpen(ctx)
 	defer cancel()
-	defer g.a.ring.notify() // a snapshot of its own may have waited for the slot
+	defer g.a.queue.Notify() // a snapshot of its own may have waited for the slot
 	l, pass := lender{g.a, q}, g.a.passFor(life.Capture)
 	if err := pass.check(); err != nil {
 		return loan, engine.ErrBusy.Because("%s", engine.AsError(err).Message) // ErrMachineDown would blame the capture
@@ -91,11 +91,11 @@ func (l lender) checkPast() error {
 
 // reach waits until the machine has come as far as the leader's, and has begun the snapshot that may be due there.
 func (l lender) reach(ctx context.Context) error {
-	if err := l.progress.waitAt(ctx, l.Now); err != nil {
+	if err := l.progress.WaitAt(ctx, l.Now); err != nil {
 		return engine.ErrDeadline.Because("this replica has not applied that far: %v", err)
 	}
 	between := make(chan struct{})
-	l.ring.do(func(*applier) { close(between) })
+	l.queue.Do(func(*applier) { close(between) })
 	select {
 	case <-between:
 		return nil

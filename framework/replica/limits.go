@@ -131,8 +131,8 @@ func (a *applier) reopenMachine(at engine.Position) error {
 	if err := a.saveMachine(file); err != nil {
 		return err
 	}
-	a.state.beginLoad(at)
-	defer a.state.end()
+	a.handle.BeginLoad(at)
+	defer a.handle.EndCall()
 	p, err := statefile.OpenPayload(file)
 	if err != nil {
 		return err
@@ -154,7 +154,7 @@ func (a *applier) saveMachine(file *staging.File) error {
 		_, err = w.WriteTo(out)
 		w.Machine.Release()
 	}
-	switch failure := a.state.unsaved.last.Load(); {
+	switch failure := a.unsaved.last.Load(); {
 	case err == nil:
 		return file.Rewind()
 	case out.failed.Load() || a.ctx.Err() != nil:
@@ -166,8 +166,8 @@ func (a *applier) saveMachine(file *staging.File) error {
 }
 
 func (a *applier) reopenOnData(at engine.Position) error {
-	a.state.beginLoad(at)
-	defer a.state.end()
+	a.handle.BeginLoad(at)
+	defer a.handle.EndCall()
 	had := a.machineGotTo
 	a.stateReplacedAt(at) // a snapshot that is being written may take minutes, so it ends without blame
 	a.closeMachine(toReopen, nil)

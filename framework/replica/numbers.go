@@ -63,14 +63,14 @@ func (s *shared) awaitsRestore() bool {
 	if !s.cfg.RestoreFirst {
 		return false
 	}
-	_, number, _, _ := s.progress.get()
+	_, number, _, _ := s.progress.Get()
 	return number == 0
 }
 
 // renumber lets the leader of a recovered group take commands. After a failure, its next round
 // calls it again.
 func (l *leader) renumber(ctx context.Context) {
-	if !l.renumbering.Load() || !l.state.healthy(patienceOfLeader) {
+	if !l.renumbering.Load() || !l.handle.IsHealthy(patienceOfLeader) {
 		return
 	}
 	wait, cancel := context.WithTimeout(ctx, patienceOfLeader)

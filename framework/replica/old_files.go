@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/internal/machine/reuse"
 )
@@ -30,9 +31,9 @@ type oldFiles struct {
 func oldFilesOf(a *applier, through engine.Position) oldFiles {
 	f := oldFiles{replica: a.shared, dir: a.machineDir, through: through}
 	if a.machineDir != "" && !a.isPlayback() {
-		f.bytes = a.home.bytesIn(a.machineDir)
+		f.bytes = a.dataDir.BytesIn(a.machineDir)
 	}
-	runs := digests.Machine{Name: a.st.active.Name, Build: buildOf(&a.opened)}
+	runs := digests.Machine{Name: a.st.active.Name, Build: fsmhandle.BuildOf(&a.opened)}
 	switch {
 	case !slices.ContainsFunc(a.audit.Machines, func(m digests.Machine) bool { return m.Name == runs.Name && m != runs }):
 	case a.opened.Name == "":

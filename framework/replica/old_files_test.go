@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
+	"github.com/diarchy/diarchy/framework/replica/internal/resultstore"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -64,7 +65,7 @@ func onHalfFullDisk(t *testing.T, test func(*testing.T, *bulkyRig)) {
 // loseEvents restarts the replica as after a crash within a batch.
 func (b *bulkyRig) loseEvents(meanwhile func()) {
 	b.close()
-	b.must(b.disk.RemoveAll(filepath.Join("replica", emittedDir)))
+	b.must(b.disk.RemoveAll(filepath.Join("replica", resultstore.EmittedDir)))
 	meanwhile()
 	b.open()
 	time.Sleep(time.Minute)

@@ -23,11 +23,11 @@ func (a *applier) reviewResults(n int) {
 			a.reviewResult(i)
 		}
 		if stores {
-			a.stored.addEvents(b.positions[i], b.entries[i].Time)
+			a.stored.AddEvents(b.positions[i], b.entries[i].Time)
 		}
 	}
 	if stores {
-		a.flushResults(a.stored.emitted)
+		a.schedule.AddBytes(a.stored.FlushEvents())
 	}
 	if a.recorder.IsOn() {
 		a.recordResults(n)
@@ -95,9 +95,9 @@ func (a *applier) admitOutput(made *fsm.Output, at service.EventPosition, groupT
 		counts = true
 	}
 	if counts && o.Call == 0 && a.st.consumers.Len() > 0 {
-		a.stored.events = a.st.consumers.Add(a.stored.events, a.st.momentAt(at.Number, groupTime), &o)
+		a.stored.AddEvent(&a.st.consumers, a.st.momentAt(at.Number, groupTime), &o)
 		if !a.storesEvents() {
-			a.stored.dropEvents()
+			a.stored.DropEvents()
 		}
 	}
 	if o.Call != 0 && isLostAnswer(o.Err) && !a.toldOf["lost answer"] {
@@ -130,7 +130,7 @@ func limitOutput(o fsm.Output, resultBytes int) fsm.Output {
 // noteCapabilities is called for each new machine.
 func (a *applier) noteCapabilities() {
 	a.listenToMachine()
-	a.stepCtx = fsm.WithProgress(a.ctx, a.state.addFired)
+	a.stepCtx = fsm.WithProgress(a.ctx, a.handle.AddFired)
 	a.toldOf, a.storedCalls = map[string]bool{}, storedCallsOf(&a.opened)
 	a.emits.Store(a.opened.Capabilities.Events)
 	a.machineTimers.reset(a.opened.Capabilities)

@@ -9,6 +9,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -16,8 +17,8 @@ import (
 
 // PlayToBackup implements service.Player. The export waits in PlaybackConfig.Dir, because it is read twice.
 func PlayToBackup(ctx context.Context, c PlaybackConfig, export io.Reader, until service.Until, backup io.Writer) error {
-	h := newHome(&GroupConfig{Dir: c.Dir})
-	store, err := staging.New(h.fs, h.path("export"), c.TempBudget)
+	dir := dataDirOf(&GroupConfig{Dir: c.Dir})
+	store, err := staging.New(dir.FS, dir.Path("export"), c.TempBudget)
 	if err != nil {
 		return err
 	}
@@ -69,7 +70,7 @@ func (p *Playback) playTo(until service.Until) (builds []service.MachineBuild, _
 				err = errors.New("the group is upgraded there, and the log lacks the outcome")
 			}
 		} else if err = a.ctx.Err(); err == nil {
-			b := service.MachineBuild{Machine: cmp.Or(a.st.active.Name, a.cfg.MachineName), Build: buildOf(&a.opened)}
+			b := service.MachineBuild{Machine: cmp.Or(a.st.active.Name, a.cfg.MachineName), Build: fsmhandle.BuildOf(&a.opened)}
 			if !slices.Contains(builds, b) {
 				builds = append(builds, b)
 			}

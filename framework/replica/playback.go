@@ -183,13 +183,13 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 		return factory(ctx)
 	}
 	cfg.WithDefaults()
-	h := newHome(&GroupConfig{Dir: c.Dir}) // without cfg.Dir, an upgrade keeps no backup
-	staged, err := staging.New(h.fs, h.path(stagedDir), c.TempBudget)
+	dir := dataDirOf(&GroupConfig{Dir: c.Dir}) // without cfg.Dir, an upgrade keeps no backup
+	staged, err := staging.New(dir.FS, dir.Path(stagedDir), c.TempBudget)
 	if err != nil {
 		file.Close()
 		return nil, err
 	}
-	a := &applier{shared: newShared(cfg, drawOrigin(), h, staged, func() {})}
+	a := &applier{shared: newShared(cfg, drawOrigin(), dir, staged, func() {})}
 	a.source, a.captures.borrower, a.skips.store = recordedLog{file, x}, alone{}, noSkipStore{}
 	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
 	if a.at, err = a.restoreNewest(); err == nil {

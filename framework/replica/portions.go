@@ -29,7 +29,7 @@ func (a *applier) applyInPortions(b fsm.Batch) error {
 func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, err error) {
 	var result [1]fsm.Result
 	began := time.Now()
-	a.state.begin(began, at.Tick)
+	a.handle.BeginCall(began, at.Tick)
 	a.showcase.outdate(at.Tick)
 	a.recorder.Begin(at.Tick)
 	defer a.recorder.End()
@@ -39,7 +39,7 @@ func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, e
 		err = portion.Call(a.stepCtx, a.machine, b, result[:])
 	}
 	a.countWork(time.Since(began))
-	if a.state.end(); err == nil {
+	if a.handle.EndCall(); err == nil {
 		a.passOn(result[0].Out, at, b.Time)
 	}
 	return result[0].Due, err

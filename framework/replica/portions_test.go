@@ -142,7 +142,7 @@ func portionsChangeNoResult(t *testing.T) {
 			r.commitAll(cs[at:min(at+together, len(cs))], func(_ int, r service.Receipt) { answers = append(answers, r) })
 		}
 		read := make(chan uint64)
-		r.g.a.ring.do(func(a *applier) { read <- a.st.digests.Sum })
+		r.g.a.queue.Do(func(a *applier) { read <- a.st.digests.Sum })
 		return answers, <-read
 	}
 	want, wantSum := run(1)

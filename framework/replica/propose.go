@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
@@ -93,19 +94,19 @@ func (p *proposer) submit(ctx context.Context, kind engine.Kind, cs []service.Co
 
 // submitAfter is submit for commands that have waited for admission. That time counts in their latency.
 func (p *proposer) submitAfter(ctx context.Context, waited time.Duration, kind engine.Kind, cs []service.Command, refused map[int]error, done func(int, service.Receipt, error)) {
-	w := &call{done: done, waited: waited}
+	w := pending.NewCall(len(cs), done)
+	defer w.Submitted()
+	w.Waited = waited
 	if kind == engine.KindControl {
-		w.control = codec.Control(cs[0].Data[0])
+		w.Control = codec.Control(cs[0].Data[0])
 	}
-	w.open.Store(int64(len(cs)) + 1)
-	defer w.finish() // only after w.stop is set, because the last answer calls w.stop
 	if kind == engine.KindCommand {
-		w.metrics = p.metrics
+		w.Failures = p.metrics
 		p.checkCommands(ctx, cs, refused)
 	}
 	batch := p.enqueue(w, kind, cs, refused)
 	for i, err := range refused {
-		w.complete(i, service.Receipt{}, err)
+		w.Complete(i, service.Receipt{}, err)
 	}
 	if len(batch) == 0 {
 		return
@@ -115,7 +116,7 @@ func (p *proposer) submitAfter(ctx context.Context, waited time.Duration, kind e
 		for i := range batch {
 			refs[i] = batch[i].Ref
 		}
-		w.stop = context.AfterFunc(ctx, func() { p.abandon(refs, ctx.Err()) })
+		w.OnCancel(ctx, func() { p.abandon(refs, ctx.Err()) })
 	}
 	p.consensus.propose(batch)
 }
@@ -164,9 +165,9 @@ func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 
 // enqueue registers the caller for all commands that are not refused, and encodes them. It adds
 // the commands that it cannot take now to the map "refused".
-func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refused map[int]error) []engine.Proposal {
+func (p *proposer) enqueue(w *pending.Call, kind engine.Kind, cs []service.Command, refused map[int]error) []engine.Proposal {
 	now := p.cfg.Now()
-	began := now.Sub(p.openedAt) - w.waited
+	began := now.Sub(p.openedAt) - w.Waited
 	now, ok := p.cfg.ClusterTime(now)
 	if !ok {
 		for i := range cs {
@@ -174,14 +175,14 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 		}
 		return nil
 	}
-	batch := w.single[:0]
+	batch := w.Single[:0]
 	if len(cs) > 1 {
 		batch = make([]engine.Proposal, 0, len(cs))
 	}
 	var room entryRoom
 	withOwner := p.allRead(level.SessionOwners)
 	full := false
-	p.pending.mu.Lock()
+	p.pending.Lock()
 	leaving := p.departure.leaving.Load() > 0 // under the lock, so that leave fails every caller that gets past this
 	for i := range cs {
 		if leaving && refused[i] == nil {
@@ -193,7 +194,7 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 		n := codec.EncodedBytes(&cs[i], withOwner)
 		var ref uint64
 		if !full {
-			ref = p.pending.addLocked(w, i, n, began, timesOf(&cs[i]))
+			ref = p.pending.AddLocked(w, i, n, began, pending.TimesOf(&cs[i]))
 		}
 		if full = ref == 0; full {
 			p.metrics.full.Inc()
@@ -203,7 +204,7 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 		room.left += n
 		batch = append(batch, engine.Proposal{Kind: kind, Ref: ref})
 	}
-	p.pending.mu.Unlock()
+	p.pending.Unlock()
 	rest := batch
 	for i := range cs {
 		if refused[i] == nil {
@@ -217,8 +218,8 @@ func (p *proposer) enqueue(w *call, kind engine.Kind, cs []service.Command, refu
 // abandon answers the commands whose context has ended, unless they have their answers already.
 func (p *proposer) abandon(refs []uint64, why error) {
 	for _, ref := range refs {
-		if w, ok := p.pending.take(ref); ok {
-			w.caller.complete(w.index, service.Receipt{}, errUnanswered(why))
+		if w, ok := p.pending.Take(ref); ok {
+			w.Caller.Complete(w.Index, service.Receipt{}, errUnanswered(why))
 		}
 	}
 }
@@ -249,33 +250,4 @@ func (r *entryRoom) take(n int) []byte {
 	p := r.piece[:0:n]
 	r.piece = r.piece[n:]
 	return p
-}
-
-// call is one call of submit.
-type call struct {
-	done    func(i int, r service.Receipt, err error)
-	metrics *groupMetrics      // nil for the framework's own entries, which are not counted
-	open    atomic.Int64       // commands not answered yet, plus one for the call itself
-	stop    func() bool        // unregisters from the context; may be nil
-	single  [1]engine.Proposal // the memory for a batch of one
-
-	waited  time.Duration // for admission
-	control codec.Control // the type of its one entry; 0 for commands
-}
-
-// complete answers the i-th command. It does not block.
-func (c *call) complete(i int, r service.Receipt, err error) {
-	if err != nil && c.metrics != nil {
-		c.metrics.failed(err)
-	}
-	c.done(i, r, err)
-	c.finish()
-}
-
-// finish counts an answer. After the last answer it unregisters the call from the context,
-// because a context that lives long would keep the call in memory.
-func (c *call) finish() {
-	if c.open.Add(-1) == 0 && c.stop != nil {
-		c.stop()
-	}
 }

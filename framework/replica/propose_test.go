@@ -91,7 +91,7 @@ func TestCancelledBatchIsAnsweredOnce(t *testing.T) {
 	if n := r.sum(); n != 0 {
 		t.Fatal(n)
 	}
-	if n := r.g.a.pending.waiting(); n != 0 {
+	if n := r.g.a.pending.Len(); n != 0 {
 		t.Errorf("%d commands are still pending", n)
 	}
 }
@@ -191,11 +191,13 @@ func TestSnapshotRequestsDoNotPileUp(t *testing.T) {
 			})
 			cancel()
 		}
-		r.g.a.ring.mu.Lock()
-		if n := len(r.g.a.ring.jobs); n > 1 {
-			t.Errorf("%s: %d jobs are queued", method, n)
+		jobs := r.g.a.queue.TakeJobs()
+		if len(jobs) > 1 {
+			t.Errorf("%s: %d jobs are queued", method, len(jobs))
 		}
-		r.g.a.ring.mu.Unlock()
+		for _, job := range jobs {
+			r.g.a.queue.Do(job)
+		}
 		unblock()
 		ctx, cancel := waitContext()
 		if _, err := r.g.Checksum(ctx); err != nil {

@@ -61,9 +61,9 @@ func (a *applier) stateDigest(at engine.Position) ([]byte, error) {
 	if !a.opened.Capabilities.Digest {
 		return nil, nil
 	}
-	a.state.begin(time.Now(), at)
+	a.handle.BeginCall(time.Now(), at)
 	b, err := a.machine.Digest(a.ctx)
-	a.state.end()
+	a.handle.EndCall()
 	if err != nil && !errors.Is(err, fsm.ErrUnsupported) {
 		return nil, lostIn("digest", err)
 	}
@@ -124,7 +124,7 @@ func (a *applier) applyQuarantine(at engine.Position) {
 	if now {
 		why = ds.Standing(a.cfg.Self).String()
 	}
-	a.state.setQuarantined(why)
+	a.handle.SetQuarantined(why)
 	if err := a.saveQuarantine(now, at); err != nil {
 		a.log.Warn("the quarantine of this replica could not be saved: after a restart it may briefly answer stale reads", "err", err)
 	}
@@ -152,14 +152,14 @@ type quarantineRecord struct {
 }
 
 func (s *shared) saveQuarantine(quarantined bool, at engine.Position) error {
-	path := s.home.path(quarantineFile)
+	path := s.dataDir.Path(quarantineFile)
 	if !quarantined {
-		if err := s.home.fs.Rename(path, s.home.path(pastQuarantineFile)); !errors.Is(err, fs.ErrNotExist) {
+		if err := s.dataDir.FS.Rename(path, s.dataDir.Path(pastQuarantineFile)); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil
 	}
-	return storage.WriteJSON(s.home.fs, path, quarantineRecord{at})
+	return storage.WriteJSON(s.dataDir.FS, path, quarantineRecord{at})
 }
 
 // loadQuarantine returns the position of the quarantine that was in force when the
@@ -175,7 +175,7 @@ func (s *shared) loadQuarantine() engine.Position {
 // readQuarantine returns 0 if the file does not exist.
 func (s *shared) readQuarantine(file string) (engine.Position, error) {
 	var r quarantineRecord
-	if err := storage.ReadJSON(s.home.fs, s.home.path(file), &r); !errors.Is(err, fs.ErrNotExist) {
+	if err := storage.ReadJSON(s.dataDir.FS, s.dataDir.Path(file), &r); !errors.Is(err, fs.ErrNotExist) {
 		return r.Position, err
 	}
 	return 0, nil

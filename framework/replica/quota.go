@@ -77,7 +77,7 @@ func (a *applier) changeQuota(d *codec.Decoder, at engine.Position) error {
 
 // publishUsage does nothing while the commands of a lost machine are replayed, so the usage never goes back.
 func (a *applier) publishUsage() {
-	if a.machine == nil || a.at < a.progress.position() {
+	if a.machine == nil || a.at < a.progress.Position() {
 		return
 	}
 	a.keys.Store(a.st.keys)

@@ -62,10 +62,8 @@ func TestWaitingReadFailsAfterARestore(t *testing.T) {
 		failed <- err
 	}()
 	r.until("the read waits", func() bool {
-		p := &r.g.a.progress
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return len(p.waiting) == 1 && p.waiting[0].number > 0
+		w := r.g.a.progress.Waits()
+		return w.ForNumber == 1 && w.ForPosition == 0
 	})
 	ctx, cancel := waitContext()
 	defer cancel()
@@ -108,10 +106,8 @@ func TestReadWaitsForTheRestoreOfItsToken(t *testing.T) {
 		}
 	}()
 	r.until("the read waits", func() bool {
-		p := &r.g.a.progress
-		p.mu.Lock()
-		defer p.mu.Unlock()
-		return len(p.waiting) == 1 && p.waiting[0].at > 0
+		w := r.g.a.progress.Waits()
+		return w.ForPosition == 1 && w.ForNumber == 0
 	})
 	unblock()
 	if g := <-got; g.err != nil || g.a.Token.History != next || binary.LittleEndian.Uint64(g.a.Value) != 3 {

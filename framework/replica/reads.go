@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/service"
@@ -138,7 +139,7 @@ func (b *readBatch) confirmed(early *question, at engine.Position, err error) {
 		early.drop()
 		g.earlyPause.Store(earlyPause)
 	}
-	if err == nil && (g.a.progress.position() < at || g.a.life().IsLoading()) {
+	if err == nil && (g.a.progress.Position() < at || g.a.life().IsLoading()) {
 		go func() { b.askUnless(g.barrier.awaitPosition(b.ctx, at)) }()
 		return
 	}
@@ -183,7 +184,7 @@ func (b *readBatch) askNow() {
 		case !isReached:
 			go b.askAfterToken(i)
 		case b.reads[i].PositionOnly:
-			b.done(i, service.Answer{Token: q.token, Time: q.time, Age: q.age, Position: b.g.a.progress.position()}, nil)
+			b.done(i, service.Answer{Token: q.token, Time: q.time, Age: q.age, Position: b.g.a.progress.Position()}, nil)
 		case q.index != nil:
 			q.index = append(q.index, i)
 		}
@@ -194,8 +195,8 @@ func (b *readBatch) askNow() {
 // withoutMachine fails the queries because the machine does not answer now. But if the machine is
 // only loading or replaying a state, a query that has to wait for its token anyway waits.
 func (b *readBatch) withoutMachine(err error) {
-	failing := b.g.a.state.failing(b.g.cfg.MachineStallAfter)
-	_, number, _, history := b.g.a.progress.get()
+	failing := b.g.a.handle.IsFailing(b.g.cfg.MachineStallAfter)
+	_, number, _, history := b.g.a.progress.Get()
 	for i := range b.reads {
 		switch reached := includes(service.Token{History: history, Number: number}, b.reads[i].After); {
 		case reached && err == life.ErrSkipping:
@@ -241,7 +242,7 @@ func (b *readBatch) earlyQuestion() *question {
 		b.g.earlyPause.Add(-1)
 		return nil
 	}
-	position := b.g.a.progress.position()
+	position := b.g.a.progress.Position()
 	q, err := b.newQuestion()
 	if err != nil {
 		return nil
@@ -263,7 +264,7 @@ const earlyPause = 32
 // question is a batch of queries that was passed to the machine.
 type question struct {
 	b        *readBatch
-	machine  *heldMachine
+	machine  *fsmhandle.Ref
 	position engine.Position // the machine had applied the log up to here
 	token    service.Token
 	time     time.Time
@@ -293,17 +294,17 @@ type heldAnswer struct {
 func (b *readBatch) newQuestion() (*question, error) {
 	a, age := b.g.a, leaderAge(b.g.consensus.status())
 	for {
-		_, number, now, history := a.progress.get()
-		m, err := a.state.acquire()
+		_, number, now, history := a.progress.Get()
+		m, err := a.handle.Acquire()
 		if err != nil {
 			return nil, err
 		}
-		if _, _, _, h := a.progress.get(); h != history { // a restore has come in between
-			a.state.release(m)
+		if _, _, _, h := a.progress.Get(); h != history { // a restore has come in between
+			a.handle.Release(m)
 			continue
 		}
 		if a.cfg.RestoreFirst && number == 0 { // see awaitsRestore
-			a.state.release(m)
+			a.handle.Release(m)
 			return nil, errNotLoaded
 		}
 		if !a.queried.Load() {
@@ -344,7 +345,7 @@ func (q *question) ask() {
 		q.unanswered.Store(int64(n))
 		q.number = q.b.g.a.valves.queries.Started(n)
 	}
-	if q.ctx = q.b.ctx; q.machine.isSQL.Load() {
+	if q.ctx = q.b.ctx; q.machine.IsSQL() {
 		q.ctx, q.unwatch = q.b.g.cfg.TempBudget.WatchReader(q.ctx)
 	}
 	if m, ok := q.machine.Machine.(batchQuerier); ok {
@@ -373,7 +374,7 @@ func (q *question) close() {
 	if q.open.Add(-1) > 0 {
 		return
 	}
-	q.b.g.a.state.release(q.machine)
+	q.b.g.a.handle.Release(q.machine)
 	if q.unwatch != nil {
 		q.unwatch()
 	}
@@ -436,7 +437,7 @@ func (q *question) hold(a heldAnswer) bool {
 
 // pass returns an answer to the caller.
 func (q *question) pass(k int, value []byte, err error) {
-	if q.machine.superseded.Load() {
+	if q.machine.IsSuperseded() {
 		go q.b.askHeir(q.read(k), q.machine)
 	} else if q.skips {
 		q.passUnlessSpoiled(k, value, err)

@@ -52,12 +52,12 @@ func (g *Group) ReadsAsFollower() bool {
 		return false
 	}
 	if r := f.rest.Load(); r != nil {
-		if time.Now().Before(r.until) || g.a.progress.position() < r.missed {
+		if time.Now().Before(r.until) || g.a.progress.Position() < r.missed {
 			return false
 		}
 		f.rest.CompareAndSwap(r, nil)
 	}
-	return g.a.state.healthy(g.cfg.MachineStallAfter)
+	return g.a.handle.IsHealthy(g.cfg.MachineStallAfter)
 }
 
 // QueryAsFollower is like QueryAsync, for linearizable reads on a follower. A read that this replica cannot
@@ -95,9 +95,9 @@ type followerBatch struct {
 // serve asks the machine once it has applied the position that the leader has named.
 func (f *followerBatch) serve(at engine.Position, err error) {
 	g := f.g
-	if err == nil && g.a.progress.position() < at {
+	if err == nil && g.a.progress.Position() < at {
 		ctx, cancel := context.WithTimeout(f.ctx, max(time.Since(f.asked), applyWaitMin))
-		err = g.a.progress.waitAt(ctx, at) // a waiter ends the applier's gathering
+		err = g.a.progress.WaitAt(ctx, at) // a waiter ends the applier's gathering
 		cancel()
 		if err != nil && f.caller.Err() == nil {
 			g.following.rest.Store(&rest{time.Now().Add(followerRest), at})

@@ -138,7 +138,7 @@ func TestQuarantinedFollowerLeavesReadsToTheLeader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		f := newAskingFollower(t)
 		f.leaderAnswers(0, 0, nil)
-		f.g.a.state.setQuarantined("its results differ")
+		f.g.a.handle.SetQuarantined("its results differ")
 		if _, _, err := f.read(t.Context()); !errors.Is(err, engine.ErrNotLeader) || f.g.ReadsAsFollower() {
 			t.Error(err)
 		}

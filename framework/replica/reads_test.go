@@ -108,7 +108,7 @@ func TestTokenIsAwaitedUnlessTheMachineFails(t *testing.T) {
 		if err := <-answers; err != nil {
 			t.Error(err)
 		}
-		r.g.a.ring.do(func(a *applier) { a.machineLost(errEndedIdle) })
+		r.g.a.queue.Do(func(a *applier) { a.machineLost(errEndedIdle) })
 		synctest.Wait()
 		written.Number++
 		if read(written) || !errors.Is(<-answers, engine.ErrMachineDown) {
@@ -123,7 +123,7 @@ func TestReadsWaitForTheEndOfAReplay(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, func(r *rig) { r.cfg.Dir = "" })
 		written := r.mustAdd(1, service.Session{}).Token
-		at, number, now, history := r.g.a.progress.get()
+		at, number, now, history := r.g.a.progress.Get()
 		r.close()
 		entered, unblock := r.shared.block("apply", false)
 		r.open()
@@ -135,7 +135,7 @@ func TestReadsWaitForTheEndOfAReplay(t *testing.T) {
 		}
 		read(service.ReadQuery{Consistency: service.Stale, After: written})
 		read(service.ReadQuery{Consistency: service.Linearizable})
-		r.g.a.progress.set(at, number, now, history)
+		r.g.a.progress.Set(at, number, now, history)
 		read(service.ReadQuery{Consistency: service.Linearizable})
 		unblock()
 		for range cap(answers) {
@@ -239,14 +239,14 @@ func TestEarlyAnswers(t *testing.T) {
 		}
 	}
 	b, q := ask()
-	b.confirmed(q, r.g.a.progress.position(), nil)
+	b.confirmed(q, r.g.a.progress.Position(), nil)
 	check("confirmed", answer{sum: 1})
 	b, q = ask()
 	b.confirmed(q, 0, engine.ErrNotLeader)
 	check("no longer the leader", answer{err: engine.ErrNotLeader})
 	b, q = ask()
 	r.mustAdd(1, service.Session{})
-	b.confirmed(q, r.g.a.progress.position(), nil)
+	b.confirmed(q, r.g.a.progress.Position(), nil)
 	check("a write was acknowledged before the round", answer{sum: 2})
 	if r.g.earlyPause.Load() == 0 {
 		t.Error("the next batch asks early again, although clients write")

@@ -100,7 +100,7 @@ func (g *Group) awaitRebuilt(ctx context.Context) error {
 		return engine.ErrDeadline.Because("the machine has not caught up yet: %v", err)
 	}
 	if now != life.Running {
-		return engine.ErrMachineDown.Because("the machine does not come up with the new state: %s", g.a.state.status(g.cfg.MachineStallAfter).Err)
+		return engine.ErrMachineDown.Because("the machine does not come up with the new state: %s", machineStatus(g.a.shared).Err)
 	}
 	return nil
 }
@@ -150,7 +150,7 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 // startAnew returns when the applier has called a function that closes its machine.
 func (s *shared) startAnew(ctx context.Context, closeMachine func(*applier) error) error {
 	closed := make(chan error, 1)
-	s.ring.do(func(a *applier) {
+	s.queue.Do(func(a *applier) {
 		if a == nil {
 			closed <- engine.ErrStopped
 			return
@@ -189,7 +189,7 @@ func (t stateTaker) download(ctx context.Context, fetch func(context.Context, io
 func (t stateTaker) awaitCommitted(ctx context.Context, at engine.Position) error {
 	ticker := time.NewTicker(leadEvery)
 	defer ticker.Stop()
-	for t.ring.committed() < at {
+	for t.queue.Committed() < at {
 		select {
 		case <-ticker.C:
 		case <-ctx.Done():

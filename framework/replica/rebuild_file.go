@@ -55,7 +55,7 @@ func readDigests(payload io.ReadSeeker) (*digests.State, error) {
 }
 
 func (s *shared) diesOfDamage() bool {
-	m := s.state.status(s.cfg.MachineStallAfter)
+	m := machineStatus(s)
 	return donor.DiesOfDamage(&m)
 }
 
@@ -74,7 +74,7 @@ func (a *applier) closeForRebuild(keepsFiles bool) error {
 // keepMachineDir renames the directory of a closed machine. A directory that was kept within the last day stays instead:
 // a rebuild that is repeated must not replace it by its own half-done work.
 func (a *applier) keepMachineDir() error {
-	if files, err := a.home.fs.List(a.machineDir); errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0 {
+	if files, err := a.dataDir.FS.List(a.machineDir); errors.Is(err, fs.ErrNotExist) || err == nil && len(files) == 0 {
 		return nil
 	}
 	earlier, err := a.launcher.Dirs.List(replacedDirPrefix)
@@ -88,14 +88,14 @@ func (a *applier) keepMachineDir() error {
 			return nil
 		}
 	}
-	kept := a.home.path(replacedDirPrefix + now.Format(replacedDirTime))
-	if err := a.home.fs.Rename(a.machineDir, kept); err != nil {
+	kept := a.dataDir.Path(replacedDirPrefix + now.Format(replacedDirTime))
+	if err := a.dataDir.FS.Rename(a.machineDir, kept); err != nil {
 		return err
 	}
 	a.log.Warn("the machine's former files are kept until you delete them", "dir", kept)
-	err = a.home.fs.SyncDir(a.home.dir)
+	err = a.dataDir.FS.SyncDir(a.dataDir.Root)
 	for _, dir := range earlier {
-		err = errors.Join(err, a.home.fs.RemoveAll(dir))
+		err = errors.Join(err, a.dataDir.FS.RemoveAll(dir))
 	}
 	if err != nil {
 		a.log.Warn("remove the files that an earlier rebuild has kept", "err", err)
@@ -114,7 +114,7 @@ func (g *Group) renewAlone(ctx context.Context) error {
 	var hasFile bool
 	if err := g.awaitChange(ctx, func() bool {
 		now := g.a.life()
-		opened, _ := g.a.state.openedAs()
+		opened, _ := g.a.handle.OpenedAs()
 		hasFile = opened.Capabilities.Durable || g.a.diesOfDamage()
 		return hasFile || now.Phase() != life.Starting && now == g.a.life()
 	}); err != nil {
@@ -154,7 +154,7 @@ func (m *member) restartWithoutFile(ctx context.Context) error {
 			"restore a backup instead; nothing was changed", err)
 	}
 	return m.startAnew(ctx, func(a *applier) error {
-		old := oldFilesOf(a, max(a.ring.committed(), a.machineGotTo))
+		old := oldFilesOf(a, max(a.queue.Committed(), a.machineGotTo))
 		placement, err := old.place(ctx, old.bytes)
 		if err != nil {
 			return engine.ErrNoRoom.Because("%s; nothing was changed", err)

@@ -30,7 +30,7 @@ func (f *Feed) CatchUp(ctx context.Context, within time.Duration) error {
 	if err != nil {
 		return err
 	}
-	if err := f.group.a.progress.waitAt(ctx, committed); err != nil {
+	if err := f.group.a.progress.WaitAt(ctx, committed); err != nil {
 		return engine.ErrBusy.Because("the leader has not executed its log yet")
 	}
 	return nil
@@ -38,7 +38,7 @@ func (f *Feed) CatchUp(ctx context.Context, within time.Duration) error {
 
 // Applied returns the point that the replica has reached.
 func (f *Feed) Applied() service.LogPoint {
-	at, number, now, _ := f.group.a.progress.get()
+	at, number, now, _ := f.group.a.progress.Get()
 	return service.LogPoint{Position: at, Number: number, Time: now}
 }
 

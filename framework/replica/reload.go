@@ -29,13 +29,13 @@ func (a *applier) reload() error {
 	}
 	at, err := a.restoreNewest()
 	if err != nil {
-		a.stored.noteFailedReplay()
+		a.stored.NoteFailedReplay()
 		return err
 	}
-	if err := a.stored.begin(a.machineStoredTo != 0); err != nil {
+	if err := a.stored.Begin(a.machineStoredTo != 0); err != nil {
 		return err
 	}
-	foreign := at > max(a.progress.position(), a.snapshotAtOpen)
+	foreign := at > max(a.progress.Position(), a.snapshotAtOpen)
 	if err := a.beginAudit(at, foreign); err != nil {
 		return err
 	}
@@ -43,7 +43,7 @@ func (a *applier) reload() error {
 		// The snapshot came from another replica, and its state includes commands that
 		// this replica has not executed. The replica will never have their results, so
 		// their callers must get an error. Otherwise they would wait for ever.
-		a.pending.failAll(engine.ErrMaybe.Because("a snapshot from another replica took the command's place here: it may have happened"))
+		a.pending.FailAll(engine.ErrMaybe.Because("a snapshot from another replica took the command's place here: it may have happened"))
 	}
 	a.noteSource(at, foreign)
 	a.retainFrom(at)
@@ -52,8 +52,8 @@ func (a *applier) reload() error {
 	a.stateReplacedAt(at)
 	a.schedule.Restart(at)
 	a.trail.Clear()
-	a.replayTo = a.resumeSkip(max(a.progress.position(), a.ring.committed(), a.machineStoredTo, a.quarantinedAt))
-	a.state.on(life.Loaded)
+	a.replayTo = a.resumeSkip(max(a.progress.Position(), a.queue.Committed(), a.machineStoredTo, a.quarantinedAt))
+	a.handle.On(life.Loaded)
 	a.serve()
 	a.applyQuarantine(at)
 	a.publish()
@@ -79,7 +79,7 @@ func (a *applier) witnessHistory() {
 func (a *applier) serve() {
 	a.witnessHistory()
 	a.meetBuild()
-	a.state.serve(a.opened, a.st.active)
+	a.handle.Serve(a.opened, a.st.active)
 }
 
 func (s *shared) isPlayback() bool {
@@ -101,7 +101,7 @@ func (a *applier) open(purpose reuse.Purpose) error {
 		return fmt.Errorf("start machine: %w", err)
 	}
 	a.machine, a.machineGotTo = m, 0
-	a.state.attach(m)
+	a.handle.Attach(m)
 	if a.opened, err = a.launcher.Dirs.Open(reuse.For(a.ctx, purpose), m, a.machineDir); err != nil {
 		return fmt.Errorf("open machine: %w", err)
 	}
@@ -119,7 +119,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	a.setHistory(FirstHistory(a.cfg.Identity.ID))
 	at, r, err := a.source.openSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
-		if a.stored.mustReplay { // the log has all of it
+		if a.stored.MustReplay() { // the log has all of it
 			a.launcher.Dirs.Abandon(a.machineDir)()
 		}
 		if err = a.open(reuse.Replays); err == nil {
@@ -149,7 +149,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	if a.machineStoredTo, err = a.machinePosition(); err != nil {
 		a.log.Warn("the machine's own data is not used", "err", err)
 	}
-	if !a.life().IgnoresData() && !a.stored.mustReplay && a.machineHasStateOf(at) {
+	if !a.life().IgnoresData() && !a.stored.MustReplay() && a.machineHasStateOf(at) {
 		return at, nil
 	}
 	if a.opened.Capabilities.Durable { // also without a position: a crash may have left files
@@ -161,7 +161,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	if err := a.restoreMachine(p, at); err != nil {
 		return at, err
 	}
-	a.state.on(life.DataReplaced)
+	a.handle.On(life.DataReplaced)
 	return at, nil
 }
 
@@ -236,8 +236,8 @@ func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position)
 		// tell a replica that starts from it.
 		info.Number, info.Time = a.st.number, a.st.time
 	}
-	a.state.restoring.Store(p)
-	defer a.state.restoring.Store(nil)
+	a.handle.SetRestoring(p)
+	defer a.handle.SetRestoring(nil)
 	began := time.Now()
 	err := instance.Restore(a.ctx, a.machine, &info, unlessAside{p, a.shared}, host)
 	if took := time.Since(began); err == nil && isLong(took) && a.captures.last.Load() == nil {

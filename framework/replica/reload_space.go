@@ -48,7 +48,7 @@ func (r *reloadSpace) noteApplied(a *applier) {
 	if s := a.shared; !r.isPlanned.Swap(true) {
 		time.AfterFunc(measureFilesAfter, func() {
 			if r.isPlanned.Store(false); s.ctx.Err() == nil {
-				r.fileBytes.Store(s.home.bytesIn(r.dir.Load().path))
+				r.fileBytes.Store(s.dataDir.BytesIn(r.dir.Load().path))
 			}
 		})
 	}
@@ -62,7 +62,7 @@ func (g *Group) WhyNoReload(status *service.ReplicaStatus, disk service.Room) st
 
 func (r *reloadSpace) whyNone(s *shared, status *service.ReplicaStatus, disk service.Room) string {
 	m, files := &status.Machine, r.fileBytes.Load()
-	if opened, _ := s.state.openedAs(); !opened.Capabilities.Durable || files <= emptyFilesBytesMax || m.State != "running" {
+	if opened, _ := s.handle.OpenedAs(); !opened.Capabilities.Durable || files <= emptyFilesBytesMax || m.State != "running" {
 		return ""
 	}
 	if m.Trial != nil || m.Upgrade != nil || min(time.Since(m.Since), time.Since(r.dir.Load().since)) < settlesWithin {

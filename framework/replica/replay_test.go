@@ -95,7 +95,7 @@ func TestInstalledSnapshotAnswersPendingCallers(t *testing.T) {
 	if got := r.sum(); got != 50 {
 		t.Fatal(got)
 	}
-	if n := r.g.a.pending.waiting(); n != 0 {
+	if n := r.g.a.pending.Len(); n != 0 {
 		t.Fatalf("%d commands are still pending", n)
 	}
 }

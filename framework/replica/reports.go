@@ -11,7 +11,7 @@ import (
 // PauseWithin returns what has held up the group's leader for most of the given time up to now. A follower knows only
 // the pauses that all replicas make.
 func (g *Group) PauseWithin(last time.Duration) service.Pause {
-	h := &g.a.state.pauses
+	h := &g.a.handle.Pauses
 	if g.proposer.follows.Load() {
 		return h.Within(last, service.PauseDeploy, service.PauseRestore, service.PauseTimers)
 	}
@@ -20,12 +20,12 @@ func (g *Group) PauseWithin(last time.Duration) service.Pause {
 
 // HasTypedCalls reports whether the state machine has declared fsm.Capabilities.TypedCalls.
 func (g *Group) HasTypedCalls() bool {
-	opened, _ := g.a.state.openedAs()
+	opened, _ := g.a.handle.OpenedAs()
 	return opened.Capabilities.TypedCalls
 }
 
 // pause notes that commands wait, until its result is called.
 func (s *shared) pause(cause service.PauseCause) (end func()) {
-	s.state.pauses.Begin(cause)
-	return func() { s.state.pauses.End(cause) }
+	s.handle.Pauses.Begin(cause)
+	return func() { s.handle.Pauses.End(cause) }
 }

@@ -223,7 +223,7 @@ func (c *GroupConfig) named(members []service.ReplicaStatus) []service.ReplicaSt
 // replica that cannot switch does not execute the command. Its machine stays down, and
 // the replica tries again.
 func (a *applier) switchMachine(d poison.Decision) error {
-	defer a.ring.notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
+	defer a.queue.Notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
 	next, err := a.decidedSuccessor(d.Successor(), d.At)
 	if err != nil {
 		return err

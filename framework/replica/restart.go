@@ -6,8 +6,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/replica/internal/resultstore"
 	"github.com/diarchy/diarchy/fsm"
 )
 
@@ -43,7 +45,7 @@ type closeRule struct {
 	dir          dirRule
 	dropsOutputs bool // the next machine's snapshot and replay replace all events and calls
 	dropsTables  bool // the memory of keys and backlogs is freed. The next machine gets them from the snapshot and the log
-	inPlace      bool // the next machine goes on at the same entry, so the entries in the ring stay valid
+	inPlace      bool // the next machine goes on at the same entry, so the entries in the queue stay valid
 }
 
 // A pauseRule says when the next machine may start.
@@ -92,13 +94,13 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 		a.discardOutputs()
 	}
 	if rule.leaves {
-		a.state.onBecause(rule.event, err)
+		a.handle.OnBecause(rule.event, err)
 	}
 	a.closeHeir()
-	a.machine, a.opened = nil, withoutFuncs(a.opened)
+	a.machine, a.opened = nil, fsmhandle.WithoutFuncs(a.opened)
 	a.captures.setHeld(false)
 	a.checker.reset()
-	a.closeHeld(a.state.detach())
+	a.closeHeld(a.handle.Detach())
 	if rule.dropsTables {
 		a.st.keys, a.st.consumers = keys.New(a.st.limits.Limits), consumers.Table{}
 		a.keys.Store(a.st.keys)
@@ -108,13 +110,13 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 		a.launcher.Dirs.Abandon(a.machineDir)()
 	}
 	if !rule.leaves {
-		a.state.onBecause(rule.event, err)
+		a.handle.OnBecause(rule.event, err)
 	}
 	if a.life().Phase() == life.Down {
 		a.runningSince = time.Time{}
 	}
 	if !rule.inPlace {
-		a.ring.fallBehind()
+		a.queue.FallBehind()
 	}
 	a.changed()
 	if rule.leaves {
@@ -122,11 +124,11 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 	}
 }
 
-func (s *shared) closeHeld(h *heldMachine) {
+func (s *shared) closeHeld(h *fsmhandle.Ref) {
 	if h == nil {
 		return
 	}
-	s.state.quiesce(h)
+	s.handle.Quiesce(h)
 	if err := h.Close(); err != nil {
 		s.log.Warn("close machine", "err", err)
 	}
@@ -165,13 +167,13 @@ func (a *applier) machineLost(err error) {
 	case a.ctx.Err() != nil:
 	case a.life().MustStandAside() || errors.Is(err, life.ErrAside):
 		a.standAside()
-	case errors.Is(err, errResultsMissing) && a.stored.failedReplays == 0:
+	case errors.Is(err, resultstore.ErrMissing) && !a.stored.HasFailedReplay():
 		a.log.Warn("the replica loads its snapshot, and executes the log again", "err", err)
 		a.closeMachine(toReplay, nil)
 	case errors.Is(err, errNoState):
 		a.closeMachine(withoutState, nil)
 	default:
-		if errors.Is(err, errResultsMissing) {
+		if errors.Is(err, resultstore.ErrMissing) {
 			err = cmp.Or(a.putOffReplay(), err)
 		}
 		if errors.Is(err, fsm.ErrHung) {

@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -31,7 +32,7 @@ import (
 // The result is the state with which the restored history begins. The group's status cannot tell that,
 // because commands or another restore may have followed.
 func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool) (service.Token, error) {
-	if _, number, _, _ := g.a.progress.get(); onlyEmpty && number > 0 {
+	if _, number, _, _ := g.a.progress.Get(); onlyEmpty && number > 0 {
 		return service.Token{}, hasData(number)
 	}
 	if err := g.readyForRestore(ctx, hash); err != nil {
@@ -44,7 +45,7 @@ func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool
 	entry := codec.Restore{Hash: hash, History: drawHistory(), OnlyEmpty: onlyEmpty && g.a.level.Load() >= level.RestoreEmpty}
 	if g.a.allRead(level.TriedOn) {
 		entry.TriedOn = &triedOn
-	} else if _, runs := g.a.state.openedAs(); runs != triedOn || g.a.state.upgrade.Load() != nil { // all that a leader alone can do
+	} else if _, runs := g.a.handle.OpenedAs(); runs != triedOn || g.a.upgrading.Load() != nil { // all that a leader alone can do
 		return service.Token{}, g.a.untriedRestore(triedOn)
 	}
 	r, err := g.proposer.control(ctx, entry.Encode())
@@ -115,7 +116,7 @@ func (g *Group) checkStagedLevel(hash [32]byte) error {
 // LimitsToRaise returns the limits of a staged payload that are above the group's. The others are zero, and so are all
 // if the group has data: its limits may have been lowered on purpose.
 func (g *Group) LimitsToRaise(hash [32]byte) (service.Limits, error) {
-	if _, number, _, _ := g.a.progress.get(); number > 0 {
+	if _, number, _, _ := g.a.progress.Get(); number > 0 {
 		return service.Limits{}, nil
 	}
 	info, err := g.stagedInfo(hash)
@@ -130,9 +131,9 @@ func (g *Group) LimitsToRaise(hash [32]byte) (service.Limits, error) {
 // which reaches the same entry again, and may halt there (restore_halt.go).
 func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) error {
 	defer a.pause(service.PauseRestore)()
-	a.state.beginLoad(at)
-	defer a.state.end()
-	before, opened := a.st, withoutFuncs(a.opened)
+	a.handle.BeginLoad(at)
+	defer a.handle.EndCall()
+	before, opened := a.st, fsmhandle.WithoutFuncs(a.opened)
 	err := a.restoreStaged(r, clock, at)
 	if err == nil {
 		err = a.checkNotSkipped(at)
@@ -146,7 +147,7 @@ func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) erro
 	}
 	if r.Machine != "" {
 		a.kept.Store(nil)
-		a.state.announce(a.opened, a.st.active)
+		a.handle.Announce(a.opened, a.st.active)
 		a.noSnapshots = false
 		defer a.changed()
 	}

@@ -37,7 +37,7 @@ func newRetained(q QueueLimits) *retained {
 }
 
 // isNew reports whether this replica comes to a position for the first time since it was opened.
-func (a *applier) isNew(at engine.Position) bool { return at > a.progress.position() }
+func (a *applier) isNew(at engine.Position) bool { return at > a.progress.Position() }
 
 // lacksOutputs reports whether the events and calls have yet to get what happens at a position. It differs from
 // isNew only in the replay after a rebuild.
@@ -53,7 +53,7 @@ func (r *retained) reach(at engine.Position, number uint64) {
 // discardOutputs lets the next machine's snapshot and replay replace all events and calls. Until then the gate
 // is closed.
 func (a *applier) discardOutputs() {
-	a.state.on(life.Doubted)
+	a.handle.On(life.Doubted)
 	a.outputsAt, a.outputsNumber = 0, 0
 }
 

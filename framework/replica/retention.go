@@ -52,8 +52,8 @@ func (r *retention) saveEvents(before events.Excerpt, at engine.Position) {
 	if before.IsEmpty() || r.replica.keepsLogShort() {
 		return
 	}
-	h := r.replica.home
-	f, err := storage.Create(h.fs, h.path(eventsFile))
+	dir := r.replica.dataDir
+	f, err := storage.Create(dir.FS, dir.Path(eventsFile))
 	if err == nil {
 		_, err = f.Write(before.Encode(at))
 		_ = f.Close() // the checksum finds what is lost
@@ -68,15 +68,15 @@ func (r *retention) loadEvents(at engine.Position) {
 	if !r.enabled || at == 0 {
 		return
 	}
-	h := r.replica.home
-	if b, err := storage.ReadFile(h.fs, h.path(eventsFile)); err == nil {
+	dir := r.replica.dataDir
+	if b, err := storage.ReadFile(dir.FS, dir.Path(eventsFile)); err == nil {
 		r.replica.events.Refill(b, at)
 	}
 }
 
 // dropEvents is called after each snapshot. A file that stays is of no use, and does no harm.
 func (r *retention) dropEvents() {
-	if h := r.replica.home; r.replica.emits.Load() {
-		_ = h.fs.Remove(h.path(eventsFile))
+	if dir := r.replica.dataDir; r.replica.emits.Load() {
+		_ = dir.FS.Remove(dir.Path(eventsFile))
 	}
 }

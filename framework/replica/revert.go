@@ -14,7 +14,6 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/storage"
 )
@@ -31,7 +30,7 @@ func (g *Group) OpenKept(upgrade engine.Position) (io.ReadCloser, error) {
 	if k := g.a.kept.Load(); k.isUnfinished() && k.since == upgrade {
 		return nil, engine.ErrConflict.Because("it is still being written")
 	}
-	files, err := g.a.home.fs.List(g.a.home.dir)
+	files, err := g.a.dataDir.FS.List(g.a.dataDir.Root)
 	if err != nil {
 		return nil, engine.ErrConflict.Because("%s", err)
 	}
@@ -42,7 +41,7 @@ func (g *Group) OpenKept(upgrade engine.Position) (io.ReadCloser, error) {
 			if err := g.a.checkTrustedSince(upgrade); err != nil {
 				return nil, engine.ErrConflict.Because("%s", err)
 			}
-			return storage.Open(g.a.home.fs, g.a.home.path(f.Name()))
+			return storage.Open(g.a.dataDir.FS, g.a.dataDir.Path(f.Name()))
 		}
 	}
 	return nil, engine.ErrConflict.Because("there is no such file")
@@ -72,7 +71,7 @@ func (g *Group) PlanRevert(from string, kept io.Reader) (Revert, error) {
 
 func (r *Revert) countDiscarded(g *Group) {
 	r.Discarded = -1
-	if _, number, _, history := g.a.progress.get(); history == r.history && number >= r.Number {
+	if _, number, _, history := g.a.progress.Get(); history == r.history && number >= r.Number {
 		r.Discarded = int64(number - r.Number)
 	}
 }
@@ -110,7 +109,7 @@ func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error
 	receipt, err := g.proposer.control(ctx, entry.Encode())
 	r.Begins = receipt.Token
 	if err == nil { // an attempt that fails deletes nothing
-		pruneKept(g.a.home, discardedName)
+		pruneKept(g.a.dataDir, discardedName)
 	}
 	return err
 }
@@ -118,10 +117,10 @@ func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error
 // checkWayBack is called if the present state is not saved. A revert deletes a durable machine's files before it loads the
 // earlier state. If that load may fail, the snapshot and the log must be able to bring them back.
 func (r *Revert) checkWayBack(ctx context.Context, s *shared) error {
-	if opened, _ := s.state.openedAs(); r.NotTried == "" || !opened.Capabilities.Durable {
+	if opened, _ := s.handle.OpenedAs(); r.NotTried == "" || !opened.Capabilities.Durable {
 		return nil
 	}
-	if _, doubt := (oldFiles{replica: s, through: s.progress.position()}).standing(ctx); doubt != nil {
+	if _, doubt := (oldFiles{replica: s, through: s.progress.Position()}).standing(ctx); doubt != nil {
 		return engine.ErrConflict.Because("the earlier state could not be tried (%s), the present one could not be saved (%s), and its files "+
 			"may be the last good copy, because %v: free memory or disk for the trial, and revert again; nothing was changed", r.NotTried, r.NotKept, doubt)
 	}
@@ -148,18 +147,11 @@ func (r *Revert) keepDiscarded(ctx context.Context, g *Group) error {
 	if err != nil {
 		return file.Blame(err)
 	}
-	path := g.a.home.path(fmt.Sprintf(discardedName, saved.Number, saved.Position))
+	path := g.a.dataDir.Path(fmt.Sprintf(discardedName, saved.Number, saved.Position))
 	if err := file.KeepAs(path); err != nil {
 		return err
 	}
 	r.Kept, r.KeptNumber = path, saved.Number
 	g.a.log.Info("the state that a revert discards is kept", "file", path)
 	return nil
-}
-
-// announce names the machine of a revert before it serves. So no status has the new history with the machine that is gone.
-func (s *machineState) announce(o fsm.Opened, runs statefile.ActiveMachine) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	s.opened, s.active = o, runs
 }

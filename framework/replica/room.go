@@ -137,7 +137,7 @@ func (p *proposer) screen(ctx context.Context, r restriction, cs []service.Comma
 	if leave == nil {
 		for i := range cs {
 			p.metrics.full.Inc()
-			p.metrics.failed(engine.ErrBusy)
+			p.metrics.CountFailure(engine.ErrBusy)
 			done(i, service.Receipt{}, engine.ErrBusy)
 		}
 		return
@@ -161,14 +161,14 @@ func (p *proposer) screen(ctx context.Context, r restriction, cs []service.Comma
 
 // askMachine adds the commands that free no room to the map "refused".
 func (p *proposer) askMachine(ctx context.Context, r restriction, cs []service.Command, refused map[int]error) {
-	h, down := p.state.acquire()
+	h, down := p.handle.Acquire()
 	if down != nil {
 		for i := range cs {
 			refused[i] = down
 		}
 		return
 	}
-	defer p.state.release(h)
+	defer p.handle.Release(h)
 	m, marks := h.Machine.(fsm.RoomFreer)
 	noRoom := engine.ErrNoRoom.Because("group %q takes only commands that free room, because %s", p.cfg.Identity.Name, r.why)
 	ctx, cancel := context.WithTimeout(ctx, p.cfg.MachineStallAfter)
@@ -203,10 +203,10 @@ func (n *nudges) nudge(ctx context.Context, l *leader, s *engine.Status) bool {
 		*n = nudges{}
 		return false
 	}
-	switch _, number, _, _ := l.progress.get(); {
+	switch _, number, _, _ := l.progress.Get(); {
 	case n.pause == 0 || number != n.number:
 		*n = nudges{number, time.Second, time.Now().Add(time.Second)}
-	case time.Now().After(n.next) && l.state.healthy(patienceOfLeader):
+	case time.Now().After(n.next) && l.handle.IsHealthy(patienceOfLeader):
 		n.pause = min(2*n.pause, nudgePauseMax)
 		n.next = time.Now().Add(n.pause)
 		l.propose(ctx, []byte{byte(codec.ControlTick)})

@@ -70,7 +70,7 @@ func (r *roomMaker) shrink(ctx context.Context, free int64) {
 	if volatile && !memory || !volatile && !r.cfg.shortOf(service.Disk)() {
 		return
 	}
-	at := r.progress.position()
+	at := r.progress.Position()
 	backlog, _ := r.consumers.Load().Backlog()
 	if at <= r.consensus.status().Snapshot || r.snapshotsFail() || !r.forSelf.due(at, r.group.Usage().Size+int64(backlog), free, time.Now()) {
 		return
@@ -198,7 +198,7 @@ func (r *roomMaker) openWayBack(ctx context.Context, free int64) {
 	if r.cfg.shortOf(service.Disk)() {
 		most = min(most, free)
 	}
-	if !r.forPeer.due(r.progress.position(), r.group.Usage().Size, most, time.Now()) {
+	if !r.forPeer.due(r.progress.Position(), r.group.Usage().Size, most, time.Now()) {
 		return
 	}
 	err := r.checkSnapshotFits(ctx, health.RoomForSnapshot(most))

@@ -35,15 +35,15 @@ func TestTailShrinksInAShortageOfMemory(t *testing.T) {
 	<-g.a.loaded
 	for i := range uint64(8) {
 		g.a.tail.Add([]fsm.Entry{{Index: i + 1, Data: make([]byte, 100<<10)}})
-		g.a.events.Add(service.EventPosition{History: g.a.progress.presentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
+		g.a.events.Add(service.EventPosition{History: g.a.progress.PresentEvent().History, Number: i + 1}, 0, &fsm.Output{Data: make([]byte, 100<<10)})
 	}
 	g.GiveUpRoom(t.Context(), 0)
 	if _, oldest := g.a.tail.From(1, nil); oldest != 8 {
 		t.Errorf("the tail begins at command %d of 8", oldest)
 	}
 	for after, want := range map[uint64]error{6: engine.ErrCompacted, 7: nil} {
-		q := service.EventQuery{After: service.EventPosition{History: g.a.progress.presentEvent().History, Number: after}}
-		if _, err := g.a.events.Next(q, g.a.progress.presentEvent, nil); !errors.Is(err, want) {
+		q := service.EventQuery{After: service.EventPosition{History: g.a.progress.PresentEvent().History, Number: after}}
+		if _, err := g.a.events.Next(q, g.a.progress.PresentEvent, nil); !errors.Is(err, want) {
 			t.Errorf("the events after command %d of 8: %v", after, err)
 		}
 	}

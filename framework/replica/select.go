@@ -47,7 +47,7 @@ func (g *Group) Select(ctx context.Context, q service.SelectQuery) (service.Sele
 	case <-limited.Done():
 		return service.Selection{}, engine.ErrDeadline.Because("%d other statements are running", selectsMax)
 	}
-	_, number, _, _ := g.a.progress.get()
+	_, number, _, _ := g.a.progress.Get()
 	found, err := g.a.runStatement(ctx, fsm.Statement{Text: q.Statement, RowsMax: q.Limit, BytesMax: service.SelectBytesMax})
 	return service.Selection{Number: number, Columns: found.Columns, Rows: found.Rows, More: found.More}, err
 }
@@ -62,12 +62,12 @@ func patienceOfSelect(ctx context.Context) time.Duration {
 
 // runStatement is an fsm.Select for whichever machine runs now. Its errors are those of package engine.
 func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm.Selection, error) {
-	h, err := s.state.acquire()
+	h, err := s.handle.Acquire()
 	if err != nil {
 		return fsm.Selection{}, err
 	}
-	defer s.state.release(h)
-	run, replaced := s.state.selectOf(h)
+	defer s.handle.Release(h)
+	run, replaced := s.handle.SelectOf(h)
 	if replaced {
 		return fsm.Selection{}, errJustReplaced
 	} else if run == nil {
@@ -89,7 +89,7 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 	}()
 	found, err := run(watched, statement)
 	switch {
-	case h.superseded.Load():
+	case h.IsSuperseded():
 		err = errJustReplaced
 	case err == nil:
 		return found, nil
@@ -108,11 +108,4 @@ func (s *shared) runStatement(ctx context.Context, statement fsm.Statement) (fsm
 		err = engine.ErrInvalid.Because("%.4000s", service.ValidText(err.Error()))
 	}
 	return fsm.Selection{}, err
-}
-
-// selectOf returns the Select of a machine that was acquired, which may be nil, unless another has replaced it since.
-func (s *machineState) selectOf(h *heldMachine) (_ fsm.Select, replaced bool) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	return s.opened.Select, s.held != h
 }

@@ -64,10 +64,10 @@ func (p *proposer) changeSession(ctx context.Context, body []byte) error {
 // batchesSessions reports whether the machine that will execute the next entry wants its notices in one tick. An opening
 // makes a notice too, if it evicts a session. During a replay or an upgrade, that machine is not known.
 func (p *proposer) batchesSessions() bool {
-	if p.level.Load() < level.SessionBatches || !p.life().IsSound() || p.state.upgrade.Load() != nil {
+	if p.level.Load() < level.SessionBatches || !p.life().IsSound() || p.upgrading.Load() != nil {
 		return false
 	}
-	opened, _ := p.state.openedAs()
+	opened, _ := p.handle.OpenedAs()
 	return opened.Capabilities.BatchedNotices || !opened.Capabilities.Callers
 }
 

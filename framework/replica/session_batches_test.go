@@ -22,7 +22,7 @@ func TestSessionsShareEntriesAndTicks(t *testing.T) {
 	}{{level.SessionBatches - 1, true, false}, {level.SessionBatches, false, false}, {level.SessionBatches, true, true}} {
 		talking(t, func(r *rig, m *talker) { r.cfg.CreatedLevel, m.can.BatchedNotices = c.level, c.asks }, func(t *testing.T, r *talkRig) {
 			together := func(f func(id service.SessionID) error) (errs [sessions]error) {
-				r.g.a.ring.do(func(*applier) { time.Sleep(time.Millisecond) })
+				r.g.a.queue.Do(func(*applier) { time.Sleep(time.Millisecond) })
 				var all sync.WaitGroup
 				for i := range errs {
 					all.Go(func() { errs[i] = f(service.SessionID{byte(i + 1)}) })

@@ -21,7 +21,7 @@ func (g *Group) ShortenLog(ctx context.Context, past engine.Position) error {
 		}
 	}
 	s := g.consensus.status()
-	if s.First > past && s.Snapshot >= past || g.a.progress.position() <= s.Snapshot {
+	if s.First > past && s.Snapshot >= past || g.a.progress.Position() <= s.Snapshot {
 		return nil
 	}
 	_, err := g.a.takeSnapshot(ctx, forSnapshot)

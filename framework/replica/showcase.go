@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -77,7 +78,7 @@ type exhibit struct {
 
 // isCurrent is also true if the machine is halted before its next change.
 func (e *exhibit) isCurrent(s *shared) bool {
-	applied := s.progress.position()
+	applied := s.progress.Position()
 	return e.at >= min(applied, engine.Position(s.showcase.changedAt.Load()))
 }
 
@@ -124,10 +125,10 @@ func (g *Group) State(ctx context.Context, q service.StateQuery) (service.State,
 
 // refusesCaptureFor returns why a look is not worth a new capture, or nil.
 func (s *shared) refusesCaptureFor(q service.StateQuery) error {
-	if opened, _ := s.state.openedAs(); opened.Capabilities.SQL {
+	if opened, _ := s.handle.OpenedAs(); opened.Capabilities.SQL {
 		return nil
 	}
-	if f := s.state.unsaved.last.Load(); f != nil { // each try may kill the machine
+	if f := s.unsaved.last.Load(); f != nil { // each try may kill the machine
 		return f.refusal(s.cfg.Identity.Name)
 	}
 	if q.Unasked && s.captures.areLong() && !s.captures.borrower.applies() && s.life().Halt() == nil {
@@ -139,10 +140,10 @@ func (s *shared) refusesCaptureFor(q service.StateQuery) error {
 
 // get returns the capture. If that is out of date, it returns the refusal, or without one renews the capture if it may do so soon.
 func (c *showcase) get(ctx context.Context, s *shared, refusal error) (*exhibit, error) {
-	opened, _ := s.state.openedAs()
+	opened, _ := s.handle.OpenedAs()
 	c.mu.Lock()
 	e := c.shown
-	isGood := e != nil && (e.err == nil && e.isCurrent(s) || errors.Is(e.err, outline.ErrFormat) && e.build == buildOf(&opened))
+	isGood := e != nil && (e.err == nil && e.isCurrent(s) || errors.Is(e.err, outline.ErrFormat) && e.build == fsmhandle.BuildOf(&opened))
 	if !isGood && refusal != nil {
 		c.mu.Unlock()
 		return nil, refusal
@@ -208,7 +209,7 @@ func (c *showcase) renew(s *shared, rested time.Time) {
 	switch {
 	case !e.given.IsZero(): // the wait for a busy machine is no work
 		took = min(took, 2*(s.captures.took()+time.Since(e.given)))
-	case errors.Is(e.err, engine.ErrMachineDown) && s.state.unsaved.last.Load() == nil: // nor is that for one that is starting
+	case errors.Is(e.err, engine.ErrMachineDown) && s.unsaved.last.Load() == nil: // nor is that for one that is starting
 		took = 0
 	}
 	c.mu.Lock()
@@ -228,9 +229,9 @@ func (c *showcase) renew(s *shared, rested time.Time) {
 func (e *exhibit) capture(s *shared) (err error) {
 	ctx, cancel := context.WithTimeout(s.ctx, exhibitWithin)
 	defer cancel()
-	opened, _ := s.state.openedAs()
-	if e.build = buildOf(&opened); opened.Capabilities.SQL {
-		e.at, e.number, _, _ = s.progress.get()
+	opened, _ := s.handle.OpenedAs()
+	if e.build = fsmhandle.BuildOf(&opened); opened.Capabilities.SQL {
+		e.at, e.number, _, _ = s.progress.Get()
 		e.reader = outline.Tables(s.runStatement)
 		return nil
 	}

@@ -3,7 +3,6 @@ package replica
 import (
 	"context"
 	"fmt"
-	"io/fs"
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -11,7 +10,6 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/storage"
 )
 
 // A durable machine's files keep the room of deleted data. To free it, a replica takes a snapshot and loads it on a spare
@@ -35,13 +33,13 @@ func (g *Group) Shrink(ctx context.Context) (rep service.ShrinkReport, err error
 		if err != nil {
 			return fmt.Errorf("build the new files: %w; the replica keeps its old ones", job.Blame(err))
 		}
-		rep.BytesAfter = g.a.home.bytesIn(dir)
+		rep.BytesAfter = g.a.dataDir.BytesIn(dir)
 		if err := g.makeWayForRestart(ctx); err != nil {
 			return err
 		}
 		// The wait ignores ctx, because the directory must not be removed while the applier may still take it.
 		return g.a.startAnew(context.WithoutCancel(ctx), func(a *applier) error {
-			rep.BytesBefore = a.home.bytesIn(a.machineDir)
+			rep.BytesBefore = a.dataDir.BytesIn(a.machineDir)
 			return a.exchangeFiles(dir, &w.Info)
 		})
 	})
@@ -65,14 +63,14 @@ func (g *Group) makeWayForRestart(ctx context.Context) error {
 
 // checkShrinkable refuses a machine whose files somebody else needs, or may need as evidence.
 func (s *shared) checkShrinkable() error {
-	switch opened, _ := s.state.openedAs(); {
+	switch opened, _ := s.handle.OpenedAs(); {
 	case !s.life().IsSound() || s.life().MustStandAside():
 		return engine.ErrConflict.Because("the replica's machine does not serve: see 'diarchy group status %s'", s.cfg.Identity.Name)
 	case !opened.Capabilities.Durable:
 		return engine.ErrUnsupported.Because("the machine %q keeps its state in memory, and has no file to shrink", opened.Name)
 	case s.stateVerdict().Standing(s.cfg.Self).Damaged:
 		return engine.ErrConflict.Because("the replica's file is damaged: see 'diarchy group rebuild'")
-	case s.state.upgrade.Load() != nil || s.kept.Load().isUnfinished():
+	case s.upgrading.Load() != nil || s.kept.Load().isUnfinished():
 		return engine.ErrConflict.Because("the group is being upgraded: retry afterwards")
 	}
 	return nil
@@ -113,19 +111,6 @@ func (a *applier) exchangeFiles(dir string, loaded *statefile.Info) error {
 		return engine.ErrConflict.Because("an upgrade, a restore or a skip has come in between, so the replica keeps its files")
 	}
 	a.closeMachine(toShrink, nil)
-	_, err := a.launcher.Dirs.Pass(dir, a.st.active, func() error { return a.home.fs.Rename(a.machineDir, dir) })
+	_, err := a.launcher.Dirs.Pass(dir, a.st.active, func() error { return a.dataDir.FS.Rename(a.machineDir, dir) })
 	return err
-}
-
-// bytesIn adds up the files in a directory. It leaves out those that vanish meanwhile.
-func (h home) bytesIn(dir string) (bytes int64) {
-	_ = storage.WalkDir(h.fs, dir, func(_ string, e fs.DirEntry, err error) error { // the function returns no error
-		if err == nil && !e.IsDir() {
-			if info, err := e.Info(); err == nil {
-				bytes += info.Size()
-			}
-		}
-		return nil
-	})
-	return bytes
 }

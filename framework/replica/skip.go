@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
@@ -68,7 +69,7 @@ func (s *shared) skipsCrashes() bool { return s.cfg.SkipsCrashes() && s.allRead(
 // noteCrash is called when the machine has failed in the batch that ends at a position. It returns errSkipBegins,
 // or else the failure. In a group that skips, that then says why it does not help.
 func (a *applier) noteCrash(to engine.Position, failure error) error {
-	b, executedTo := &a.batch, max(a.skips.executedTo, a.progress.position())
+	b, executedTo := &a.batch, max(a.skips.executedTo, a.progress.Position())
 	if b.doneResults > 0 {
 		executedTo = max(executedTo, b.positions[b.doneResults-1]) // their callers have their answers
 	}
@@ -118,7 +119,7 @@ func (a *applier) awaitSkip(d poison.Decision, failure error) error {
 func (a *applier) beginSkip(k *skip, why error) error {
 	k.began, k.interruptsSnapshot = time.Now(), a.captures.areBusy()
 	a.skips.now = k
-	a.state.beginSkip(why)
+	a.handle.BeginSkip(why)
 	a.log.Warn("the machine is started again, to go on without a command", "cause", why)
 	return errSkipBegins
 }
@@ -161,8 +162,8 @@ func (a *applier) continueSkip(err error) bool {
 		return false
 	}
 	a.changed()
-	a.ring.fallBehind()
-	a.ring.notify()
+	a.queue.FallBehind()
+	a.queue.Notify()
 	return true
 }
 
@@ -187,7 +188,7 @@ func (a *applier) mustWait() bool {
 	}
 	a.log.Warn("the leader has not skipped a command that has thrown here", "number", k.decision.Number)
 	if !k.proposedAt.IsZero() { // the decision may yet be committed, so the next machine's answers may be wrong
-		a.pending.failAll(engine.ErrMaybe.Because("the leader changed while it skipped command %d: the command may have happened, or may yet", k.decision.Number))
+		a.pending.FailAll(engine.ErrMaybe.Because("the leader changed while it skipped command %d: the command may have happened, or may yet", k.decision.Number))
 	}
 	a.endSkip()
 	return false
@@ -213,7 +214,7 @@ func (a *applier) finishSkip() {
 	if k.decision.Threw {
 		cost.Replay = cmp.Or(k.back, time.Now()).Sub(k.loaded)
 	}
-	a.putOff.await(a.ctx, queryGrace)
+	a.putOff.await(a.ctx, fsmhandle.QueryGrace)
 	if k.interruptsSnapshot || cost.NeedsSnapshot() {
 		a.schedule.Urge(a.at)
 	}
@@ -230,7 +231,7 @@ func (a *applier) finishSkip() {
 func (a *applier) endSkip() {
 	a.skips.now = nil
 	a.poison.SetAwaited(0)
-	a.state.on(life.SkipEnded)
+	a.handle.On(life.SkipEnded)
 }
 
 // resumeSkip is called for each new machine, with the position up to which it would replay. It returns the one up
@@ -241,7 +242,7 @@ func (a *applier) resumeSkip(replayTo engine.Position) engine.Position {
 		return replayTo
 	}
 	k.loaded, k.back = time.Now(), time.Time{}
-	return max(a.replayTo, a.progress.position(), a.machineStoredTo)
+	return max(a.replayTo, a.progress.Position(), a.machineStoredTo)
 }
 
 // lookAhead finds the decisions about commands that are yet to be read from the log, so that the machine does not
@@ -280,12 +281,12 @@ type noSkipStore struct{}
 func (noSkipStore) Add(service.SkippedCommand, []byte) error { return nil }
 func (noSkipStore) Newest() *service.SkippedCommand          { return nil }
 
-// skippedDir is the directory of the poison.Store, within the home.
+// skippedDir is the directory of the poison.Store, within the data directory.
 const skippedDir = "skipped"
 
 func (a *applier) openSkipped() {
 	var err error
-	if a.skips.store, err = poison.OpenStore(a.home.fs, a.home.path(skippedDir)); err != nil {
+	if a.skips.store, err = poison.OpenStore(a.dataDir.FS, a.dataDir.Path(skippedDir)); err != nil {
 		a.log.Warn("cannot read which commands were skipped", "err", err)
 	}
 	a.publishSkipped()
@@ -308,7 +309,7 @@ func (a *applier) keepSkipped(e *fsm.Entry, d poison.Decision, own bool) {
 func (a *applier) publishSkipped() {
 	c := a.skips.store.Newest()
 	if c != nil {
-		c.File = a.home.outside(c.File)
+		c.File = a.dataDir.OSPath(c.File)
 	}
 	a.lastSkip.Store(c)
 }

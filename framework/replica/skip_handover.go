@@ -25,7 +25,7 @@ import (
 
 // departure is the state for this. It is safe for concurrent use.
 type departure struct {
-	// leaving counts the calls of leave that have not ended. The proposer reads it under pending.mu.
+	// leaving counts the calls of leave that have not ended. The proposer reads it under the lock of the pending.Table.
 	leaving atomic.Int32
 	// deliveredTo is the last position that was answered before the end of its batch.
 	deliveredTo atomic.Uint64
@@ -41,7 +41,7 @@ const notePollEvery = 5 * time.Millisecond
 // answeredTo returns the last position that this replica may have answered since it was opened. The applier
 // publishes a position before it takes that position's callers from the table.
 func (s *shared) answeredTo() engine.Position {
-	return max(s.progress.position(), engine.Position(s.departure.deliveredTo.Load()))
+	return max(s.progress.Position(), engine.Position(s.departure.deliveredTo.Load()))
 }
 
 // leave is called before this replica ends its term on purpose. It uses at most half of the time that ctx has
@@ -58,13 +58,13 @@ func (c *consensus) leave(ctx context.Context) (stay func()) {
 	limit := withinHalf(ctx, 2*patienceOfLeader)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
-	if drained := s.pending.drained(); s.state.healthy(s.cfg.MachineStallAfter) {
+	if drained := s.pending.Drained(); s.handle.IsHealthy(s.cfg.MachineStallAfter) {
 		select {
 		case <-drained:
 		case <-time.After(limit / 2):
 		}
 	}
-	s.pending.failAll(engine.ErrMaybe.Because("the leader hands over before it has executed the command: it may have happened, or may yet"))
+	s.pending.FailAll(engine.ErrMaybe.Because("the leader hands over before it has executed the command: it may have happened, or may yet"))
 	if answered, last := s.answeredTo(), c.status().Last; answered < last && !c.commitNote(ctx, answered, last) {
 		s.log.Info("the handover note was not committed: the next leader may be unable to skip what is left in the log")
 	}
@@ -75,7 +75,7 @@ func (c *consensus) leave(ctx context.Context) (stay func()) {
 // before ctx or the term ended. It looks into the log, because the applier may be busy for long.
 func (c *consensus) commitNote(ctx context.Context, answered, last engine.Position) (committed bool) {
 	s := c.shared
-	_, _, groupTime, _ := s.progress.get()
+	_, _, groupTime, _ := s.progress.Get()
 	s.proposeUnawaited(poison.HandoverNote(answered), groupTime)
 	for from := last + 1; ; {
 		var err error
@@ -100,7 +100,7 @@ func (s *shared) proposeUnawaited(body []byte, groupTime int64) {
 // it must not stay the last entry of an idle group, from which any later leader would take the right to skip them.
 func (l *leader) closeNote(ctx context.Context) {
 	at := l.departure.notedAt.Load()
-	if at > l.timers.noteClosed && l.state.healthy(patienceOfLeader) && l.group.proposer.tick(ctx) == nil {
+	if at > l.timers.noteClosed && l.handle.IsHealthy(patienceOfLeader) && l.group.proposer.tick(ctx) == nil {
 		l.timers.noteClosed = at
 	}
 }

@@ -36,13 +36,13 @@ func (p *putOffReads) await(ctx context.Context, limit time.Duration) {
 func (q *question) passUnlessSpoiled(k int, value []byte, err error) {
 	b := q.b
 	settle := func() {
-		if q.machine.spoiled.Load() {
+		if q.machine.IsTainted() {
 			b.askNextMachine(q.read(k))
 		} else {
 			q.reply(k, value, err)
 		}
 	}
-	ended := b.g.a.state.endOfCall()
+	ended := b.g.a.handle.EndOfCall()
 	if ended == nil {
 		settle()
 		return
@@ -74,7 +74,7 @@ func (b *readBatch) askNextMachine(i int) {
 		b.done(i, a, err)
 	}}
 	go func() {
-		if err := b.g.a.state.awaitLoaded(b.ctx); err != nil {
+		if err := b.g.a.handle.AwaitLoaded(b.ctx); err != nil {
 			alone.fail(engine.ErrDeadline.Because("the machine is still starting again, to skip a command: %v", err))
 			return
 		}

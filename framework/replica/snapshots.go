@@ -19,7 +19,7 @@ import (
 // isSnapshotDue reports whether enough was applied since the last snapshot, or the pause after a failure has ended.
 // An early snapshot is due only because of what the log costs.
 func (a *applier) isSnapshotDue() (due, early bool) {
-	if f := a.state.unsaved.last.Load(); f != nil {
+	if f := a.unsaved.last.Load(); f != nil {
 		return f.untilRetry(a.runningSince) <= 0, false
 	}
 	newest, volatile := a.newestSnapshot.Load(), a.source.volatile()
@@ -45,7 +45,7 @@ func (a *applier) countWork(took time.Duration) {
 
 // snapshotIfDue starts a snapshot if one is due. Only the applier's goroutine may call it.
 func (a *applier) snapshotIfDue() {
-	a.stored.prune(a.newestSnapshot.Load().At)
+	a.stored.Prune(a.newestSnapshot.Load().At)
 	// The slot comes first, because the snapshot that is being written changes what is due.
 	if a.noSnapshots || a.isDistrusted() || a.captures.areBusy() {
 		return
@@ -66,7 +66,7 @@ func (a *applier) snapshotIfDue() {
 	}
 	// A try that has not failed anew ends the failure, even if the engine has not asked for the bytes. Or it would be due for ever.
 	// One that a crash of a command has interrupted proves nothing.
-	before := a.state.unsaved.last.Load()
+	before := a.unsaved.last.Load()
 	end := func(err error) {
 		a.forgetUnsaved(func(f *failedSnapshot) bool {
 			return f == before && a.ctx.Err() == nil && !errors.Is(err, engine.ErrMachineDown)
@@ -152,10 +152,10 @@ func (a *applier) captureMachine(handover, pages bool) (fsm.Snapshot, error) {
 
 // timedSnapshot is the call into the machine.
 func (a *applier) timedSnapshot(ctx context.Context) (fsm.Snapshot, error) {
-	a.state.begin(time.Now(), a.at)
+	a.handle.BeginCall(time.Now(), a.at)
 	end := a.timeCapture()
 	s, err := a.machine.Snapshot(ctx)
-	a.state.end()
+	a.handle.EndCall()
 	end(err == nil)
 	return s, err
 }

@@ -15,7 +15,7 @@ type logSource interface {
 	// openSnapshot returns the newest snapshot. The error is engine.ErrNoSnapshot if the log begins with the group,
 	// and errNoState if there is nothing to start from.
 	openSnapshot() (engine.Position, io.ReadCloser, error)
-	// entries returns committed entries as engine.Engine.Entries does. The applier asks only for what was announced to its ring.
+	// entries returns committed entries as engine.Engine.Entries does. The applier asks only for what was announced to its queue.
 	entries(from engine.Position, maxBytes int) (_ []engine.Entry, through engine.Position, _ error)
 	// scan looks ahead. It passes committed entries from a position on to a function, until that returns false or there
 	// are no more, and returns where a later scan goes on. It includes at least the entries of which isAhead is true.

@@ -159,7 +159,7 @@ func (s *shared) tryPayload(ctx context.Context, r io.Reader, stateBytes int64, 
 	case <-wait.Done():
 		return none, engine.ErrMachineDown.Because("this replica's machine has not started yet, so the backup cannot be tried on it")
 	}
-	opened, machine := s.state.openedAs()
+	opened, machine := s.handle.OpenedAs()
 	p, err := statefile.OpenPayload(r)
 	if err != nil {
 		return none, err
@@ -199,7 +199,7 @@ func errBackupTooLarge(short error) error {
 
 // checkSpaceForBackup refuses a backup that the leader's durable machine could not load once the restore is committed.
 func checkSpaceForBackup(ctx context.Context, s *shared, stateBytes int64) error {
-	old := oldFiles{replica: s, bytes: s.machineFileBytes(), through: s.progress.position()}
+	old := oldFiles{replica: s, bytes: s.machineFileBytes(), through: s.progress.Position()}
 	if _, err := old.place(ctx, max(stateBytes, old.bytes)); err != nil {
 		return engine.ErrNoRoom.Because("the backup does not fit on node %s: %s; nothing was changed", s.cfg.NameOf(s.cfg.Self), err)
 	}
@@ -210,7 +210,7 @@ func checkSpaceForBackup(ctx context.Context, s *shared, stateBytes int64) error
 func (s *shared) machineFileBytes() (bytes int64) {
 	dirs, _ := s.launcher.Dirs.List(instance.MachinePrefix)
 	for _, dir := range dirs {
-		bytes += s.home.bytesIn(dir)
+		bytes += s.dataDir.BytesIn(dir)
 	}
 	return bytes
 }

@@ -94,8 +94,8 @@ func suspendMachine(ctx context.Context, g *Group) (resume func(), _ error) {
 // maySuspend reports whether closing the machine frees memory, and the next one can be expected to run. A node
 // that is short of memory would not let it start again.
 func maySuspend(g *Group) bool {
-	opened, _ := g.a.state.openedAs()
-	isIdleFollower := g.consensus.status().Role != engine.RoleLeader && g.a.state.upgrade.Load() == nil
+	opened, _ := g.a.handle.OpenedAs()
+	isIdleFollower := g.consensus.status().Role != engine.RoleLeader && g.a.upgrading.Load() == nil
 	canReturn := g.a.life().IsSound() && !g.StandsAside() && !g.cfg.shortOf(service.Memory)()
 	return isIdleFollower && canReturn && g.CanStandAside() && !opened.Capabilities.Durable
 }

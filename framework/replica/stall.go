@@ -47,14 +47,14 @@ var errStalled = engine.ErrNotLeader.Because("this replica is behind its leader 
 	"use another node, and see 'diarchy status'")
 
 // Applied returns the position up to which this replica has applied the log.
-func (g *Group) Applied() engine.Position { return g.a.progress.position() }
+func (g *Group) Applied() engine.Position { return g.a.progress.Position() }
 
 // NoteLeaderApplied tells a follower what [Group.Applied] has returned on its leader. It does not block. If the follower
 // is behind and stays where it is, it sends those who wait for its commands, events or calls to other replicas.
 func (g *Group) NoteLeaderApplied(at engine.Position) { g.stalls.noteLeader(at) }
 
 func (s *stalls) noteLeader(applied engine.Position) {
-	at := s.replica.progress.position()
+	at := s.replica.progress.Position()
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if at >= applied || s.timing {
@@ -69,11 +69,11 @@ func (s *stalls) noteLeader(applied engine.Position) {
 func (s *stalls) conclude(at engine.Position, since time.Time) {
 	r, before := s.replica, s.found.Load()
 	var now *standstill
-	if r.progress.position() == at {
+	if r.progress.Position() == at {
 		if before != nil && before.at == at {
 			since = before.since
 		}
-		l, call := r.state.look(r.cfg.MachineStallAfter)
+		l, call := r.handle.LifeAndCall(r.cfg.MachineStallAfter)
 		diskHangs := r.cfg.Disk != nil && r.cfg.Disk().Hangs > 0
 		now = &standstill{at, since, isExcused(time.Since(since), r.captures.inCall.Load() || call.Loads || l.IsLoading(), diskHangs)}
 	}
@@ -88,7 +88,7 @@ func (s *stalls) conclude(at engine.Position, since time.Time) {
 
 // check returns errStalled if a wait with this context must leave the replica.
 func (s *stalls) check(ctx context.Context) error {
-	if found := s.found.Load(); found != nil && found.refuses(isStaying(ctx)) && found.at == s.replica.progress.position() {
+	if found := s.found.Load(); found != nil && found.refuses(isStaying(ctx)) && found.at == s.replica.progress.Position() {
 		return errStalled
 	}
 	return nil

@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -122,7 +123,7 @@ func (s *shared) stateStatus(es *engine.Status) service.StateStatus {
 
 // whyNotCompared returns service.StateStatus.NotCompared. The file may be checked all the same.
 func (s *shared) whyNotCompared(es *engine.Status) string {
-	opened, _ := s.state.openedAs()
+	opened, _ := s.handle.OpenedAs()
 	switch err := s.whyNotHashed(&opened.Capabilities, es); {
 	case !s.life().IsSound():
 	case err == errCheckNotPromised:
@@ -166,7 +167,7 @@ var (
 
 // whyNotCheckable returns nil if this replica takes part in checks now.
 func (s *shared) whyNotCheckable(es *engine.Status) error {
-	opened, _ := s.state.openedAs()
+	opened, _ := s.handle.OpenedAs()
 	switch {
 	case !s.checker.enabled || !s.life().IsSound():
 		return errCheckNeedsMachine
@@ -246,7 +247,7 @@ func (a *applier) captureFor(run *checkRun) error {
 		}
 		release = func() {
 			hold.Release()
-			a.ring.notify() // a snapshot may have waited for the slot
+			a.queue.Notify() // a snapshot may have waited for the slot
 		}
 	}
 	state, err := a.timedSnapshot(a.ctx)
@@ -321,12 +322,12 @@ func (r *checkRun) pace(ctx context.Context, w io.Writer) io.Writer {
 }
 
 func (r *checkRun) examineFile(ctx context.Context) {
-	held, err := r.replica.state.acquire()
+	held, err := r.replica.handle.Acquire()
 	if err != nil {
 		r.note(err)
 		return
 	}
-	defer r.replica.state.release(held)
+	defer r.replica.handle.Release(held)
 	if ctx.Err() != nil { // then the machine that is held may be another
 		r.note(context.Cause(ctx))
 		return
@@ -410,7 +411,7 @@ func (a *applier) voidCheckAt(kind codec.Control, h *codec.Header) {
 		if job := a.checker.stop(); job != nil && kind == codec.ControlUpgrade {
 			select {
 			case <-job.ended:
-			case <-time.After(queryGrace):
+			case <-time.After(fsmhandle.QueryGrace):
 			}
 		}
 	}

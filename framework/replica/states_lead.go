@@ -36,7 +36,7 @@ const (
 )
 
 func (c *stateChecks) consider(ctx context.Context, l *leader, s *engine.Status) {
-	if l.level.Load() < level.StateChecks || !l.state.healthy(patienceOfLeader) {
+	if l.level.Load() < level.StateChecks || !l.handle.IsHealthy(patienceOfLeader) {
 		return
 	}
 	if l.stateVerdict().Open.At == 0 && l.whyNotCheckable(s) != nil {
@@ -125,7 +125,7 @@ func (g *Group) CheckStates(ctx context.Context) (service.StateReport, error) {
 			"checks of states need feature level %d: finish the upgrade of the cluster", level.StateChecks)
 	}
 	g.AskPeers(ctx) // the status of a quiet group's replica is seconds old
-	for after := g.a.progress.position(); ; {
+	for after := g.a.progress.Position(); ; {
 		changed, s, v := g.changes.Wait(), g.consensus.status(), g.a.stateVerdict()
 		var err error
 		switch {

@@ -32,7 +32,7 @@ func (g *Group) TailFrom(ctx context.Context, from service.Token, each func(serv
 		// Compare the histories only after the entries have been read. A restore publishes its
 		// history before any later command is executed. So if buf has entries from after a
 		// restore, the comparison notices the restore.
-		switch h, begunAt := g.a.progress.historyStart(); {
+		switch h, begunAt := g.a.progress.HistoryStart(); {
 		case h != history:
 			return service.HistoryEnded(g.cfg.Identity.Name)
 		case n == 0 && oldest == 0 && next <= now.Number: // only a snapshot has the command

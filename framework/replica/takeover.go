@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/fsm"
@@ -54,7 +55,7 @@ var errMustCopy = errors.New("the new machine cannot take over the files")
 
 // MayTakeOver reports whether [Group.ExpectUpgrade] is worth calling before Commit.
 func (t Trial) MayTakeOver(g *Group) bool {
-	o, _ := g.a.state.openedAs()
+	o, _ := g.a.handle.OpenedAs()
 	return !t.Replay && instance.CanPassFiles(&o)
 }
 
@@ -67,7 +68,7 @@ func (g *Group) ExpectUpgrade(ctx context.Context, machine string) {
 	progress.Enter("starting the new version beside the old one")
 	returned, started, began := make(chan struct{}), make(chan (<-chan struct{}), 1), time.Now()
 	defer close(returned)
-	g.a.ring.do(func(a *applier) {
+	g.a.queue.Do(func(a *applier) {
 		defer close(started)
 		if a == nil || a.machine == nil || machine == a.st.active.Name || !instance.CanPassFiles(&a.opened) || a.heir != nil && a.heir.isTaken {
 			return
@@ -100,7 +101,7 @@ func (s *shared) expire(h *heir, after time.Duration) {
 	select {
 	case <-h.job.Context().Done():
 	case <-time.After(after):
-		s.ring.do(func(a *applier) {
+		s.queue.Do(func(a *applier) {
 			if a == nil || a.heir != h || h.isTaken {
 				return
 			}
@@ -166,8 +167,8 @@ func (h *heir) start(name, files string) (err error) {
 
 // takeOverStep is a call for which the applier waits.
 func (a *applier) takeOverStep(of fsm.Opened, r fsm.TakeOverRequest) error {
-	a.state.begin(time.Now(), a.at)
-	defer a.state.end()
+	a.handle.BeginCall(time.Now(), a.at)
+	defer a.handle.EndCall()
 	_, err := of.TakeOver(a.ctx, r)
 	return err
 }
@@ -197,7 +198,7 @@ func (a *applier) closeHeir() {
 	h.job.Cancel()
 	select {
 	case <-h.done:
-	case <-time.After(queryGrace): // its call hangs, so it has certainly reached the machine
+	case <-time.After(fsmhandle.QueryGrace): // its call hangs, so it has certainly reached the machine
 	}
 	_ = h.Stop()
 	h.before.Release()
@@ -274,7 +275,7 @@ func (h *heir) migrate(s *shared, files string, check bool) error {
 
 // inherit commits the heir's transaction, and makes it the machine. After an error the old machine is lost.
 func (a *applier) inherit(h *heir) error {
-	a.state.supersede()
+	a.handle.Supersede()
 	if m, ok := a.machine.(readerOwner); ok {
 		m.EndReaders()
 	}
@@ -299,20 +300,11 @@ type readerOwner interface {
 	EndReaders()
 }
 
-// supersede voids the answers that the machine has not given yet: its files are about to change under it.
-func (s *machineState) supersede() {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.held != nil {
-		s.held.superseded.Store(true)
-	}
-}
-
 // askHeir asks the i-th query again, once a superseded machine has been replaced or closed.
-func (b *readBatch) askHeir(i int, old *heldMachine) {
+func (b *readBatch) askHeir(i int, old *fsmhandle.Ref) {
 	alone := b.only(i)
-	for s := &b.g.a.state; ; {
-		changed := s.changeIf(func() bool { return s.held == old })
+	for {
+		changed := b.g.a.handle.WhileCurrent(old)
 		if changed == nil {
 			alone.ask()
 			return

@@ -73,10 +73,10 @@ func (k *timekeeper) run(ctx context.Context, changes *notify.Signal) {
 // untilDue returns how long it is until a tick for a deadline, by this leader's clock or by the group's time.
 func (k *timekeeper) untilDue(due int64) time.Duration {
 	now, ok := k.replica.cfg.now()
-	if !ok || !k.replica.state.healthy(patienceOfLeader) {
+	if !ok || !k.replica.handle.IsHealthy(patienceOfLeader) {
 		return leadEvery
 	}
-	_, _, groupTime, _ := k.replica.progress.get()
+	_, _, groupTime, _ := k.replica.progress.Get()
 	return time.Unix(0, due).Sub(time.Unix(0, max(now.UnixNano(), groupTime)))
 }
 
@@ -92,7 +92,7 @@ func (k *timekeeper) tickFor(ctx context.Context, due int64, gap time.Duration) 
 		k.replica.log.Debug("a tick has failed", "err", err)
 	}
 	gap = min(2*gap, tickGapMax)
-	_, _, groupTime, _ := k.replica.progress.get()
+	_, _, groupTime, _ := k.replica.progress.Get()
 	// A tick for late timers is meant to leave the machine overdue.
 	if next := k.replica.machineTimers.due.at.Load(); next == 0 || next > max(due, groupTime) || late > 0 && err == nil {
 		gap = tickGap
@@ -116,14 +116,14 @@ func (k *timekeeper) timeIsOld(now time.Time) bool {
 	if k.replica.machineTimers.timeless.Load() {
 		return false
 	}
-	_, _, groupTime, _ := k.replica.progress.get()
+	_, _, groupTime, _ := k.replica.progress.Get()
 	return groupTime < now.Add(-queryTimeAge).UnixNano()
 }
 
 // freshenTime returns nil if a linearizable read can begin. Otherwise it returns a channel that is closed when
 // a tick has been applied, or has failed. Reads go on with the old time while nothing can be stored.
 func (k *timekeeper) freshenTime(now time.Time) <-chan struct{} {
-	if !k.timeIsOld(now) || k.proposer.office.noRoom() != "" || !k.replica.state.healthy(patienceOfLeader) ||
+	if !k.timeIsOld(now) || k.proposer.office.noRoom() != "" || !k.replica.handle.IsHealthy(patienceOfLeader) ||
 		k.proposer.consensus.mustLead() != nil {
 		return nil
 	}

@@ -42,8 +42,8 @@ func (t Trial) Pin(g *Group) (Trial, error) {
 		return t, err
 	}
 	t.basis = new(codec.Basis)
-	_, t.basis.Machine = g.a.state.openedAs()
-	_, _, _, t.basis.History = g.a.progress.get()
+	_, t.basis.Machine = g.a.handle.OpenedAs()
+	_, _, _, t.basis.History = g.a.progress.Get()
 	return t, nil
 }
 
@@ -117,7 +117,7 @@ const successorBytesMax = service.ControlBytesMax - 64
 
 // on returns the trial with what it needs of a replica.
 func (t Trial) on(m *member, to codec.Successor, progress *trial.Progress) *trial.Trial {
-	running, _ := m.state.openedAs()
+	running, _ := m.handle.OpenedAs()
 	return &trial.Trial{
 		To: to, CompareFields: t.CompareFields, UpgradeOptions: t.UpgradeOptions, Progress: progress,
 		Launcher: m.launcher, StateBytes: m.stateBytes(to), PassesFiles: instance.CanPassFiles(&running), Running: running.Version,
@@ -148,8 +148,8 @@ func tryReplayed(ctx context.Context, s *shared, t *trial.Trial) (result trial.R
 	source := func(ctx context.Context, f captureFunc) error {
 		t.Progress.Enter("executing the log since the last snapshot")
 		return s.launcher.Run(ctx, budget.UpgradeTrial, func(ctx context.Context, job *instance.Job) error {
-			old, _ := s.state.openedAs()
-			replay.job, replay.name, replay.through = job, old.Name, max(s.progress.position(), t.To.After)
+			old, _ := s.handle.OpenedAs()
+			replay.job, replay.name, replay.through = job, old.Name, max(s.progress.Position(), t.To.After)
 			return replay.capture(ctx, f)
 		})
 	}

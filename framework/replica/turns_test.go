@@ -55,7 +55,7 @@ func TestHeavyLeaderHoldsCommandsBack(t *testing.T) {
 			t.Error(err)
 		}
 		time.Sleep(time.Minute)
-		_, number, _, _ := r.g.a.progress.get()
+		_, number, _, _ := r.g.a.progress.Get()
 		if held := int(number) - 5; held < 1 || held > 2*r.cfg.Queues.Proposals { // five came before
 			t.Errorf("%d commands have waited", held)
 		}

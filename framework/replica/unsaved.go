@@ -73,7 +73,7 @@ const cannotWrite = "the machine cannot write its state"
 
 // snapshotFailed records that the machine could not write its state of a position, and returns the error for the caller.
 func (s *shared) snapshotFailed(at engine.Position, cause error, fatal bool) error {
-	u := &s.state.unsaved
+	u := &s.unsaved
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	f := &failedSnapshot{At: at, Doubtful: errors.Is(cause, fsm.ErrLost), SnapshotFailure: service.SnapshotFailure{
@@ -92,11 +92,11 @@ func (s *shared) snapshotFailed(at engine.Position, cause error, fatal bool) err
 	}
 	u.last.Store(f)
 	s.log.Error("the machine cannot write its state, so the log grows", "err", cause, "tries", f.Tries, "retry_in", time.Until(f.next).Round(time.Second))
-	if err := storage.WriteJSON(s.home.fs, s.home.path(unsavedFile), f); err != nil {
+	if err := storage.WriteJSON(s.dataDir.FS, s.dataDir.Path(unsavedFile), f); err != nil {
 		s.log.Warn("record that snapshots fail", "err", err)
 	}
 	s.changed()
-	s.ring.notify() // the applier must wake up for the next try
+	s.queue.Notify() // the applier must wake up for the next try
 	if errors.Is(cause, fsm.ErrDamaged) {
 		return s.metDamage(cause)
 	}
@@ -112,12 +112,12 @@ func (s *shared) stateWasWritten() {
 // passes older ones too, which change nothing.
 func (s *shared) stateReplacedAt(at engine.Position) {
 	s.showcase.outdate(at)
-	s.state.unsaved.replacedAt.Store(uint64(at))
+	s.unsaved.replacedAt.Store(uint64(at))
 	s.forgetUnsaved(func(f *failedSnapshot) bool { return f.At < at })
 }
 
 func (s *shared) forgetUnsaved(isOver func(*failedSnapshot) bool) {
-	u := &s.state.unsaved
+	u := &s.unsaved
 	u.mu.Lock()
 	defer u.mu.Unlock()
 	if f := u.last.Load(); f == nil || !isOver(f) {
@@ -125,7 +125,7 @@ func (s *shared) forgetUnsaved(isOver func(*failedSnapshot) bool) {
 	}
 	u.last.Store(nil)
 	s.log.Info("snapshots no longer fail")
-	if err := s.home.fs.Remove(s.home.path(unsavedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := s.dataDir.FS.Remove(s.dataDir.Path(unsavedFile)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		s.log.Warn("remove the record that snapshots fail", "err", err)
 	}
 	s.changed()
@@ -133,13 +133,13 @@ func (s *shared) forgetUnsaved(isOver func(*failedSnapshot) bool) {
 
 // loadUnsaved loads the failure from before a restart. A file that cannot be read costs one more try.
 func (s *shared) loadUnsaved() {
-	if f := new(failedSnapshot); storage.ReadJSON(s.home.fs, s.home.path(unsavedFile), f) == nil {
-		s.state.unsaved.last.Store(f)
+	if f := new(failedSnapshot); storage.ReadJSON(s.dataDir.FS, s.dataDir.Path(unsavedFile), f) == nil {
+		s.unsaved.last.Store(f)
 	}
 }
 
 // snapshotsFail reports whether the newest try has failed. Then only the applier and an operator try again.
-func (s *shared) snapshotsFail() bool { return s.state.unsaved.last.Load() != nil }
+func (s *shared) snapshotsFail() bool { return s.unsaved.last.Load() != nil }
 
 // A judgedSnapshot tells its replica whether the machine could write it, and how long that took.
 type judgedSnapshot struct {

@@ -299,7 +299,7 @@ func TestReplayOnAMendedMachine(t *testing.T) {
 
 func (s *spoiling) digestSum() uint64 {
 	sum := make(chan uint64)
-	s.g.a.ring.do(func(a *applier) { sum <- a.st.digests.Sum })
+	s.g.a.queue.Do(func(a *applier) { sum <- a.st.digests.Sum })
 	return <-sum
 }
 

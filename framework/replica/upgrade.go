@@ -94,8 +94,8 @@ func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position)
 		return aborted, err
 	}
 	defer a.pause(service.PauseDeploy)()
-	defer a.ring.notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
-	defer a.state.upgrade.Store(nil)
+	defer a.queue.Notify() // notify again: the wait for the outcome may have consumed a wake-up that was meant for the method "run"
+	defer a.upgrading.Store(nil)
 	if untried == nil && a.takesOver(to, at) {
 		switch outcome, err = a.passFiles(&ahead, up, outcome); {
 		case err == errMustCopy:
@@ -168,17 +168,17 @@ func (a *applier) awaitUpgradeOutcome(ahead *outcomeScanner, up pendingUpgrade, 
 		if outcome == outcomePending {
 			now = new(up) // a copy, because other goroutines read it
 		}
-		a.state.upgrade.Store(now)
+		a.upgrading.Store(now)
 		a.changed()
 	}
 	for show(); outcome == outcomePending || outcome == outcomeCommit && prepared != nil; {
 		select {
-		case <-a.ring.wake:
-			a.runJobs(a.ring.takeJobs())
+		case <-a.queue.Wake():
+			a.runJobs(a.queue.TakeJobs())
 			if a.machine == nil && prepared != nil { // in the capture for instance.ErrNeedsRows
 				a.lostInHandover = up.At
 			}
-			if a.machine == nil || a.ring.installed() > a.at {
+			if a.machine == nil || a.queue.Installed() > a.at {
 				return outcome, fmt.Errorf("%w: its state was replaced while machine %s was being prepared", fsm.ErrLost, up.Machine)
 			}
 		case <-prepared:
@@ -345,7 +345,7 @@ func (a *applier) prepareSuccessor(to codec.Successor, since engine.Position, ch
 
 // stateBytes returns the size of the state that a successor gets, or 0 if it is unknown.
 func (s *shared) stateBytes(to codec.Successor) int64 {
-	if opened, _ := s.state.openedAs(); opened.Capabilities.SQL && !to.Replays {
+	if opened, _ := s.handle.OpenedAs(); opened.Capabilities.SQL && !to.Replays {
 		return s.launcher.Dirs.DatabaseBytes()
 	}
 	return s.usage.get().Size
@@ -375,7 +375,7 @@ func (a *applier) stateFor(job *instance.Job, to codec.Successor, since engine.P
 func (a *applier) activate(s *successor, dir string, before *capturedMachine) {
 	a.closeHeir() // of another upgrade, which has not come
 	s.Promote(dir)
-	old, remove := a.state.replace(s.Machine, s.Opened), a.launcher.Dirs.Abandon(a.machineDir)
+	old, remove := a.handle.Replace(s.Machine, s.Opened), a.launcher.Dirs.Abandon(a.machineDir)
 	previous, kept := a.machine, &keptState{since: s.active.Since, done: make(chan struct{})}
 	a.kept.Store(kept)
 	a.machineDir, a.machineGotTo = dir, a.at

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/datadir"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -49,7 +50,7 @@ func (k *keptState) isUnfinished() bool {
 
 // findKept returns the newest backup in a replica's directory, or nil if there is none that a revert would take.
 func findKept(s *shared) *keptState {
-	all := listKept(s.home, keptName)
+	all := listKept(s.dataDir, keptName)
 	if len(all) == 0 {
 		return nil
 	}
@@ -88,7 +89,7 @@ func whyNotKept(s *shared, info *statefile.Info) error {
 
 // save writes the backup of a machine that was replaced at the state that info describes.
 func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
-	defer s.ring.notify() // a snapshot is due
+	defer s.queue.Notify() // a snapshot is due
 	defer close(k.done)
 	// A database may still be writing a snapshot or a backup, and must not be closed before.
 	hold, err := s.captures.reserve(s.ctx, forKeptState)
@@ -99,8 +100,8 @@ func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 	if k.err = whyNotKept(s, &info); k.err != nil {
 		return
 	}
-	path := s.home.path(fmt.Sprintf(keptName, info.Number, k.since))
-	if _, err := s.home.fs.Stat(path); err != nil { // otherwise this is a replay
+	path := s.dataDir.Path(fmt.Sprintf(keptName, info.Number, k.since))
+	if _, err := s.dataDir.FS.Stat(path); err != nil { // otherwise this is a replay
 		if k.err = k.write(s, path, old, info); k.err != nil {
 			s.log.Warn("the state from before the upgrade is not kept", "err", k.err)
 			return
@@ -108,7 +109,7 @@ func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 		s.log.Info("the state from before the upgrade is kept", "file", path)
 	}
 	k.path = path
-	pruneKept(s.home, keptName)
+	pruneKept(s.dataDir, keptName)
 }
 
 func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefile.Info) error {
@@ -131,10 +132,10 @@ func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefil
 }
 
 // pruneKept removes the older backups whose names have a format. What it cannot remove stays until the next call.
-func pruneKept(h home, format string) {
-	all := listKept(h, format)
+func pruneKept(dir datadir.Dir, format string) {
+	all := listKept(dir, format)
 	for _, old := range all[:max(0, len(all)-keptMax)] {
-		_ = h.fs.Remove(old.path)
+		_ = dir.FS.Remove(old.path)
 	}
 }
 
@@ -145,10 +146,10 @@ type keptFile struct {
 }
 
 // listKept returns the backups whose names have a format, the oldest first.
-func listKept(h home, format string) (all []keptFile) {
-	files, _ := h.fs.List(h.dir)
+func listKept(dir datadir.Dir, format string) (all []keptFile) {
+	files, _ := dir.FS.List(dir.Root)
 	for _, f := range files {
-		k := keptFile{path: h.path(f.Name())}
+		k := keptFile{path: dir.Path(f.Name())}
 		if _, err := fmt.Sscanf(f.Name(), format+"\n", &k.number, &k.at); err == nil {
 			all = append(all, k)
 		}

@@ -84,7 +84,7 @@ type upgradeAttempt struct {
 // decide proposes the outcome of a pending upgrade once it is known. It returns
 // false if no upgrade is pending.
 func (j *upgradeAttempt) decide(ctx context.Context, l *leader, s *engine.Status) bool {
-	up := l.state.upgrade.Load()
+	up := l.upgrading.Load()
 	if up == nil {
 		return false
 	}

@@ -221,7 +221,7 @@ func (r *mendedReplay) play(ctx context.Context, x *Export, isMended bool) (*rep
 		return nil, err
 	}
 	p := &replayer{export: x, removeDir: removeDir, isMended: isMended}
-	p.Playback, err = x.Play(ctx, PlaybackConfig{Dir: s.home.outside(dir), Machines: func(name string) (fsm.Factory, error) {
+	p.Playback, err = x.Play(ctx, PlaybackConfig{Dir: s.dataDir.OSPath(dir), Machines: func(name string) (fsm.Factory, error) {
 		return func(ctx context.Context) (fsm.Machine, error) {
 			m, runs := &replayedMachine{in: p}, name
 			if p.isMended {

@@ -31,17 +31,16 @@ func (g *Group) View(ctx context.Context, after service.Answer, view func(fsm.Ma
 	} else if !g.freshness.servesStale() {
 		return cmp.Or(g.a.checkGate(life.Query), error(errCatchingUp))
 	}
-	state := &g.a.state
-	m, err := state.acquire()
+	m, err := g.a.handle.Acquire()
 	if err != nil {
 		return err
 	}
 	func() {
-		defer state.release(m) // the caller may recover from its own panic
+		defer g.a.handle.Release(m) // the caller may recover from its own panic
 		view(m.Machine)
 	}()
 	if g.a.skipsCrashes() { // see skip_reads.go
-		if ended := state.endOfCall(); ended != nil {
+		if ended := g.a.handle.EndOfCall(); ended != nil {
 			select {
 			case <-ended:
 			case <-ctx.Done():
@@ -49,7 +48,7 @@ func (g *Group) View(ctx context.Context, after service.Answer, view func(fsm.Ma
 			}
 		}
 	}
-	if m.spoiled.Load() || m.superseded.Load() {
+	if m.IsTainted() || m.IsSuperseded() {
 		return errViewVoid
 	}
 	return nil

@@ -22,7 +22,7 @@ var larger = map[string]int{
 	"framework.Node":                        122,
 	"framework/catalogue.State":             91,
 	"framework/internal/datadir.Dir":        68,
-	"framework/replica.Group":               101,
+	"framework/replica.Group":               100,
 	"framework/replica.applier":             208,
 	"framework/replica.shared":              67,
 	"raftengine.replica":                    84,
@@ -39,7 +39,7 @@ var larger = map[string]int{
 	"compare":                      52,
 	"framework/enginetest":         41,
 	"framework/health":             42,
-	"framework/replica":            119,
+	"framework/replica":            113,
 	"raftengine":                   45,
 	"server":                       75,
 }

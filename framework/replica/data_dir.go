@@ -2,41 +2,23 @@ package replica
 
 import (
 	"cmp"
-	"path/filepath"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/datadir"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
-// home is the directory of a replica. Besides the engine's directory it has the staged payloads, the
-// machines' directories, and the records of a halt, of a quarantine, of a copied state, and of the builds that have run the log.
-type home struct {
-	fs  storage.FS
-	dir string
-}
-
-// newHome returns the directory that the configuration names, or one in memory if it names none.
-func newHome(c *GroupConfig) home {
+// dataDirOf returns the directory that the configuration names, or one in memory if it names none.
+func dataDirOf(c *GroupConfig) datadir.Dir {
 	if c.Dir == "" {
-		return home{memfs.New(), "."}
+		return datadir.Dir{FS: memfs.New(), Root: "."}
 	}
-	return home{cmp.Or(c.FS, storage.OS), c.Dir}
+	return datadir.Dir{FS: cmp.Or(c.FS, storage.OS), Root: c.Dir}
 }
 
-func (h home) path(name string) string { return filepath.Join(h.dir, name) }
-
-// outside returns a path for a machine or a person, who can reach only the real file system. It
-// returns "" if the replica is on another one.
-func (h home) outside(path string) string {
-	if h.fs != storage.OS {
-		return ""
-	}
-	return path
-}
-
-// stagedDir is the directory of package staging, within the home.
+// stagedDir is the directory of package staging, within the data directory.
 const stagedDir = "staged"
 
 // RemoveMachineData removes the machines' own data from a replica's directory. The
