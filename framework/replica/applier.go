@@ -167,13 +167,7 @@ type shared struct {
 	retention      retention
 	reloadSpace    reloadSpace
 
-	// These are for those who look at the machine (service.Inspector).
-	showcase showcase
-	recorder recorder.Recorder
-	roster   roster
-	examples examples
-	// selectSlots holds a token for each statement of an operator that runs.
-	selectSlots chan struct{}
+	recorder recorder.Recorder // for inspection
 }
 
 // replicatedState is the state that all replicas share, apart from the machine's own.
@@ -209,7 +203,7 @@ func newShared(c *GroupConfig, origin uint64, dir datadir.Dir, st *staging.Store
 		queue: applyqueue.New[applier](c.Queues.RingBytes), pending: pending.New(c.Queues.Proposals, c.Queues.ProposalBytes), retained: newRetained(c.Queues),
 		dataDir: dir, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
 		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(),
-		selectSlots: make(chan struct{}, selectsMax), valves: newValves(c),
+		valves: newValves(c),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.captures.replica, s.captures.slot = s, slot.New()

@@ -238,7 +238,7 @@ func (a *applier) callApply(to engine.Position) error {
 	a.executedAt = start
 	a.handle.BeginCall(start, to)
 	b.began = start
-	a.showcase.outdate(to)
+	a.handle.NoteChange(to)
 	a.recorder.Begin(to)
 	a.valves.commands.BeginBatch(len(b.entries))
 	err := a.applyInPortions(fb)

@@ -6,6 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/slot"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -70,7 +71,7 @@ var (
 	forOtherReplica = purpose{name: "another replica's rebuild", borrows: true}
 	forMending      = purpose{name: "another replica's rebuild"}
 	forChecksum     = purpose{name: "a checksum"}
-	forLook         = purpose{name: "a look at the state", borrows: true}
+	forInspection   = purpose{name: "a look at the state", borrows: true}
 	forTrial        = purpose{name: "the trial of an upgrade", borrows: true, handover: true}
 	forUpgrade      = purpose{name: "an upgrade", handover: true, staysHere: true}
 	forShrinking    = purpose{name: "shrinking its files", replaces: true}
@@ -101,7 +102,7 @@ func (c *captures) withState(ctx context.Context, p purpose, f captureFunc) erro
 	if p.borrows {
 		now := c.replica.progress.Position()
 		q := LoanRequest{After: now, Now: now, Handover: p.handover}
-		if err := c.borrow(ctx, p, q, terms{patience: withinHalf(ctx, patienceOfCaller), givesUp: true}, f); err != errCaptureHere {
+		if err := c.borrow(ctx, p, q, terms{patience: deadlines.WithinHalf(ctx, patienceOfCaller), givesUp: true}, f); err != errCaptureHere {
 			return err
 		}
 	}

@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
+	"github.com/diarchy/diarchy/framework/replica/internal/inspect"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/trial"
@@ -192,6 +193,7 @@ type Group struct {
 	roomMaker  roomMaker
 	timekeeper timekeeper
 	former     formerBuild
+	inspector  *inspect.Inspector
 	changes    *notify.Signal
 	leaders    leaderships
 	catchUp    machineRounds
@@ -281,7 +283,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.roomMaker = roomMaker{member: g.a, group: g}
 	g.timekeeper = timekeeper{replica: s, proposer: &g.proposer}
 	s.source, s.captures.borrower = g.consensus, g.a.borrower
-	g.stalls.replica = s
+	g.stalls.replica, g.inspector = s, newInspector(g)
 	g.lookout = lookout{replica: s, leaders: &g.leaders, stalls: &g.stalls, changes: g.changes, checkEnded: g.barrier.checkEnded}
 	s.checker.enabled = true
 	s.kept.Store(findKept(s))

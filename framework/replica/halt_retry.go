@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -114,7 +115,7 @@ func (g *Group) holdRetries(ctx context.Context) (release func(), _ error) {
 	r := &g.a.retries
 	r.addHolds(1)
 	release = func() { r.addHolds(-1) }
-	ctx, cancel := context.WithTimeout(ctx, withinHalf(ctx, poison.Patience))
+	ctx, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, poison.Patience))
 	defer cancel()
 	if g.awaitChange(ctx, r.idle) != nil {
 		release()

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
@@ -207,7 +208,7 @@ func (v *survey) bestVoter(accepts func(service.ReplicaStatus) bool) engine.Node
 // would in an election.
 func (l *leader) stepDown(ctx context.Context) error {
 	if l.captures.areLong() { // a follower may just have begun one
-		briefly, cancel := context.WithTimeout(ctx, withinHalf(ctx, closeTransfer))
+		briefly, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, closeTransfer))
 		l.group.AskPeers(briefly)
 		cancel()
 	}

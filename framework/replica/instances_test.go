@@ -123,7 +123,7 @@ var purposeCases = []struct {
 	run     func(context.Context, *budgetRig) error
 }{
 	{"examples", budget.Examples, inMemorySum, errLeftOut, func(_ context.Context, b *budgetRig) error {
-		if commands, _ := b.g.a.makeExamples(""); commands == nil {
+		if commands, _ := b.g.inspector.MakeExamples(""); commands == nil {
 			return errLeftOut
 		}
 		return nil

@@ -30,7 +30,7 @@ func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, e
 	var result [1]fsm.Result
 	began := time.Now()
 	a.handle.BeginCall(began, at.Tick)
-	a.showcase.outdate(at.Tick)
+	a.handle.NoteChange(at.Tick)
 	a.recorder.Begin(at.Tick)
 	defer a.recorder.End()
 	if m, ok := a.machine.(portion.Streamer); ok {

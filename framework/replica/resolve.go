@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -155,7 +156,7 @@ const proofPatience = 10 * time.Second
 
 // checkLoss returns an error if a skip could take back what a client has been told, unless the operator accepts that.
 func (g *Group) checkLoss(ctx context.Context, h *life.Halt, r service.Resolution) error {
-	term, end := g.consensus.status().Term, time.Now().Add(withinHalf(ctx, proofPatience))
+	term, end := g.consensus.status().Term, time.Now().Add(deadlines.WithinHalf(ctx, proofPatience))
 	for {
 		members := g.askMembers(ctx)
 		if s := g.consensus.status(); s.Term != term { // another leader may have answered meanwhile
@@ -183,7 +184,7 @@ func (g *Group) checkLoss(ctx context.Context, h *life.Halt, r service.Resolutio
 
 // askMembers returns what each member says now. What it has said before may be from before it executed a command.
 func (g *Group) askMembers(ctx context.Context) []service.ReplicaStatus {
-	ctx, cancel := context.WithTimeout(ctx, withinHalf(ctx, proofPatience))
+	ctx, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, proofPatience))
 	defer cancel()
 	members := g.consensus.status().Membership.Members
 	all := make([]service.ReplicaStatus, len(members))

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -136,7 +137,7 @@ func (r *Revert) keepDiscarded(ctx context.Context, g *Group) error {
 	if g.a.snapshotsFail() { // another try could crash the leader's state machine
 		return errors.New("the state machine cannot write its state")
 	}
-	ctx, cancel := context.WithTimeout(ctx, withinHalf(ctx, 24*time.Hour))
+	ctx, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, 24*time.Hour))
 	defer cancel()
 	file, err := g.a.staged.Temp(staging.KeptState)
 	if err != nil {

@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -55,7 +56,7 @@ func (c *consensus) leave(ctx context.Context) (stay func()) {
 	if s.departure.leaving.Add(1) > 1 {
 		return stay
 	}
-	limit := withinHalf(ctx, 2*patienceOfLeader)
+	limit := deadlines.WithinHalf(ctx, 2*patienceOfLeader)
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	if drained := s.pending.Drained(); s.handle.IsHealthy(s.cfg.MachineStallAfter) {

@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
+	"github.com/diarchy/diarchy/framework/replica/internal/inspect"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -283,7 +284,7 @@ func (r *checkRun) finish() {
 	ctx, end := context.WithCancelCause(r.job.ctx)
 	defer end(nil)
 	go func() {
-		for notify.Sleep(ctx, diskCheckEvery) {
+		for notify.Sleep(ctx, inspect.DiskCheckEvery) {
 			if r.replica.lacksRoomToCheck(&r.can) {
 				end(errCheckNoRoom)
 			}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"strings"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/budget"
@@ -62,7 +61,7 @@ func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialRepo
 	progress, hide := g.trials.Add(t.Machine)
 	defer hide()
 	var result trial.Result
-	if run := t.on(g.a, to, progress); t.Replay {
+	if run := t.on(g, to, progress); t.Replay {
 		result, err = tryReplayed(ctx, g.a.shared, run)
 	} else {
 		result, err = run.OnPresent(ctx, g.a.captures.trialSource)
@@ -116,12 +115,13 @@ func (t Trial) successor(s *shared) (to codec.Successor, err error) {
 const successorBytesMax = service.ControlBytesMax - 64
 
 // on returns the trial with what it needs of a replica.
-func (t Trial) on(m *member, to codec.Successor, progress *trial.Progress) *trial.Trial {
+func (t Trial) on(g *Group, to codec.Successor, progress *trial.Progress) *trial.Trial {
+	m := g.a
 	running, _ := m.handle.OpenedAs()
 	return &trial.Trial{
 		To: to, CompareFields: t.CompareFields, UpgradeOptions: t.UpgradeOptions, Progress: progress,
 		Launcher: m.launcher, StateBytes: m.stateBytes(to), PassesFiles: instance.CanPassFiles(&running), Running: running.Version,
-		Recent: m.tail.Newest, Select: m.runStatement,
+		Recent: m.tail.Newest, Select: g.inspector.RunStatement,
 		TryHalted: func(ctx context.Context, next script.Player, w *statefile.PayloadWriter) error {
 			return t.tryHalted(ctx, m, next.Machine, next.Opened.Capabilities, w)
 		},
@@ -158,12 +158,4 @@ func tryReplayed(ctx context.Context, s *shared, t *trial.Trial) (result trial.R
 		return err
 	})
 	return result, err
-}
-
-// withinHalf limits a duration to half of the time that ctx has left, so that the caller still gets an answer.
-func withinHalf(ctx context.Context, d time.Duration) time.Duration {
-	if deadline, ok := ctx.Deadline(); ok {
-		return min(d, time.Until(deadline)/2)
-	}
-	return d
 }

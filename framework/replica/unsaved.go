@@ -111,7 +111,7 @@ func (s *shared) stateWasWritten() {
 // stateReplacedAt forgets a failure from before an upgrade, a restore or a snapshot at a position. A replay
 // passes older ones too, which change nothing.
 func (s *shared) stateReplacedAt(at engine.Position) {
-	s.showcase.outdate(at)
+	s.handle.NoteChange(at)
 	s.unsaved.replacedAt.Store(uint64(at))
 	s.forgetUnsaved(func(f *failedSnapshot) bool { return f.At < at })
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/datadir"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
@@ -165,7 +166,7 @@ func (g *Group) KeptState(ctx context.Context) string {
 		select {
 		case <-k.done:
 			return k.path
-		case <-time.After(withinHalf(ctx, upgradeTimeoutMin)):
+		case <-time.After(deadlines.WithinHalf(ctx, upgradeTimeoutMin)):
 		case <-ctx.Done():
 		}
 	}

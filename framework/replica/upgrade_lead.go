@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -39,7 +40,7 @@ func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uin
 	defer g.trials.ShowSwitch(t.Machine)()
 	g.calledOff.Store(nil)
 	// The caller's retry would repeat the trial, and meet a full queue just as likely.
-	for end := time.Now().Add(withinHalf(ctx, upgradeTimeoutMin)); ; {
+	for end := time.Now().Add(deadlines.WithinHalf(ctx, upgradeTimeoutMin)); ; {
 		r, err := g.proposer.control(ctx, encodeUpgrade(to, timeout))
 		queueIsFull := err == engine.ErrBusy // other refusals name their cause
 		if !queueIsFull || time.Now().After(end) || !notify.Sleep(ctx, upgradePollEvery) {

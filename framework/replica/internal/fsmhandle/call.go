@@ -110,3 +110,12 @@ func (h *Handle) IsFailing(stallAfter time.Duration) bool {
 	l, c := h.LifeAndCall(stallAfter)
 	return l.IsFailing(c)
 }
+
+// NoteChange is called before the state machine gets a command, a tick or another state at a position. Other entries of
+// the log leave its state as it is. Only the applier's goroutine may call it.
+func (h *Handle) NoteChange(at engine.Position) {
+	h.changedAt.Store(max(uint64(at), h.changedAt.Load()))
+}
+
+// ChangedAt returns the highest position that NoteChange has got.
+func (h *Handle) ChangedAt() engine.Position { return engine.Position(h.changedAt.Load()) }

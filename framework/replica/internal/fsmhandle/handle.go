@@ -28,6 +28,7 @@ type Handle struct {
 	busy      call                    // the zero value between calls
 	callEnded chan struct{}           // closed when the current call ends; nil unless a query waits for that
 
+	changedAt atomic.Uint64                           // see NoteChange
 	restoring atomic.Pointer[statefile.PayloadReader] // nil unless a snapshot is being restored
 }
 

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/inspect"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -29,12 +30,12 @@ func TestExamplesAreRetriedUntilThereAreSome(t *testing.T) {
 			return r.g.Activity(t.Context(), service.ActivityQuery{}).ExampleCommands
 		}
 		for range 2 {
-			if shown := shownAfter(examplesRetry / 2); len(shown) != 0 || attempts.Load() != 1 {
+			if shown := shownAfter(inspect.ExamplesRetry / 2); len(shown) != 0 || attempts.Load() != 1 {
 				t.Fatalf("before the retry: %q after %d attempts", shown, attempts.Load())
 			}
 		}
 		for range 2 {
-			if shown := shownAfter(examplesRetry); len(shown) != 1 || attempts.Load() != 2 {
+			if shown := shownAfter(inspect.ExamplesRetry); len(shown) != 1 || attempts.Load() != 2 {
 				t.Fatalf("after the retry: %q after %d attempts", shown, attempts.Load())
 			}
 		}
