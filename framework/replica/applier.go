@@ -138,8 +138,7 @@ type shared struct {
 	usage         usage
 	machineTimers machineTimers
 	noticeFailure atomic.Pointer[noticeFailure]
-	snapshotBytes atomic.Int64  // bytes written so far of the current snapshot; -1 for none
-	exportSlot    chan struct{} // holds one token while an export is copied to the disk
+	snapshotBytes atomic.Int64 // bytes written so far of the current snapshot; -1 for none
 	changed       func()
 	closing       sync.WaitGroup // counts the goroutines that close replaced machines
 	launcher      *instance.Launcher
@@ -202,7 +201,7 @@ func newShared(c *GroupConfig, origin uint64, dir datadir.Dir, st *staging.Store
 		cfg: c, log: c.Logger, origin: origin, openedAt: c.Now(),
 		queue: applyqueue.New[applier](c.Queues.RingBytes), pending: pending.New(c.Queues.Proposals, c.Queues.ProposalBytes), retained: newRetained(c.Queues),
 		dataDir: dir, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
-		exportSlot: make(chan struct{}, 1), changed: changed, metrics: newGroupMetrics(),
+		changed: changed, metrics: newGroupMetrics(),
 		valves: newValves(c),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/framework/replica/internal/applyqueue"
+	"github.com/diarchy/diarchy/framework/replica/internal/export"
 	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/turns"
 	"github.com/diarchy/diarchy/framework/service"
@@ -25,11 +26,12 @@ import (
 //
 // Its methods are safe for concurrent use. Where one has no comment, see logSource or engine.Engine.
 type consensus struct {
-	log     *eras.Log
-	shared  *shared
-	queue   *applyqueue.Queue[applier] // gets the committed entries
-	pending *pending.Table             // gets the outcomes of proposals
-	turns   *turns.Queue               // gets the proposals first
+	log      *eras.Log
+	shared   *shared
+	queue    *applyqueue.Queue[applier] // gets the committed entries
+	pending  *pending.Table             // gets the outcomes of proposals
+	turns    *turns.Queue               // gets the proposals first
+	exporter *export.Exporter           // reads the log
 }
 
 // startConsensus starts the engine of a replica. The engine may report before this function returns.
@@ -43,6 +45,9 @@ func startConsensus(ctx context.Context, s *shared) (*consensus, error) {
 	first := c.era(EraConfig{Era: cfg.Era, Driver: cfg.Engine, Durability: cfg.Durability, Options: cfg.EngineOptions, Bootstrap: cfg.Bootstrap})
 	first.MayEnd = cfg.Switching
 	c.log, err = eras.Open(ctx, c, cfg.Metrics, first)
+	c.exporter = export.New(export.Config{
+		Log: c.log, Scan: c.scan, Describe: s.describeExport, Staged: s.staged, BytesPerSec: cfg.Snapshots.BytesPerSec, FirstMachine: cfg.MachineName,
+	})
 	return c, err
 }
 

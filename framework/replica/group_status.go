@@ -39,7 +39,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		Machine: machineStatus(g.a.shared), Warning: es.Warning, Impaired: es.Warning != "", Disk: g.disk(),
 		SnapshotProgress: g.a.snapshotBytes.Load(), Lag: -1, Digests: g.a.compared.Load(), Skipped: *g.a.skipped.Load(),
 		Leaderships: g.leaders.newest(), Level: int(g.a.level.Load()), Usage: g.Usage(), SkipsCrashes: g.cfg.SkipsCrashes(), LastSkip: g.a.lastSkip.Load(),
-		Archived: g.a.feed.Load().published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),
+		Archived: g.a.feed.Load().Published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),
 	}
 	s.Capture, s.States = g.a.captures.status(), g.a.stateStatus(&es)
 	if !g.a.renumbering.Load() { // until then, a jump is that of an earlier recovery

@@ -59,17 +59,11 @@ func OpenExport(ctx context.Context, file io.ReaderAt) (*Export, error) {
 		}
 		if kind, _ := codec.ControlOf(&e); kind == codec.ControlUpgrade || kind == codec.ControlRevert {
 			upgrades = append(upgrades, e)
-		} else if isAhead(&e) {
+		} else if codec.IsLookedAheadFor(&e) {
 			x.ahead = append(x.ahead, e)
 		}
 	}
 	return nil, ctx.Err()
-}
-
-// isAhead reports whether an applier looks ahead for an entry.
-func isAhead(e *engine.Entry) bool {
-	kind, _ := codec.ControlOf(e)
-	return kind == codec.ControlUpgradeOutcome || kind == codec.ControlDecision
 }
 
 func (x *Export) read() (*statefile.ExportReader, error) {

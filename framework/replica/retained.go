@@ -6,6 +6,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/calls"
 	"github.com/diarchy/diarchy/framework/replica/internal/events"
+	"github.com/diarchy/diarchy/framework/replica/internal/export"
 	"github.com/diarchy/diarchy/framework/replica/internal/leases"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
@@ -26,7 +27,7 @@ type retained struct {
 	events *events.Ring
 	emits  atomic.Bool // the machine has Capabilities.Events
 	calls  *calls.Table
-	feed   atomic.Pointer[Feed] // nil without a continuous backup
+	feed   atomic.Pointer[export.Feed] // nil without a continuous backup
 	// The events and calls have the outputs up to this position and this command. Only the applier uses these fields.
 	outputsAt     engine.Position
 	outputsNumber uint64

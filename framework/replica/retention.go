@@ -36,7 +36,7 @@ func (r *retention) choose(all []engine.StoredSnapshot) (keep []int) {
 	}
 	if f := r.replica.feed.Load(); f != nil {
 		era := r.at.Load() - uint64(all[len(all)-1].At) // an engine counts from the beginning of its era
-		keep = append(keep, cadence.ForBackup(all, engine.Position(max(f.stored.Load(), era)-era))...)
+		keep = append(keep, cadence.ForBackup(all, engine.Position(max(uint64(f.Stored()), era)-era))...)
 	}
 	return keep
 }

@@ -18,7 +18,7 @@ type logSource interface {
 	// entries returns committed entries as engine.Engine.Entries does. The applier asks only for what was announced to its queue.
 	entries(from engine.Position, maxBytes int) (_ []engine.Entry, through engine.Position, _ error)
 	// scan looks ahead. It passes committed entries from a position on to a function, until that returns false or there
-	// are no more, and returns where a later scan goes on. It includes at least the entries of which isAhead is true.
+	// are no more, and returns where a later scan goes on. It includes at least the entries of which codec.IsLookedAheadFor is true.
 	scan(from engine.Position, visit func(*engine.Entry) bool) (next engine.Position, err error)
 	// past returns an export whose state is not newer than the position "after", and whose log reaches "through".
 	// The caller calls the function when it has played it.

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/export"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
@@ -54,7 +55,7 @@ func (g *Group) ReplayBase(ctx context.Context) (engine.Position, error) {
 
 // past implements logSource. It takes the newest state that will do.
 func (c *consensus) past(ctx context.Context, after, through engine.Position) (*Export, func(), error) {
-	for _, open := range []openState{c.openSnapshot, c.openOldestSnapshot, emptyState} {
+	for _, open := range []export.OpenState{c.openSnapshot, c.openOldestSnapshot, export.EmptyState} {
 		at, snapshot, err := open()
 		if errors.Is(err, engine.ErrNoSnapshot) {
 			continue
@@ -80,7 +81,7 @@ func (c *consensus) exportFrom(ctx context.Context, at engine.Position, snapshot
 	if err != nil {
 		return nil, nil, err
 	}
-	if _, err = c.exporter(through).write(ctx, at, snapshot, file); err == nil {
+	if _, err = c.exporter.Write(ctx, at, through, snapshot, file); err == nil {
 		x, err = OpenExport(ctx, file)
 	}
 	if err != nil {

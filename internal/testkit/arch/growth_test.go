@@ -24,7 +24,7 @@ var larger = map[string]int{
 	"framework/internal/datadir.Dir":        68,
 	"framework/replica.Group":               97,
 	"framework/replica.applier":             207,
-	"framework/replica.shared":              64,
+	"framework/replica.shared":              65,
 	"raftengine.replica":                    84,
 	"server.Server":                         149,
 	"server.rpc":                            74,
@@ -39,7 +39,7 @@ var larger = map[string]int{
 	"compare":                      52,
 	"framework/enginetest":         41,
 	"framework/health":             42,
-	"framework/replica":            111,
+	"framework/replica":            109,
 	"raftengine":                   45,
 	"server":                       75,
 }

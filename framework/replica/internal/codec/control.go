@@ -87,3 +87,9 @@ func (d *Decoder) Tick() (late int) {
 	}
 	return int(min(d.Uvarint(), math.MaxInt32))
 }
+
+// IsLookedAheadFor reports whether an applier looks ahead for an entry.
+func IsLookedAheadFor(e *engine.Entry) bool {
+	kind, _ := ControlOf(e)
+	return kind == ControlUpgradeOutcome || kind == ControlDecision
+}

@@ -1,56 +1,23 @@
-package replica
+package export
 
 import (
 	"context"
 	"errors"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/timeline"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
-// A Recall says whether a point lies in a replica's past.
-type Recall = timeline.Verdict
-
-// The values of a Recall.
-const (
-	// PastUnknown: the replica no longer has the entries that would tell.
-	PastUnknown = timeline.Unknown
-	PastOwn     = timeline.Same
-	PastForeign = timeline.Differs
-)
-
-// CatchUp returns once a quorum has confirmed that this replica leads, and it has applied all that was committed
-// before the call. Until then, a point of the group's own past may seem foreign.
-func (f *Feed) CatchUp(ctx context.Context, within time.Duration) error {
-	ctx, cancel := context.WithTimeout(ctx, within)
-	defer cancel()
-	committed, err := f.group.a.confirmLeader(ctx)
-	if err != nil {
-		return err
-	}
-	if err := f.group.a.progress.WaitAt(ctx, committed); err != nil {
-		return engine.ErrBusy.Because("the leader has not executed its log yet")
-	}
-	return nil
-}
-
-// Applied returns the point that the replica has reached.
-func (f *Feed) Applied() service.LogPoint {
-	at, number, now, _ := f.group.a.progress.Get()
-	return service.LogPoint{Position: at, Number: number, Time: now}
-}
-
-// Recalls compares a point with this replica's past. The entries after the position "hint" are likely to tell.
-func (f *Feed) Recalls(ctx context.Context, p service.LogPoint, hint engine.Position) (Recall, error) {
+// Compare finds out whether a point is in this replica's history. The entries after the position "hint" are likely to tell.
+func (f *Feed) Compare(ctx context.Context, p service.LogPoint, hint engine.Position) (timeline.Verdict, error) {
 	now := f.Applied()
 	if p.Position > now.Position || p.Number > now.Number {
-		return PastForeign, nil
+		return timeline.Differs, nil
 	}
-	verdict, err := f.compare(ctx, p, now, hint)
-	if err == nil && verdict == PastForeign && f.aheadTo(ctx, p) != 0 {
-		return PastOwn, nil
+	verdict, err := f.compareEarlier(ctx, p, now, hint)
+	if err == nil && verdict == timeline.Differs && f.aheadTo(ctx, p) != 0 {
+		return timeline.Same, nil
 	}
 	return verdict, err
 }
@@ -67,18 +34,18 @@ func (f *Feed) aheadTo(ctx context.Context, p service.LogPoint) (at engine.Posit
 	}
 	err := f.eachEntry(ctx, p.Position, f.Applied().Position, func(e *engine.Entry) error { look(e); return errFirstEntry })
 	if err == nil { // the applier may still wait at that entry
-		_, _ = f.group.consensus.scan(p.Position+1, look) // without the entry, nothing speaks for the point
+		_, _ = f.exporter.cfg.Scan(p.Position+1, look) // without the entry, nothing speaks for the point
 	}
 	return at
 }
 
-// compare is Recalls for a point that is not beyond the present one.
-func (f *Feed) compare(ctx context.Context, p, now service.LogPoint, hint engine.Position) (Recall, error) {
+// compareEarlier is Compare for a point that is not beyond the present one.
+func (f *Feed) compareEarlier(ctx context.Context, p, now service.LogPoint, hint engine.Position) (timeline.Verdict, error) {
 	switch {
 	case p.Position == now.Position:
 		return timeline.From(now).Judge(p), nil
 	case p.Position == f.reached.Position && f.reached.Time == 0: // the leader that has told of it knew no more
-		return PastOwn, nil
+		return timeline.Same, nil
 	}
 	// Each start is tried in turn, those with few entries first. The snapshot is opened only if it is needed.
 	starts := []func() (service.LogPoint, error){
@@ -86,13 +53,13 @@ func (f *Feed) compare(ctx context.Context, p, now service.LogPoint, hint engine
 		func() (service.LogPoint, error) { return service.LogPoint{Position: hint}, nil },
 		f.snapshotPoint,
 		func() (service.LogPoint, error) {
-			return service.LogPoint{Position: max(f.group.consensus.status().First, 1) - 1}, nil
+			return service.LogPoint{Position: max(f.exporter.cfg.Log.Status().First, 1) - 1}, nil
 		},
 	}
 	for _, start := range starts {
 		from, err := start()
 		if err != nil {
-			return PastUnknown, err
+			return timeline.Unknown, err
 		}
 		if from.Position > p.Position {
 			continue
@@ -103,19 +70,19 @@ func (f *Feed) compare(ctx context.Context, p, now service.LogPoint, hint engine
 			continue
 		}
 		verdict := t.Judge(p)
-		if err == nil && verdict == PastForeign && f.aheadTo(ctx, from) > p.Position { // this start is later than it says
+		if err == nil && verdict == timeline.Differs && f.aheadTo(ctx, from) > p.Position { // this start is later than it says
 			continue
 		}
-		if err != nil || verdict != PastUnknown {
+		if err != nil || verdict != timeline.Unknown {
 			return verdict, err
 		}
 	}
-	return PastUnknown, nil
+	return timeline.Unknown, nil
 }
 
 // snapshotPoint returns that of the newest snapshot, or of the new group.
 func (f *Feed) snapshotPoint() (service.LogPoint, error) {
-	at, snapshot, err := f.group.consensus.openSnapshot()
+	at, snapshot, err := f.exporter.cfg.Log.OpenSnapshot()
 	if errors.Is(err, engine.ErrNoSnapshot) {
 		return service.LogPoint{}, nil
 	} else if err != nil {

@@ -1,4 +1,4 @@
-package replica
+package export
 
 import (
 	"errors"
@@ -35,7 +35,7 @@ type Executed struct {
 // is of an earlier release.
 func (j *Joiner) Executed() *Executed { return j.executed }
 
-// ErrOtherPast means that two parts are from copies of a group that have parted.
+// ErrOtherPast means that two parts are from clones of a group that have diverged.
 var ErrOtherPast = errors.New("it continues another past of the group than the objects before it")
 
 // NewJoiner returns a joiner, which must be closed. The export is played up to a point. Of the pieces from there up
@@ -45,7 +45,7 @@ func NewJoiner(w io.Writer, group engine.GroupIdentity, end service.LogPoint, la
 }
 
 // Add reads a part to its end, and leaves out the entries that earlier parts have had. The caller must see to it that
-// none is missing. It returns a *DamagedError if the part is damaged, or is not the one that was described.
+// none is missing. It returns a *codec.DamagedError if the part is corrupt, or is not the one that was described.
 // It returns ErrOtherPast if the part does not continue those before it.
 func (j *Joiner) Add(p Part, file io.Reader) error {
 	r, err := statefile.OpenExport(file)
@@ -75,7 +75,7 @@ func (j *Joiner) Add(p Part, file io.Reader) error {
 		case err != nil:
 		case e.Position <= j.joint.Position:
 			overlap.Add(&e)
-		case e.Position > j.at && (e.Position <= j.end.Position || isAhead(&e)):
+		case e.Position > j.at && (e.Position <= j.end.Position || codec.IsLookedAheadFor(&e)):
 			j.at, err = e.Position, j.out.Entry(&e, r.Payload())
 		}
 	}
