@@ -6,37 +6,15 @@ import (
 	"encoding/binary"
 	"errors"
 	"fmt"
-	"log/slog"
-	"sync"
-	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/applyqueue"
-	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
-	"github.com/diarchy/diarchy/framework/replica/internal/codec"
-	"github.com/diarchy/diarchy/framework/replica/internal/consumers"
-	"github.com/diarchy/diarchy/framework/replica/internal/datadir"
-	"github.com/diarchy/diarchy/framework/replica/internal/digests"
-	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
-	"github.com/diarchy/diarchy/framework/replica/internal/instance"
-	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
-	"github.com/diarchy/diarchy/framework/replica/internal/pending"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
-	"github.com/diarchy/diarchy/framework/replica/internal/progress"
-	"github.com/diarchy/diarchy/framework/replica/internal/recorder"
 	"github.com/diarchy/diarchy/framework/replica/internal/resultstore"
-	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
-	"github.com/diarchy/diarchy/framework/replica/internal/slot"
-	"github.com/diarchy/diarchy/framework/replica/internal/staging"
-	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
-	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
-	"github.com/diarchy/diarchy/internal/base/flow/notify"
-	"github.com/diarchy/diarchy/internal/level"
 )
 
 // applier runs a group's committed entries on its machine. It also implements everything else
@@ -62,45 +40,31 @@ import (
 //  7. The life has the audit's finding, and every quarantine that the log has brought so far.
 //  8. Nothing is left of the last batch.
 type applier struct {
-	*shared
-	st      replicatedState
-	history engine.UUID // id of the history as users see it; it also changes when the group is recovered from a lost quorum
+	execution
 
-	// The positions. DESIGN.md has them on one line.
-	at              engine.Position
-	replayTo        engine.Position // the machine replays entries up to this position
-	scannedTo       engine.Position // the log was scanned for decisions up to this position
-	machineStoredTo engine.Position // a durable machine had stored everything up to this position when it was opened
-	machineGotTo    engine.Position // the same, but kept up while the machine runs
-	snapshotAtOpen  engine.Position // of the engine's snapshot when this replica opened
-	quarantinedAt   engine.Position // of the quarantine that was in force when this replica last closed, or 0
+	// Each part owns the state of one subject. It builds on the execution, and cannot apply entries or start a machine.
+	snapshots snapshotter
 
-	// The machine, and when the next one starts (restart.go).
-	machine      fsm.Machine
-	machineDir   string // where the machine keeps its data
-	opened       fsm.Opened
-	storedCalls  storedCalls
-	stored       resultstore.Store
-	reopens      failedReopens
-	toldOf       map[string]bool // the capabilities that the log has named as missing
-	stepCtx      context.Context // ctx, for Apply: it counts the timers that fire
-	runningSince time.Time       // zero while the machine does not run
-	reloadAt     time.Time       // when the next machine may start
-	backoff      time.Duration   // the last pause after a loss
+	scannedTo      engine.Position // the log was scanned for decisions up to this position
+	snapshotAtOpen engine.Position // of the engine's snapshot when this replica opened
+	quarantinedAt  engine.Position // of the quarantine that was in force when this replica last closed, or 0
+
+	// What is known of the machine, and when the next one starts (restart.go).
+	storedCalls storedCalls
+	stored      resultstore.Store
+	reopens     failedReopens
+	toldOf      map[string]bool // the capabilities that the log has named as missing
+	stepCtx     context.Context // ctx, for Apply: it counts the timers that fire
+	reloadAt    time.Time       // when the next machine may start
+	backoff     time.Duration   // the last pause after a loss
 
 	// The batch in hand.
-	batch        batch
 	early        earlyOutputs
 	skipTick     bool   // the group has decided to skip the tick of the control entry in hand
 	controlValue []byte // the Receipt.Value for the proposer of the control entry in hand
 	pace         batchPace
 	executedAt   time.Time // when the machine got its last batch
 
-	// Captures.
-	schedule       cadence.Schedule
-	loan           *snapshotLoan   // nil unless a follower was asked for the snapshot that is due
-	heldUntil      engine.Position // the machine has made up for its last capture at this position
-	noSnapshots    bool            // the machine does not support snapshots
 	lostInHandover engine.Position // of the upgrade in which the machine was last lost while it captured its state
 
 	// The next version, if it is to take over the machine's files (takeover.go).
@@ -113,150 +77,19 @@ type applier struct {
 	audit  audit
 }
 
-// shared is the part of the applier that is safe for concurrent use. It has nothing that a Playback lacks: see member.
-type shared struct {
-	*retained
-	cfg      *GroupConfig
-	log      *slog.Logger
-	origin   uint64
-	openedAt time.Time // by the clock GroupConfig.Now
-	source   logSource // set once, before the applier starts
-	queue    *applyqueue.Queue[applier]
-	pending  *pending.Table
-	valves   valves
-	dataDir  datadir.Dir
-	staged   *staging.Store
-	ctx      context.Context
-	cancel   context.CancelFunc
-	done     chan struct{}
-	loaded   chan struct{} // closed when the first machine has loaded its state
-
-	progress      *progress.Tracker
-	handle        *fsmhandle.Handle
-	upgrading     atomic.Pointer[pendingUpgrade] // nil unless an upgrade waits for its outcome; never modified
-	unsaved       unsaved
-	usage         usage
-	machineTimers machineTimers
-	noticeFailure atomic.Pointer[noticeFailure]
-	snapshotBytes atomic.Int64 // bytes written so far of the current snapshot; -1 for none
-	changed       func()
-	closing       sync.WaitGroup // counts the goroutines that close replaced machines
-	launcher      *instance.Launcher
-	kept          atomic.Pointer[keptState] // of the last upgrade
-	compared      atomic.Pointer[service.DigestReport]
-	renumbering   atomic.Bool // the group was recovered, and its numbers may not have jumped yet (see numbers.go)
-	queried       atomic.Bool // a client has read from this replica since the last call of gather
-	metrics       *groupMetrics
-	level         atomic.Int32                 // replicatedState.level
-	skipped       atomic.Pointer[[]uint64]     // replicatedState.skipped
-	limits        atomic.Pointer[codec.Limits] // replicatedState.limits
-	keys          atomic.Pointer[keys.Table]   // replicatedState.keys
-	consumers     consumerView                 // replicatedState.consumers
-	lastSkip      atomic.Pointer[service.SkippedCommand]
-	putOff        putOffReads
-	retries       retries
-	departure     departure
-
-	captures       captures
-	newestSnapshot atomic.Pointer[cadence.Snapshot] // never nil, and never modified
-	trail          digests.Trail
-	checker        stateChecker
-	buildOrigin    buildOrigin
-	isCuttingLog   atomic.Bool // for a new member: see formerBuild
-	retention      retention
-	reloadSpace    reloadSpace
-
-	recorder recorder.Recorder // for inspection
-}
-
-// replicatedState is the state that all replicas share, apart from the machine's own.
-type replicatedState struct {
-	level     int // the group's feature level, see package level
-	number    uint64
-	time      int64
-	history   engine.UUID // id of the history according to the log; users get another id (historyOf)
-	active    statefile.ActiveMachine
-	sessions  *sessions.Table
-	keys      *keys.Table
-	consumers consumers.Table
-	limits    codec.Limits
-	digests   digests.State
-	quota     codec.Quota
-	// newestEvent is the position of the last event, or a later one. Its history is not kept up.
-	newestEvent service.EventPosition
-	// incarnation is the newest incarnation for which no jump of the numbers is due. It is 0 below
-	// level.NumbersJump.
-	incarnation uint32
-	// skipped are the numbers of the newest commands that the group decided to skip,
-	// sorted. The slice is never modified: a snapshot may hold it.
-	skipped []uint64
-	// skippedAt has the positions of the newest commands and ticks that were skipped.
-	// switchedAt has the positions of the newest commands and ticks for which the group
-	// switched to another machine. Both lists are sorted.
-	skippedAt, switchedAt []uint64
-}
-
-func newShared(c *GroupConfig, origin uint64, dir datadir.Dir, st *staging.Store, changed func()) *shared {
-	s := &shared{
-		cfg: c, log: c.Logger, origin: origin, openedAt: c.Now(),
-		queue: applyqueue.New[applier](c.Queues.RingBytes), pending: pending.New(c.Queues.Proposals, c.Queues.ProposalBytes), retained: newRetained(c.Queues),
-		dataDir: dir, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
-		changed: changed, metrics: newGroupMetrics(),
-		valves: newValves(c),
-	}
-	s.ctx, s.cancel = context.WithCancel(context.Background())
-	s.captures.replica, s.captures.slot = s, slot.New()
-	s.retention.replica = s
-	s.machineTimers.due.earlier = make(chan struct{}, 1)
-	s.progress = progress.New(historyOf(c.Identity, FirstHistory(c.Identity.ID)), s.queue.EndGathering)
-	s.putOff.none = make(chan struct{}, 1)
-	s.snapshotBytes.Store(-1)
-	s.newestSnapshot.Store(new(cadence.Snapshot))
-	s.handle = fsmhandle.New(life.New(time.Now()))
-	s.level.Store(int32(max(1, c.CreatedLevel)))
-	s.limits.Store(&codec.Limits{Limits: c.Limits})
-	s.keys.Store(keys.New(c.Limits))
-	s.consumers.Store(new(consumers.Table))
-	s.consumers.changes = notify.New()
-	s.launcher = newLauncher(c, dir, func() service.Limits { return s.limits.Load().Limits })
-	s.skipped.Store(new([]uint64))
-	s.renumbering.Store(c.Identity.Incarnation != 0)
-	return s
-}
-
-func newLauncher(c *GroupConfig, dir datadir.Dir, limits func() service.Limits) *instance.Launcher {
-	l := &instance.Launcher{Dirs: instance.NewDirs(dir.FS, dir.Root), Budget: c.MachineBudget, First: c.Machine, Later: c.Machines}
-	if l.Budget == nil {
-		var disk budget.Gauge
-		if c.TempBudget != nil {
-			disk = c.TempBudget.Disk
-		}
-		l.Budget = budget.New(string(c.Self), nil, disk)
-	}
-	if c.CreatedLevel >= level.MachineLimits {
-		l.Limits = limits
-	}
-	return l
-}
-
-// life returns the present state of the machine's life. It takes no lock.
-func (s *shared) life() *life.State { return s.handle.Life() }
-
-// whileOpen returns a context that also ends when the replica is closed.
-func (s *shared) whileOpen(ctx context.Context) (context.Context, context.CancelFunc) {
-	ctx, cancel := context.WithCancel(ctx)
-	unwatch := context.AfterFunc(s.ctx, cancel)
-	return ctx, func() {
-		unwatch()
-		cancel()
-	}
+// assembleApplier connects an applier with its parts. It reads nothing from the disk.
+func assembleApplier(s *shared) *applier {
+	a := &applier{execution: execution{shared: s}}
+	a.snapshots = snapshotter{execution: &a.execution, onLost: a.machineLost}
+	return a
 }
 
 // newApplier must be called after the engine has started. Only the goroutine of method run may
 // use the result.
 func newApplier(s *shared) *applier {
-	a := &applier{shared: s, snapshotAtOpen: s.queue.Installed(), quarantinedAt: s.loadQuarantine(), audit: s.loadAudit()}
-	s.loadUnsaved()
+	a := assembleApplier(s)
+	a.snapshotAtOpen, a.quarantinedAt, a.audit = s.queue.Installed(), s.loadQuarantine(), s.loadAudit()
+	s.loadSnapshotFailure()
 	s.loadCopied()
 	a.stored = resultstore.Open(s.dataDir, s.log)
 	a.openSkipped()
@@ -303,7 +136,7 @@ func (a *applier) awaitWork() bool {
 			retry = time.After(leadEvery) // nothing announces that a term has ended, or that the log was cut
 		} else if due, ok := a.retries.next(); ok {
 			retry = time.After(max(time.Until(due), leadEvery)) // it may be held back
-		} else if f := a.unsaved.last.Load(); f != nil {
+		} else if f := a.snapshotFailures.last.Load(); f != nil {
 			retry = time.After(max(f.untilRetry(a.runningSince), time.Second)) // it may be overdue, as while the machine is halted
 		}
 	} else if !a.life().MustStandAside() {
@@ -495,4 +328,34 @@ func historyOf(g engine.GroupIdentity, agreed engine.UUID) engine.UUID {
 	}
 	h := sha256.Sum256(binary.LittleEndian.AppendUint32(agreed[:], g.Incarnation))
 	return engine.UUID(h[:16])
+}
+
+// On a follower, usually nobody waits for the results of commands. So its applier collects
+// commands for gatherFor, and then lets the machine execute them together. Otherwise each batch
+// that the leader commits, up to thousands a second, would wake the applier, and also the
+// machine's process if the machine is a plugin.
+const gatherFor = 10 * time.Millisecond
+
+// gather pauses until gatherFor has passed since the machine got its last batch. The pause
+// ends early if a goroutine waits for a command or for the progress of this replica. There is
+// no pause while clients read from this replica, so that they see new states sooner.
+func (a *applier) gather() {
+	if a.machine == nil || a.pending.Len() > 0 {
+		return
+	}
+	rest := gatherFor - time.Since(a.executedAt)
+	if rest <= 0 || a.queried.Swap(false) || !a.queue.StartGathering() || a.isAwaited() {
+		return
+	}
+	timer := time.NewTimer(rest)
+	defer timer.Stop()
+	select {
+	case <-timer.C:
+	case <-a.queue.Wake():
+	case <-a.ctx.Done():
+	}
+}
+
+func (s *shared) isAwaited() bool {
+	return s.pending.Len() > 0 || s.progress.IsAwaited() || s.events.IsAwaited() || s.calls.IsAwaited()
 }

@@ -129,7 +129,7 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 		default:
 			a.admit(&h, data, e.Position)
 		}
-		a.schedule.Add(len(e.Data))
+		a.snapshots.schedule.Add(len(e.Data))
 	}
 	if err := a.flush(to); err != nil {
 		return err
@@ -249,7 +249,7 @@ func (a *applier) callApply(to engine.Position) error {
 	}
 	a.handle.EndCall()
 	b.took = time.Since(start)
-	a.countWork(b.took)
+	a.snapshots.countWork(b.took)
 	if b.took >= a.cfg.MachineStallAfter {
 		a.log.Warn("the machine is slow", "took", b.took, "commands", last+1, "from", b.entries[0].Index)
 	}
@@ -389,7 +389,7 @@ func (a *applier) publish() {
 	a.progress.Set(a.at, a.st.number, a.st.time, a.history)
 	a.valves.commands.Applied(a.at)
 	a.audit.Advance(a.at, a.st.number)
-	a.endHoldUp()
+	a.snapshots.endHoldUp()
 	if a.at < a.replayTo || a.audit.Holds() || a.life().Phase() != life.Replaying {
 		return
 	}

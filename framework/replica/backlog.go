@@ -44,7 +44,7 @@ func (a *applier) changeConsumer(d *codec.Decoder, at engine.Position) (refusal,
 		a.controlValue = binary.AppendUvarint(nil, uint64(before-a.st.consumers.Events(change.Consumer)))
 	}
 	if a.storesEvents() && a.newestSnapshot.Load().At == 0 && change.Op == service.ConsumerCreate {
-		a.schedule.Urge(at) // only a snapshot can reset data that the machine keeps outside its directory
+		a.snapshots.schedule.Urge(at) // only a snapshot can reset data that the machine keeps outside its directory
 	}
 	return refusal, nil
 }
@@ -62,7 +62,7 @@ func (a *applier) syncTickEvents(at engine.Position) error {
 		return a.stored.RecallEvents(&a.st.consumers, at, a.st.momentAt(a.st.number, a.st.time))
 	default:
 		a.stored.AddEvents(at, a.st.time)
-		a.schedule.AddBytes(a.stored.FlushEvents())
+		a.snapshots.schedule.AddBytes(a.stored.FlushEvents())
 	}
 	return nil
 }

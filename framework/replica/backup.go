@@ -25,7 +25,7 @@ func (g *Group) Backup(ctx context.Context, w io.Writer) (rep service.SnapshotRe
 // GiveState writes an archive for another replica, which loads it with TakeState.
 func (g *Group) GiveState(ctx context.Context, w io.Writer) (rep service.SnapshotReport, err error) {
 	if g.a.stateVerdict().Standing(g.cfg.Self).Vouched { // a follower's may not have been compared
-		return g.backup(ctx, w, true, forMending)
+		return g.backup(ctx, w, true, forRepair)
 	}
 	return g.backup(ctx, w, true, forOtherReplica)
 }

@@ -87,7 +87,7 @@ func (a *applier) meetBuild() {
 		a.handle.On(life.MetNewProgram)
 	}
 	if o := a.audit.Origin; o.Kept && a.at < o.FormerTo {
-		a.schedule.Urge(o.FormerTo) // see former_build.go
+		a.snapshots.schedule.Urge(o.FormerTo) // see former_build.go
 	}
 	a.applyAudit()
 }

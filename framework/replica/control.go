@@ -210,7 +210,3 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 	a.noteNoticeFailure(fb.Time)
 	return a.syncTickEvents(at)
 }
-
-func (a *applier) hostBytes(to engine.Position) []byte {
-	return codec.HostRecord{At: to, Number: a.st.number, Group: a.cfg.Identity.ID, Skipped: a.st.skipped, SkippedAt: a.st.skippedAt}.Encode()
-}

@@ -98,11 +98,11 @@ type lull struct {
 const lullFile = "lull.json"
 
 // lull returns the present one, or the zero value if there is none.
-func (a *applier) lull() lull {
-	if a.machineGotTo == 0 || a.machineGotTo >= a.at || !a.opened.Capabilities.Durable {
+func (x *execution) lull() lull {
+	if x.machineGotTo == 0 || x.machineGotTo >= x.at || !x.opened.Capabilities.Durable {
 		return lull{}
 	}
-	return lull{filepath.Base(a.machineDir), a.machineGotTo, a.at}
+	return lull{filepath.Base(x.machineDir), x.machineGotTo, x.at}
 }
 
 // saveLull is called before the snapshot at the lull's end is stored.

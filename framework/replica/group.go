@@ -288,7 +288,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	s.checker.enabled = true
 	s.kept.Store(findKept(s))
 	a := newApplier(s)
-	a.schedule = schedule
+	a.snapshots.schedule = schedule
 	if g.unregister, err = g.registerMetrics(); err != nil {
 		return nil, errors.Join(fmt.Errorf("group %s: %w", c.Identity.Name, err), g.consensus.close(ctx))
 	}

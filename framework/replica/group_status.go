@@ -89,7 +89,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 
 func machineStatus(s *shared) service.MachineStatus {
 	m := s.handle.Status(s.cfg.MachineStallAfter)
-	m.Upgrade, m.SnapshotFailure = s.upgrading.Load().status(), s.unsaved.last.Load().status()
+	m.Upgrade, m.SnapshotFailure = s.upgrading.Load().status(), s.snapshotFailures.last.Load().status()
 	return m
 }
 

@@ -91,7 +91,7 @@ func (a *applier) executeAlone(at engine.Position, execute func(skip bool) error
 	if do == poison.Skip {
 		a.st.skippedAt = poison.AddRecent(a.st.skippedAt, uint64(at))
 		if !d.Threw { // a leader's own decisions may be frequent: see finishSkip
-			a.schedule.Urge(at) // a replay from an older snapshot needs the decision again
+			a.snapshots.schedule.Urge(at) // a replay from an older snapshot needs the decision again
 		}
 	}
 	if err := execute(do == poison.Skip); err != nil {
@@ -322,9 +322,4 @@ func (a *applier) readDecisionEntry(e *engine.Entry) {
 	if refusal := a.poison.Record(s, e.Position); h.Origin == a.origin {
 		a.pending.Complete(h.Ref, service.Receipt{}, refusal)
 	}
-}
-
-func (a *applier) addSkipped(numbers ...uint64) {
-	a.st.skipped = poison.AddRecent(a.st.skipped, numbers...)
-	a.skipped.Store(new(a.st.skipped))
 }

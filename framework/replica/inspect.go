@@ -61,7 +61,7 @@ func (s *shared) refusesCaptureFor(q service.StateQuery) error {
 	if opened, _ := s.handle.OpenedAs(); opened.Capabilities.SQL {
 		return nil
 	}
-	if f := s.unsaved.last.Load(); f != nil { // each try may kill the state machine
+	if f := s.snapshotFailures.last.Load(); f != nil { // each try may kill the state machine
 		return f.refusal(s.cfg.Identity.Name)
 	}
 	if q.Unasked && s.captures.areLong() && !s.captures.borrower.applies() && s.life().Halt() == nil {

@@ -114,7 +114,7 @@ func (a *applier) keepKeys(steps []step, resultsKnown bool) {
 			a.keepKey(s, resultsKnown)
 		}
 	}
-	a.schedule.AddBytes(a.stored.FlushResults()) // results can be longer than their commands
+	a.snapshots.schedule.AddBytes(a.stored.FlushResults()) // results can be longer than their commands
 }
 
 // keepKey adds the key of an executed or skipped command to the table. For a command that a durable machine had stored,

@@ -99,7 +99,7 @@ func (a *applier) tellLimits(at engine.Position) error {
 	case err == nil:
 		a.reopens = failedReopens{}
 		a.serve()
-		a.schedule.Urge(at) // so that no replay has to do this again
+		a.snapshots.schedule.Urge(at) // so that no replay has to do this again
 		return nil
 	case errors.Is(err, errCannotReopen):
 		a.log.Error("the state machine gets the new limits only at a later start", "err", err)
@@ -147,14 +147,14 @@ func (a *applier) reopenMachine(at engine.Position) error {
 
 // saveMachine writes a payload at full speed, because commands wait.
 func (a *applier) saveMachine(file *staging.File) error {
-	w, _, err := a.capture(a.ctx, false)
+	w, _, err := a.snapshots.capture(a.ctx, false)
 	out := &watchedWriter{Writer: file}
 	if err == nil {
 		w.Info.Keys, w.Info.Consumers, w.BytesPerSec = nil, nil, math.MaxInt64
 		_, err = w.WriteTo(out)
 		w.Machine.Release()
 	}
-	switch failure := a.unsaved.last.Load(); {
+	switch failure := a.snapshotFailures.last.Load(); {
 	case err == nil:
 		return file.Rewind()
 	case out.failed.Load() || a.ctx.Err() != nil:

@@ -61,7 +61,7 @@ func TestLimitsChangeAtOnePosition(t *testing.T) {
 	durable, _ := onDiskVersions(t)
 	for _, r := range []*rig{newRig(t, nil), durable} {
 		r.addLimits()
-		r.onApplier(func(a *applier) { a.noSnapshots = true }) // so that the first restart replays the change
+		r.onApplier(func(a *applier) { a.snapshots.unsupported = true }) // so that the first restart replays the change
 		r.expectResult(service.Command{}, num(100), false)
 		var archive bytes.Buffer
 		_, err := r.g.Backup(t.Context(), &archive)

@@ -27,7 +27,7 @@ func (a *applier) reviewResults(n int) {
 		}
 	}
 	if stores {
-		a.schedule.AddBytes(a.stored.FlushEvents())
+		a.snapshots.schedule.AddBytes(a.stored.FlushEvents())
 	}
 	if a.recorder.IsOn() {
 		a.recordResults(n)

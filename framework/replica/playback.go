@@ -183,7 +183,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 		file.Close()
 		return nil, err
 	}
-	a := &applier{shared: newShared(cfg, drawOrigin(), dir, staged, func() {})}
+	a := assembleApplier(newShared(cfg, drawOrigin(), dir, staged, func() {}))
 	a.source, a.captures.borrower, a.skips.store = recordedLog{file, x}, alone{}, noSkipStore{}
 	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
 	if a.at, err = a.restoreNewest(); err == nil {
@@ -296,7 +296,7 @@ func (p *Playback) Backup(w io.Writer) (service.SnapshotReport, error) { return 
 
 func (p *Playback) backup(w io.Writer, played *service.PlayReport) (service.SnapshotReport, error) {
 	return p.a.archiveWith(played, w, staging.Backup, false, func(write captureFunc) error {
-		state, at, err := p.a.capture(p.a.ctx, false)
+		state, at, err := p.a.snapshots.capture(p.a.ctx, false)
 		if err != nil {
 			return err
 		}

@@ -38,7 +38,7 @@ func (a *applier) applyTick(b fsm.Batch, at service.EventPosition) (due int64, e
 	} else {
 		err = portion.Call(a.stepCtx, a.machine, b, result[:])
 	}
-	a.countWork(time.Since(began))
+	a.snapshots.countWork(time.Since(began))
 	if a.handle.EndCall(); err == nil {
 		a.passOn(result[0].Out, at, b.Time)
 	}

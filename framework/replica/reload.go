@@ -6,7 +6,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica/internal/cadence"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
@@ -47,10 +46,10 @@ func (a *applier) reload() error {
 	}
 	a.noteSource(at, foreign)
 	a.retainFrom(at)
-	a.at, a.noSnapshots = at, false
+	a.at, a.snapshots.unsupported = at, false
 	a.clearHaltIfCovered()
 	a.stateReplacedAt(at)
-	a.schedule.Restart(at)
+	a.snapshots.schedule.Restart(at)
 	a.trail.Clear()
 	a.replayTo = a.resumeSkip(max(a.progress.Position(), a.queue.Committed(), a.machineStoredTo, a.quarantinedAt))
 	a.handle.On(life.Loaded)
@@ -136,7 +135,7 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 		return 0, fmt.Errorf("snapshot at %d: %w", at, err)
 	}
 	defer p.Close()
-	defer a.noteLoaded(p, at)
+	defer a.snapshots.noteLoaded(p, at)
 	if err := a.adoptState(&p.Info, at); err != nil {
 		return 0, err
 	}
@@ -163,13 +162,6 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 	}
 	a.handle.On(life.DataReplaced)
 	return at, nil
-}
-
-// noteLoaded tells the schedule how large the snapshot is. A durable machine may not have read it.
-func (a *applier) noteLoaded(p *statefile.PayloadReader, at engine.Position) {
-	if a.newestSnapshot.Load().At != at {
-		a.newestSnapshot.Store(&cadence.Snapshot{At: at, Bytes: max(p.BytesRead.Load(), a.cfg.SnapshotBytes())})
-	}
 }
 
 // machinePosition is the position up to which a durable machine has stored everything.

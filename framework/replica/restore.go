@@ -148,7 +148,7 @@ func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) erro
 	if r.Machine != "" {
 		a.kept.Store(nil)
 		a.handle.Announce(a.opened, a.st.active)
-		a.noSnapshots = false
+		a.snapshots.unsupported = false
 		defer a.changed()
 	}
 	a.stateReplacedAt(at)
@@ -167,7 +167,7 @@ func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) erro
 		a.tail.Clear()
 		a.log.Info("backup restored", "number", a.st.number, "history", a.history, "version", a.opened.Version)
 	}
-	a.schedule.Urge(at) // so that the payload can be removed
+	a.snapshots.schedule.Urge(at) // so that the payload can be removed
 	return nil
 }
 

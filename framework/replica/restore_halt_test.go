@@ -96,7 +96,7 @@ func TestMachineHasRestored(t *testing.T) {
 		"it has the backup, without the tick": {codec.HostRecord{At: 8, Number: 1 << 50}, true},
 		"it has gone on after the skip":       {codec.HostRecord{At: 12, Number: 6}, false},
 	} {
-		a := applier{machineStoredTo: c.stored.At}
+		a := applier{execution: execution{machineStoredTo: c.stored.At}}
 		if a.opened.Host, a.st.number = c.stored.Encode(), 4; a.machineHasRestored(9) != c.want {
 			t.Errorf("%s: want %v", name, c.want)
 		}

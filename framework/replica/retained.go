@@ -37,9 +37,6 @@ func newRetained(q QueueLimits) *retained {
 	return &retained{tail: tail.New(q.TailBytes), events: events.NewRing(q.TailBytes), calls: calls.New()}
 }
 
-// isNew reports whether this replica comes to a position for the first time since it was opened.
-func (a *applier) isNew(at engine.Position) bool { return at > a.progress.Position() }
-
 // lacksOutputs reports whether the events and calls have yet to get what happens at a position. It differs from
 // isNew only in the replay after a rebuild.
 func (r *retained) lacksOutputs(at engine.Position) bool { return at > r.outputsAt }
@@ -53,9 +50,9 @@ func (r *retained) reach(at engine.Position, number uint64) {
 
 // discardOutputs lets the next machine's snapshot and replay replace all events and calls. Until then the gate
 // is closed.
-func (a *applier) discardOutputs() {
-	a.handle.On(life.Doubted)
-	a.outputsAt, a.outputsNumber = 0, 0
+func (x *execution) discardOutputs() {
+	x.handle.On(life.Doubted)
+	x.outputsAt, x.outputsNumber = 0, 0
 }
 
 // retainSnapshot is called when the applier has adopted a snapshot's sessions.

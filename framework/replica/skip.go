@@ -216,7 +216,7 @@ func (a *applier) finishSkip() {
 	}
 	a.putOff.await(a.ctx, fsmhandle.QueryGrace)
 	if k.interruptsSnapshot || cost.NeedsSnapshot() {
-		a.schedule.Urge(a.at)
+		a.snapshots.schedule.Urge(a.at)
 	}
 	if a.snapshotIfDue(); !k.interruptsSnapshot {
 		return

@@ -251,7 +251,7 @@ func (a *applier) captureFor(run *checkRun) error {
 			a.queue.Notify() // a snapshot may have waited for the slot
 		}
 	}
-	state, err := a.timedSnapshot(a.ctx)
+	state, err := a.snapshots.timedSnapshot(a.ctx)
 	if err == nil {
 		run.state, run.release = state, release
 		return nil

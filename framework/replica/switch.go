@@ -104,7 +104,7 @@ func (g *Group) FinishEra(ctx context.Context, in service.Era) error {
 
 // CheckSnapshots returns ErrUnsupported if the machine has no snapshots, and ErrConflict while they fail.
 func (g *Group) CheckSnapshots(ctx context.Context) error {
-	if f := g.a.unsaved.last.Load(); f != nil {
+	if f := g.a.snapshotFailures.last.Load(); f != nil {
 		return f.refusal(g.cfg.Identity.Name)
 	}
 	if g.a.captures.areLong() && g.Status().Snapshot != 0 {

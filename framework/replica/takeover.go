@@ -240,7 +240,7 @@ func (a *applier) passFiles(ahead *outcomeScanner, up pendingUpgrade, outcome up
 // migrateInPlace captures the old machine's state, and lets the heir begin its transaction. An error means that the old
 // machine is lost. Without migrations the state is one that the old machine has made, and the trial has judged such a one.
 func (a *applier) migrateInPlace(h *heir, since engine.Position, check bool) error {
-	w, _, err := a.capture(a.ctx, true)
+	w, _, err := a.snapshots.capture(a.ctx, true)
 	if a.machine == nil {
 		a.lostInHandover = since
 		return err

@@ -484,7 +484,7 @@ func TestOutputsAreCompared(t *testing.T) {
 	outputs := [][]fsm.Output{nil, {{Topic: "a"}}, {{Topic: "b"}}, {{Topic: "a", Data: []byte("x")}}, {{Topic: "a"}, {Topic: "b"}},
 		{{Topic: "b"}, {Topic: "a"}}, {{Call: 1}}, {{Call: 2}}, {{Call: 1, Err: "x"}}, {{Call: 1, Data: []byte("x")}}}
 	for _, out := range outputs {
-		a := &applier{shared: &shared{retained: newRetained(QueueLimits{})}}
+		a := assembleApplier(&shared{retained: newRetained(QueueLimits{})})
 		a.st.limits.Limits = service.Limits{}.WithDefaults()
 		a.st.level, a.opened.Capabilities = level.Callers, fsm.Capabilities{Events: true, Callers: true}
 		a.passOn(out, service.EventPosition{Number: 7}, 0)

@@ -363,7 +363,7 @@ func (a *applier) stateFor(job *instance.Job, to codec.Successor, since engine.P
 	if a.opened.Capabilities.SQL && !a.launcher.PagesFit(budget.Upgrade, a.stateBytes(to)) {
 		return func(context.Context, captureFunc) error { return instance.ErrNeedsRows }, nil
 	}
-	w, at, err := a.capture(fsm.WithPages(a.ctx), true)
+	w, at, err := a.snapshots.capture(fsm.WithPages(a.ctx), true)
 	if a.machine == nil {
 		a.lostInHandover = since
 	}
@@ -379,11 +379,11 @@ func (a *applier) activate(s *successor, dir string, before *capturedMachine) {
 	previous, kept := a.machine, &keptState{since: s.active.Since, done: make(chan struct{})}
 	a.kept.Store(kept)
 	a.machineDir, a.machineGotTo = dir, a.at
-	a.machine, a.opened, a.st.active, a.noSnapshots = s.Machine, s.Opened, s.active, false
+	a.machine, a.opened, a.st.active, a.snapshots.unsupported = s.Machine, s.Opened, s.active, false
 	a.noteCapabilities()
 	a.endUnanswerable(s.active.Since)
 	a.stateReplacedAt(s.active.Since)
-	a.schedule.Urge(s.active.Since) // so that the old machine is not needed any more
+	a.snapshots.schedule.Urge(s.active.Since) // so that the old machine is not needed any more
 	a.log.Info("another machine has taken over", "machine", s.active.Name, "version", s.Opened.Version, "number", a.st.number)
 	a.closing.Go(func() {
 		if before != nil {

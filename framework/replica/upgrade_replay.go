@@ -120,7 +120,7 @@ func (r *mendedReplay) capture(ctx context.Context, f captureFunc) error {
 	if err := r.run(ctx, x, mended); err != nil {
 		return r.failure(ctx, err)
 	}
-	w, at, err := mended.a.capture(ctx, false)
+	w, at, err := mended.a.snapshots.capture(ctx, false)
 	if err != nil {
 		return r.failure(ctx, fmt.Errorf("on %s too, %w", r.to.Machine, err))
 	}

@@ -1,6 +1,6 @@
 // Package slot is a lock that can be given up waiting for, and that knows who holds it and since when.
 //
-// A replica has one, for the state that is being written. The package knows nothing of states: captures.go in
+// A replica has one, for the state that is being written. The package knows nothing of states: snapshot_slot.go in
 // package replica says who may take the slot, and what for.
 package slot
 

@@ -17,7 +17,7 @@ import (
 // borrows a follower's state if that is allowed and worth it, takes the slot, asks the gate, lets the applier capture
 // between two batches, and frees the slot when the state has been used. It is safe for concurrent use.
 //
-// Only one state is written at a time: each may be as large as the machine's memory. The slot also keeps snapshots
+// Only one state is written at a time: each may be as large as the state machine's memory. The slot also keeps snapshots
 // away while a state is replaced.
 type captures struct {
 	captureTimes
@@ -31,7 +31,7 @@ type stateBorrower interface {
 	// applies reports whether this replica leads followers, and clients could notice a capture.
 	applies() bool
 	// obtain returns a state that was checked, and that the caller must close. It returns errCaptureHere if the
-	// replica must capture by itself, also when the pass is no longer valid.
+	// replica must capture automatically, also when the pass is no longer valid.
 	obtain(ctx context.Context, p pass, q LoanRequest, t terms) (*borrowedState, error)
 }
 
@@ -48,7 +48,7 @@ func (alone) obtain(context.Context, pass, LoanRequest, terms) (*borrowedState, 
 type purpose struct {
 	name      string // for service.CaptureStatus
 	borrows   bool   // on a leader, the state may be a follower's. It includes all that this replica has applied
-	handover  bool   // the state is for another version of the machine, and must not become a snapshot
+	handover  bool   // the state is for another version of the state machine, and must not become a snapshot
 	replaces  bool   // the state becomes the replica's snapshot
 	staysHere bool   // the state does not leave the replica, so the gate has no say
 }
@@ -69,7 +69,7 @@ var (
 	forBackup       = purpose{name: "a backup", borrows: true}
 	forOwnBackup    = purpose{name: "a backup"}
 	forOtherReplica = purpose{name: "another replica's rebuild", borrows: true}
-	forMending      = purpose{name: "another replica's rebuild"}
+	forRepair       = purpose{name: "another replica's rebuild"}
 	forChecksum     = purpose{name: "a checksum"}
 	forInspection   = purpose{name: "a look at the state", borrows: true}
 	forTrial        = purpose{name: "the trial of an upgrade", borrows: true, handover: true}
@@ -102,7 +102,7 @@ func (c *captures) withState(ctx context.Context, p purpose, f captureFunc) erro
 	if p.borrows {
 		now := c.replica.progress.Position()
 		q := LoanRequest{After: now, Now: now, Handover: p.handover}
-		if err := c.borrow(ctx, p, q, terms{patience: deadlines.WithinHalf(ctx, patienceOfCaller), givesUp: true}, f); err != errCaptureHere {
+		if err := c.borrow(ctx, p, q, terms{patience: deadlines.WithinHalf(ctx, lenderWaitForCaller), givesUp: true}, f); err != errCaptureHere {
 			return err
 		}
 	}
@@ -134,7 +134,7 @@ func (c *captures) borrow(ctx context.Context, p purpose, q LoanRequest, t terms
 	return f(ctx, state.writer(ctx, c.replica.cfg), state.Position)
 }
 
-// withReplayed is withState with a state that a source makes from the log, without the replica's machine.
+// withReplayed is withState with a state that a source makes from the log, without the replica's state machine.
 func (c *captures) withReplayed(ctx context.Context, p purpose, replay stateSource, f captureFunc) error {
 	if err := c.replica.checkGate(p.request()); err != nil {
 		return err
@@ -164,7 +164,7 @@ func (c *captures) reserve(ctx context.Context, p purpose) (*slot.Hold, error) {
 func (c *captures) tryReserve(p purpose) *slot.Hold { return c.slot.TryTake(p.name) }
 
 // reserveBetweenJobs is reserve for the applier's goroutine. The holder may be waiting for one of the applier's jobs (see
-// queue.Do), so it runs them meanwhile. One of them may close the machine.
+// queue.Do), so it runs them meanwhile. One of them may close the state machine.
 func (c *captures) reserveBetweenJobs(a *applier, p purpose) (*slot.Hold, error) {
 	for {
 		if hold := c.slot.Take(p.name, a.queue.Wake(), a.ctx.Done()); hold != nil {
@@ -218,7 +218,7 @@ func (c *captures) captureIn(ctx context.Context, hold *slot.Hold, p purpose, f 
 }
 
 // captureJob is a caller's request for a capture. Either the applier claims it and delivers the state, or the
-// caller claims it and stops waiting. Then the job releases the slot, so a machine that hangs has at most one job.
+// caller claims it and stops waiting. Then the job releases the slot, so a state machine that hangs has at most one job.
 type captureJob struct {
 	ctx     context.Context
 	purpose purpose
@@ -243,7 +243,7 @@ func (j *captureJob) run(a *applier) {
 			c.err = a.checkGate(j.purpose.request())
 		}
 		if c.err == nil {
-			c.w, c.at, c.err = a.capture(j.ctx, j.purpose.handover)
+			c.w, c.at, c.err = a.snapshots.capture(j.ctx, j.purpose.handover)
 		}
 	}
 	if j.claimed.CompareAndSwap(false, true) {

@@ -15,13 +15,13 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-// This file is the follower's side of a loan: it captures the state in its leader's place. borrow.go has the leader's side.
+// This file is the follower's side of a loan: it captures the state in its leader's place. snapshot_borrow.go has the leader's side.
 
 // A LoanRequest is a leader's request for a follower's state.
 type LoanRequest struct {
 	// After is the oldest position that will do. Now is the leader's own, which is not older.
 	After, Now engine.Position
-	// Handover asks for the state for another version of the machine.
+	// Handover asks for the state for another version of the state machine.
 	Handover bool
 }
 
@@ -33,7 +33,7 @@ type Loan struct {
 	// Capture is how long the follower's last capture took. If that is short, the follower has sent nothing, and
 	// the other fields are zero.
 	Capture time.Duration `json:"capture"`
-	// Cost is all the time that the machine has spent on the state.
+	// Cost is all the time that the state machine has spent on the state.
 	Cost     time.Duration   `json:"cost,omitempty"`
 	Position engine.Position `json:"position,omitempty"`
 	History  engine.UUID     `json:"history,omitzero"`
@@ -41,7 +41,7 @@ type Loan struct {
 	// The state of a handover has none, because it is only tried.
 	Epoch engine.Position     `json:"epoch,omitempty"`
 	Point service.DigestPoint `json:"point,omitzero"`
-	// Build is that of the follower's machine. Earlier releases leave it out.
+	// Build is that of the follower's state machine. Earlier releases leave it out.
 	Build *service.Build `json:"build,omitempty"`
 }
 
@@ -78,7 +78,7 @@ type lender struct {
 	LoanRequest
 }
 
-// checkPast refuses if a replay or damage may have changed this replica's state.
+// checkPast refuses if a replay or corruption may have changed this replica's state.
 func (l lender) checkPast() error {
 	if found := l.life().Replay(); found != nil {
 		return engine.ErrConflict.Because("this replica lends no state: %s", found)
@@ -89,7 +89,7 @@ func (l lender) checkPast() error {
 	return nil
 }
 
-// reach waits until the machine has come as far as the leader's, and has begun the snapshot that may be due there.
+// reach waits until the state machine has come as far as the leader's, and has begun the snapshot that may be due there.
 func (l lender) reach(ctx context.Context) error {
 	if err := l.progress.WaitAt(ctx, l.Now); err != nil {
 		return engine.ErrDeadline.Because("this replica has not applied that far: %v", err)

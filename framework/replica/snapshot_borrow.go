@@ -19,24 +19,24 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-// Clients wait while their leader's machine captures its state. So a leader that needs a state, for a snapshot, a
-// backup or a trial, first lets a follower capture (lend.go). If that was quick, the leader captures too. Otherwise it
+// Clients wait while their leader's state machine captures its state. So a leader that needs a state, for a snapshot, a
+// backup or a trial, first lets a follower capture (snapshot_lend.go). If that was quick, the leader captures too. Otherwise it
 // borrows the follower's state. If no follower helps, it captures after all.
 //
 // The borrowed state replaces the leader's own, which may be the last true copy. So their digests must agree. Those may
-// cover only answers, so the follower must also have the leader's build, and no finding of a replay (package donor). What
+// cover only results, so the follower must also have the leader's build, and no finding of a replay (package donor). What
 // the leader has heard of that may be old. So a loan names the lender's build, and a lender with a finding refuses.
 
 // terms say how a leader goes on if no follower delivers, and its captures are known to be long.
 type terms struct {
 	patience time.Duration // then it captures
-	// givesUp: it does not capture if a lender's machine has died. Its own might too, and the group needs one that runs.
+	// givesUp: it does not capture if a lender's state machine has died. Its own might too, and the group needs one that runs.
 	givesUp bool
 }
 
 const (
-	patienceOfSnapshot = time.Minute
-	patienceOfCaller   = 5 * time.Second
+	lenderWaitForSnapshot = time.Minute
+	lenderWaitForCaller   = 5 * time.Second
 )
 
 // errCaptureHere means that the leader must capture the state itself.
@@ -73,7 +73,7 @@ func (b *borrower) obtain(ctx context.Context, pass pass, q LoanRequest, t terms
 		case !b.captures.areLong():
 			return nil, errCaptureHere
 		case t.givesUp && errors.Is(err, engine.ErrMachineDown):
-			// Nodes and clients would retry ErrMachineDown, until no machine is left.
+			// Nodes and clients would retry ErrMachineDown, until no state machine is left.
 			return nil, engine.ErrConflict.Because("a machine has died in the capture, so no other was asked: %s; "+
 				"see 'diarchy group status %s', and retry", err, b.cfg.Identity.Name)
 		case unaidedSince.IsZero():
@@ -89,7 +89,7 @@ func (b *borrower) obtain(ctx context.Context, pass pass, q LoanRequest, t terms
 
 var errNoLender = errors.New("no follower is fit for it")
 
-// askFollowers returns the first answer, which has neither a state nor an error if captures are short. It asks the
+// askFollowers returns the first response, which has neither a state nor an error if captures are short. It asks the
 // next follower when one has failed, or takes so long that it may hang.
 func (b *borrower) askFollowers(ctx context.Context, q LoanRequest) (*borrowedState, error) {
 	need := health.Need{After: q.After, Now: q.Now, InHaste: b.captures.areShort()}
@@ -126,7 +126,7 @@ func (b *borrower) askFollowers(ctx context.Context, q LoanRequest) (*borrowedSt
 		case <-overdue:
 		case last = <-answers:
 			if open--; errors.Is(last.err, engine.ErrMachineDown) {
-				return nil, last.err // if captures kill the machine, the next follower must keep its own
+				return nil, last.err // if captures kill the state machine, the next follower must keep its own
 			}
 		}
 	}
@@ -169,7 +169,7 @@ func (b *borrower) ask(ctx context.Context, id engine.NodeID, need health.Need, 
 	return s, nil
 }
 
-// watch ends a request if the follower is no longer likely to answer.
+// watch ends a request if the follower is no longer likely to respond.
 func (b *borrower) watch(ctx context.Context, id engine.NodeID, need health.Need, end context.CancelCauseFunc) {
 	need.InHaste = false // its capture makes it late
 	for notify.Sleep(ctx, leadEvery) {
@@ -182,7 +182,7 @@ func (b *borrower) watch(ctx context.Context, id engine.NodeID, need health.Need
 	}
 }
 
-// check opens a state, and returns an error unless it is what this replica's own machine would have written.
+// check opens a state, and returns an error unless it is what this replica's own state machine would have written.
 func (b *borrower) check(ctx context.Context, q LoanRequest, s *borrowedState) error {
 	if err := s.open(); err != nil {
 		return err
@@ -205,7 +205,7 @@ func (b *borrower) check(ctx context.Context, q LoanRequest, s *borrowedState) e
 	return nil
 }
 
-// A borrowedState is written by a follower, and then read once, as a machine's snapshot is.
+// A borrowedState is written by a follower, and then read once, as a state machine's snapshot is.
 type borrowedState struct {
 	Loan
 	staged  *staging.Store
@@ -264,31 +264,30 @@ type snapshotLoan struct {
 	ended  atomic.Bool
 }
 
-// leavesSnapshotToFollower is called while a snapshot is due. It reports whether a follower is asked for it.
-// Only the applier's goroutine may call it.
-func (a *applier) leavesSnapshotToFollower() bool {
-	switch l := a.loan; {
+// leavesToFollower is called while a snapshot is due. It reports whether a follower is asked for it.
+func (sn *snapshotter) leavesToFollower(c snapshotConditions) bool {
+	switch l := sn.loan; {
 	case l == nil:
-	case !l.ended.Load() && !a.schedule.Exceeds(l.limit):
+	case !l.ended.Load() && !sn.schedule.Exceeds(l.limit):
 		return true
 	default:
 		l.cancel()
-		if a.loan = nil; l.from == a.schedule.From() { // it has brought no snapshot
+		if sn.loan = nil; l.from == sn.schedule.From() { // it has brought no snapshot
 			return false
 		}
 	}
 	// A skip makes clients wait anyway, and needs its snapshot before the next command throws.
-	if !a.captures.borrower.applies() || a.skips.now != nil && !a.captures.areLong() {
+	if !sn.captures.borrower.applies() || c.isSkipping && !sn.captures.areLong() {
 		return false
 	}
-	ctx, cancel := context.WithCancel(a.ctx)
-	l, q := &snapshotLoan{from: a.schedule.From(), limit: a.schedule.Limit(), cancel: cancel}, LoanRequest{After: a.schedule.Oldest(a.at), Now: a.at}
-	a.loan = l
-	a.closing.Go(func() {
-		defer a.queue.Notify()
+	ctx, cancel := context.WithCancel(sn.ctx)
+	l, q := &snapshotLoan{from: sn.schedule.From(), limit: sn.schedule.Limit(), cancel: cancel}, LoanRequest{After: sn.schedule.Oldest(sn.at), Now: sn.at}
+	sn.loan = l
+	sn.closing.Go(func() {
+		defer sn.queue.Notify()
 		defer l.ended.Store(true)
 		defer cancel()
-		a.borrowSnapshot(ctx, q)
+		sn.borrowSnapshot(ctx, q)
 	})
 	return true
 }
@@ -300,7 +299,7 @@ func (s *shared) borrowSnapshot(ctx context.Context, q LoanRequest) {
 		return err
 	}
 	for range 2 {
-		switch err := s.captures.borrow(ctx, forSnapshot, q, terms{patience: patienceOfSnapshot}, store); {
+		switch err := s.captures.borrow(ctx, forSnapshot, q, terms{patience: lenderWaitForSnapshot}, store); {
 		case err == nil:
 			s.log.Info("a follower's snapshot is stored, because captures are long", "capture", s.captures.took())
 			return
