@@ -43,11 +43,11 @@ type applier struct {
 	execution
 
 	// Each part owns the state of one subject. It builds on the execution, and cannot apply entries or start a machine.
-	snapshots snapshotter
+	snapshots  snapshotter
+	divergence divergenceDetector
 
 	scannedTo      engine.Position // the log was scanned for decisions up to this position
 	snapshotAtOpen engine.Position // of the engine's snapshot when this replica opened
-	quarantinedAt  engine.Position // of the quarantine that was in force when this replica last closed, or 0
 
 	// What is known of the machine, and when the next one starts (restart.go).
 	storedCalls storedCalls
@@ -71,16 +71,16 @@ type applier struct {
 	heir           *heir
 	failedTakeOver engine.Position // of the upgrade in which that has last cost the machine
 
-	// Machines that crash, or compute something else.
+	// Machines that crash.
 	poison poison.Guard
 	skips  skipper
-	audit  audit
 }
 
 // assembleApplier connects an applier with its parts. It reads nothing from the disk.
 func assembleApplier(s *shared) *applier {
 	a := &applier{execution: execution{shared: s}}
 	a.snapshots = snapshotter{execution: &a.execution, onLost: a.machineLost}
+	a.divergence = divergenceDetector{execution: &a.execution, snapshots: &a.snapshots}
 	return a
 }
 
@@ -88,13 +88,13 @@ func assembleApplier(s *shared) *applier {
 // use the result.
 func newApplier(s *shared) *applier {
 	a := assembleApplier(s)
-	a.snapshotAtOpen, a.quarantinedAt, a.audit = s.queue.Installed(), s.loadQuarantine(), s.loadAudit()
+	a.snapshotAtOpen, a.divergence.quarantinedAt, a.divergence.audit = s.queue.Installed(), s.loadQuarantine(), s.loadAudit()
 	s.loadSnapshotFailure()
 	s.loadCopied()
 	a.stored = resultstore.Open(s.dataDir, s.log)
 	a.openSkipped()
 	a.loadHalt()
-	if a.quarantinedAt != 0 {
+	if a.divergence.quarantinedAt != 0 {
 		s.handle.On(life.Doubted)
 	}
 	return a
@@ -132,7 +132,7 @@ func (a *applier) awaitWork() bool {
 	var retry <-chan time.Time
 	var ended <-chan struct{}
 	if a.machine != nil {
-		if ended = a.opened.Lost; a.skips.now.waits() || a.audit.OnProbation() {
+		if ended = a.opened.Lost; a.skips.now.waits() || a.divergence.audit.OnProbation() {
 			retry = time.After(leadEvery) // nothing announces that a term has ended, or that the log was cut
 		} else if due, ok := a.retries.next(); ok {
 			retry = time.After(max(time.Until(due), leadEvery)) // it may be held back
@@ -201,7 +201,9 @@ func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 		a.machineLost(err)
 		return nil
 	}
-	a.concludeAudit()
+	if a.divergence.concludeAudit() {
+		a.publish()
+	}
 	a.reloadSpace.noteApplied(a)
 	a.snapshotIfDue()
 	clear(t.Entries)

@@ -388,13 +388,13 @@ func (a *applier) publish() {
 	a.reach(a.at, a.st.number)
 	a.progress.Set(a.at, a.st.number, a.st.time, a.history)
 	a.valves.commands.Applied(a.at)
-	a.audit.Advance(a.at, a.st.number)
+	a.divergence.audit.Advance(a.at, a.st.number)
 	a.snapshots.endHoldUp()
-	if a.at < a.replayTo || a.audit.Holds() || a.life().Phase() != life.Replaying {
+	if a.at < a.replayTo || a.divergence.audit.Holds() || a.life().Phase() != life.Replaying {
 		return
 	}
 	a.runningSince = time.Now()
-	a.applyQuarantine(a.at)
+	a.divergence.publishQuarantine(a.at)
 	a.handle.On(life.CaughtUp)
 	a.changed()
 }

@@ -61,7 +61,7 @@ func (a *applier) verify() error {
 		return errors.New("5: readers are told of another state than the machine's")
 	case l.Phase() == life.Running && a.at < published:
 		return errors.New("6: a machine runs that is behind what readers have seen")
-	case a.st.digests.Quarantined(a.cfg.Self) && !l.IsQuarantined(), a.audit.Found != l.Replay():
+	case a.st.digests.Quarantined(a.cfg.Self) && !l.IsQuarantined(), a.divergence.audit.Found != l.Replay():
 		return errors.New("7: a finding has not reached the gate")
 	case len(a.batch.entries)+len(a.batch.steps) > 0 || a.early.count > 0:
 		return errors.New("8: something is left of the last batch")

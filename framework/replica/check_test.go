@@ -54,7 +54,7 @@ func TestCheckFindsEachViolation(t *testing.T) {
 			"applier: 4": func(a *applier) func() { return swap(&a.at, a.at+1) },
 			"applier: 5": func(a *applier) func() { return swap(&a.st.number, 7) },
 			"applier: 6": func(a *applier) func() { return swap(&a.at, a.at-1) },
-			"applier: 7": func(a *applier) func() { return swap(&a.audit.Found, &service.Replay{}) },
+			"applier: 7": func(a *applier) func() { return swap(&a.divergence.audit.Found, &service.Replay{}) },
 			"applier: 8": func(a *applier) func() { return swap(&a.early.count, 1) },
 			"queue": func(a *applier) func() {
 				a.queue.Announce([]engine.Entry{{Position: a.at + 1}}, a.at) // not committed

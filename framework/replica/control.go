@@ -64,7 +64,7 @@ func (a *applier) answerControl(h *codec.Header, refusal error) {
 func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Position) (refusal, err error) {
 	d := codec.Decoder{Rest: data}
 	kind := codec.Control(d.Byte())
-	a.voidCheckAt(kind, h)
+	a.divergence.voidCheckAt(kind, h)
 	switch kind {
 	case codec.ControlOpenSession, codec.ControlCloseSession, codec.ControlGiveUp:
 		return a.sessionControl(kind, &d, at)
@@ -89,13 +89,13 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	case codec.ControlUpgradeOutcome:
 		return nil, nil // awaitUpgradeOutcome has already read this entry and acted on it
 	case codec.ControlCompare:
-		return nil, a.compare(&d, at)
+		return nil, a.divergence.compare(&d, at)
 	case codec.ControlCheckStates:
-		return nil, a.openCheck(h, &d, at)
+		return nil, a.divergence.openCheck(h, &d, at)
 	case codec.ControlStateResults:
-		return nil, a.judgeStates(h, &d, at)
+		return nil, a.divergence.judgeStates(h, &d, at)
 	case codec.ControlQuarantine, codec.ControlReadmit:
-		a.changeQuarantine(kind, engine.NodeID(d.Rest), h, at)
+		a.divergence.changeQuarantine(kind, engine.NodeID(d.Rest), h, at)
 		return nil, nil
 	case codec.ControlRaiseLevel:
 		return nil, a.raiseLevel(&d, at)

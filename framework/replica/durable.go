@@ -139,7 +139,7 @@ func (a *applier) putOffReplay() error {
 
 // recallKeys sets the results of the keys in a batch that the machine has stored.
 func (a *applier) recallKeys() error {
-	b, origin := &a.batch, &a.audit.Origin
+	b, origin := &a.batch, &a.divergence.audit.Origin
 	isOfFormerBuild := origin.Kept && a.newestSnapshot.Load().At < origin.FormerTo
 	for i := range b.steps {
 		if s := &b.steps[i]; s.key != nil && s.verdict == sessions.Execute {

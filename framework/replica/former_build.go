@@ -164,8 +164,8 @@ func (f *formerBuild) cut(ctx context.Context, g *Group) error {
 	}
 	g.a.queue.Do(func(a *applier) {
 		if a != nil {
-			a.audit.Origin.Kept = false
-			a.applyAudit()
+			a.divergence.audit.Origin.Kept = false
+			a.divergence.publishAudit()
 		}
 	})
 	return nil

@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/admission"
@@ -192,4 +193,27 @@ func (g *Group) registerMetrics() (func(), error) {
 		return nil, fmt.Errorf("metrics: %w", err)
 	}
 	return undo, nil
+}
+
+// addStateGauges adds the metrics of the checks.
+func addStateGauges(gauge func(name, help string, read func(*service.ReplicaStatus) float64)) {
+	ofVerdict := func(name, help string, read func(*service.StateVerdict, service.StateStanding) float64) {
+		gauge(name, help, func(s *service.ReplicaStatus) float64 {
+			if s.Digests == nil {
+				return 0
+			}
+			return read(&s.Digests.States, s.Digests.States.Standing(s.Node))
+		})
+	}
+	seconds := func(t time.Time) float64 { return float64(max(t.Unix(), 0)) }
+	ofVerdict("states_agreed_timestamp_seconds", "When the replicas' whole states last agreed; 0 if they were never compared.",
+		func(v *service.StateVerdict, _ service.StateStanding) float64 { return seconds(v.Agreed.Time) })
+	ofVerdict("state_checks_missed", "Checks of the states in a row that were not completed.",
+		func(v *service.StateVerdict, _ service.StateStanding) float64 { return float64(v.Misses) })
+	ofVerdict("state_differs", "1 while this replica's whole state is known to differ from others'.",
+		func(_ *service.StateVerdict, own service.StateStanding) float64 { return oneIf(own.Differs) })
+	ofVerdict("state_file_damaged", "1 while the machine's file has not passed its last check.",
+		func(_ *service.StateVerdict, own service.StateStanding) float64 { return oneIf(own.Damaged) })
+	ofVerdict("state_mended_timestamp_seconds", "When this replica was last rebuilt after a check had quarantined it; 0 for never.",
+		func(_ *service.StateVerdict, own service.StateStanding) float64 { return seconds(own.MendedAt) })
 }

@@ -160,7 +160,7 @@ func (a *applier) pastOf(at engine.Position) (unanswered, inReplay bool) {
 		_, _ = codec.DecodeEntry(e.Data, &h)
 		return false
 	})
-	return h.Origin == a.origin && a.answeredTo() < at, at <= a.audit.endAtOpen
+	return h.Origin == a.origin && a.answeredTo() < at, at <= a.divergence.audit.endAtOpen
 }
 
 // haltAt halts the machine before a command and saves the command for inspection. Unless the node
@@ -173,9 +173,9 @@ func (a *applier) haltAt(at engine.Position, cause error, notices []fsm.Notice) 
 	}
 	h.NodeFault, h.Unexplained = a.nodeFault(cause), a.opened.Process != nil && a.crashCause(cause) != fsm.ByException
 	h.Unanswered, h.InReplay = a.pastOf(at)
-	if a.audit.OnProbation() {
+	if a.divergence.audit.OnProbation() {
 		h.Newcomer = new(fsmhandle.BuildOf(&a.opened))
-		h.ByNewBuild = h.Tried == 0 && a.audit.Holds() && at <= a.audit.endAtOpen
+		h.ByNewBuild = h.Tried == 0 && a.divergence.audit.Holds() && at <= a.divergence.audit.endAtOpen
 	}
 	h.Restore, h.TimedOut = isLoadFailure(cause), errors.Is(cause, fsm.ErrHung)
 	var err error

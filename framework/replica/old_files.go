@@ -35,7 +35,7 @@ func oldFilesOf(a *applier, through engine.Position) oldFiles {
 	}
 	runs := digests.Machine{Name: a.st.active.Name, Build: fsmhandle.BuildOf(&a.opened)}
 	switch {
-	case !slices.ContainsFunc(a.audit.Machines, func(m digests.Machine) bool { return m.Name == runs.Name && m != runs }):
+	case !slices.ContainsFunc(a.divergence.audit.Machines, func(m digests.Machine) bool { return m.Name == runs.Name && m != runs }):
 	case a.opened.Name == "":
 		f.buildDoubt = errors.New("the state machine does not open, so its build is unknown")
 	default:

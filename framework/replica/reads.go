@@ -415,7 +415,7 @@ func (b *readBatch) checkAnswer(value []byte, err error, room int) error {
 	case errors.Is(err, fsm.ErrLost):
 		return engine.ErrMachineDown.Because("the machine was lost during the query: %v", err)
 	case errors.Is(err, fsm.ErrDamaged):
-		return b.g.a.metDamage(err)
+		return b.g.a.noteCorruption(err)
 	case b.ctx.Err() != nil, errors.Is(err, context.DeadlineExceeded), errors.Is(err, context.Canceled):
 		return engine.ErrDeadline.Because("the query did not end in time: %v", err)
 	}

@@ -142,8 +142,8 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 		return fmt.Errorf("keep the state fetched: %w", err)
 	}
 	return t.startAnew(ctx, func(a *applier) error {
-		a.noteCopied(at)
-		return a.closeForRebuild(a.isFoundFaulty(fetched) && !oldFilesOf(a, 0).mustGoFirst(a.ctx))
+		a.divergence.noteCopied(at)
+		return a.closeForRebuild(a.divergence.isFoundFaulty(fetched) && !oldFilesOf(a, 0).mustGoFirst(a.ctx))
 	})
 }
 

@@ -29,8 +29,8 @@ const (
 
 // isFoundFaulty reports whether a check has found fault with this replica, or would if its machine ran. The replica may not
 // have applied the verdict yet, so the digests of the state that it has fetched count as well as its own.
-func (a *applier) isFoundFaulty(fetched *digests.State) bool {
-	return findsFault(fetched, a.cfg.Self) || findsFault(&a.st.digests, a.cfg.Self) || a.diesOfDamage()
+func (dv *divergenceDetector) isFoundFaulty(fetched *digests.State) bool {
+	return findsFault(fetched, dv.cfg.Self) || findsFault(&dv.st.digests, dv.cfg.Self) || dv.diesOfDamage()
 }
 
 // findsFault includes a state that only differs: the operator who has chosen another had no majority to go by.

@@ -23,7 +23,7 @@ import (
 // installed a snapshot.
 func (a *applier) reload() error {
 	a.closeMachine(toLoad, nil)
-	if err := a.discardRewrittenData(); err != nil {
+	if err := a.divergence.discardRewrittenData(); err != nil {
 		return err
 	}
 	at, err := a.restoreNewest()
@@ -35,7 +35,7 @@ func (a *applier) reload() error {
 		return err
 	}
 	foreign := at > max(a.progress.Position(), a.snapshotAtOpen)
-	if err := a.beginAudit(at, foreign); err != nil {
+	if err := a.divergence.beginAudit(at, foreign); err != nil {
 		return err
 	}
 	if foreign {
@@ -44,17 +44,17 @@ func (a *applier) reload() error {
 		// their callers must get an error. Otherwise they would wait for ever.
 		a.pending.FailAll(engine.ErrMaybe.Because("a snapshot from another replica took the command's place here: it may have happened"))
 	}
-	a.noteSource(at, foreign)
+	a.divergence.noteSource(at, foreign)
 	a.retainFrom(at)
 	a.at, a.snapshots.unsupported = at, false
 	a.clearHaltIfCovered()
 	a.stateReplacedAt(at)
 	a.snapshots.schedule.Restart(at)
 	a.trail.Clear()
-	a.replayTo = a.resumeSkip(max(a.progress.Position(), a.queue.Committed(), a.machineStoredTo, a.quarantinedAt))
+	a.replayTo = a.resumeSkip(max(a.progress.Position(), a.queue.Committed(), a.machineStoredTo, a.divergence.quarantinedAt))
 	a.handle.On(life.Loaded)
 	a.serve()
-	a.applyQuarantine(at)
+	a.divergence.publishQuarantine(at)
 	a.publish()
 	select {
 	case <-a.loaded:
@@ -77,7 +77,7 @@ func (a *applier) witnessHistory() {
 
 func (a *applier) serve() {
 	a.witnessHistory()
-	a.meetBuild()
+	a.divergence.auditBuild()
 	a.handle.Serve(a.opened, a.st.active)
 }
 

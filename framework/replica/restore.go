@@ -159,8 +159,8 @@ func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) erro
 		return err
 	}
 	a.at = at
-	a.voidAudit(at)
-	a.applyQuarantine(at)
+	a.divergence.voidAudit(at)
+	a.divergence.publishQuarantine(at)
 	a.publish()
 	a.serve()
 	if first {

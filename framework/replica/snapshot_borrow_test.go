@@ -42,8 +42,8 @@ func TestReplicaWithAFindingLendsNothing(t *testing.T) {
 		r := newLeader(t, nil, nil)
 		synctest.Wait()
 		r.onApplier(func(a *applier) {
-			a.audit.Found = &service.Replay{AnswersOnly: true}
-			a.applyAudit()
+			a.divergence.audit.Found = &service.Replay{AnswersOnly: true}
+			a.divergence.publishAudit()
 		})
 		if _, err := r.g.Lend(t.Context(), LoanRequest{}, io.Discard); !errors.Is(err, engine.ErrConflict) {
 			t.Errorf("got %v", err)

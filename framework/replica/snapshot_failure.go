@@ -98,7 +98,7 @@ func (s *shared) snapshotFailed(at engine.Position, cause error, fatal bool) err
 	s.changed()
 	s.queue.Notify() // the applier must wake up for the next try
 	if errors.Is(cause, fsm.ErrDamaged) {
-		return s.metDamage(cause)
+		return s.noteCorruption(cause)
 	}
 	return f.refusal(s.cfg.Identity.Name)
 }

@@ -26,7 +26,7 @@ var laterChanges = []edit{
 	{"internal/level/level.go", "	Max = ", "1 + "},
 
 	{"framework/replica/internal/codec/control.go", "type Control uint8\n\nconst (\n", "	ControlInvented Control = 99\n"},
-	{"framework/replica/control.go", "	a.voidCheckAt(kind, h)\n	switch kind {\n", `	case codec.ControlInvented:
+	{"framework/replica/control.go", "	a.divergence.voidCheckAt(kind, h)\n	switch kind {\n", `	case codec.ControlInvented:
 		a.log.Info("invented entry", "at", at)
 		return nil, nil
 `},

@@ -15,6 +15,6 @@
 //
 // Less often, the replicas compare hashes of their whole states, and check their files (states.go, states_next.go).
 //
-// The package only computes. It asks no replica and closes no gate: compare.go, quarantine.go and builds.go in package replica do.
+// The package only computes. It asks no replica and closes no gate: divergence_lead.go, divergence_quarantine.go and divergence_audit.go in package replica do.
 // Its verdicts on divergence depend on the log alone, so all replicas reach the same. Read digests.go first.
 package digests

@@ -24,19 +24,19 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-// This file is a replica's own part in the checks of the whole states. The leader's is in states_lead.go, the decisions are
-// in package digests, and DESIGN.md says why they are safe.
+// This file is a replica's own part in the consistency checks, which compare whole states. The leader's is in
+// divergence_lead.go, the decisions are in package digests, and DESIGN.md says why they are safe.
 
-// A stateChecker knows what the present machine has found, and runs one check at a time. It is safe for concurrent use.
+// A stateChecker knows what the present state machine has found, and runs one check at a time. It is safe for concurrent use.
 type stateChecker struct {
 	enabled  bool          // set once, before the applier starts; a Playback checks nothing
-	copiedAt atomic.Uint64 // see copied.go
+	copiedAt atomic.Uint64 // see divergence_check_copied.go
 
 	mu          sync.Mutex
 	job         *checkJob // nil once its goroutine has ended
 	result      service.StateResult
 	damage      string
-	damagedFrom time.Time // when this machine first met damage
+	damagedFrom time.Time // when this state machine first met corruption
 }
 
 // A checkJob is one replica's work on one check.
@@ -47,7 +47,7 @@ type checkJob struct {
 	ended  chan struct{}
 }
 
-// begin returns a new job, or nil if the last has not ended. So a machine that hangs collects only one.
+// begin returns a new job, or nil if the last has not ended. So a state machine that hangs collects only one.
 func (c *stateChecker) begin(ctx context.Context, at engine.Position) *checkJob {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -83,7 +83,7 @@ func (c *stateChecker) stop() *checkJob {
 	return c.job
 }
 
-// reset is called before a machine is closed: what was found of it says nothing of the next.
+// reset is called before a state machine is closed: what was found of it says nothing of the next.
 func (c *stateChecker) reset() {
 	c.stop()
 	c.mu.Lock()
@@ -91,7 +91,7 @@ func (c *stateChecker) reset() {
 	c.result, c.damage, c.damagedFrom = service.StateResult{}, "", time.Time{}
 }
 
-// noteDamage returns for how long the machine has been meeting damage, and whether the status has changed.
+// noteDamage returns for how long the state machine has been meeting corruption, and whether the status has changed.
 func (c *stateChecker) noteDamage(text string) (lasted time.Duration, isNew bool) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -133,7 +133,7 @@ func (s *shared) whyNotCompared(es *engine.Status) string {
 		return "the group has only one replica"
 	case err != nil:
 		return engine.AsError(err).Message
-	case s.lacksRoomToCheck(&opened.Capabilities):
+	case s.lacksSpaceToCheck(&opened.Capabilities):
 		return engine.AsError(errCheckNoRoom).Message
 	}
 	return ""
@@ -148,7 +148,7 @@ func (s *shared) stateVerdict() *service.StateVerdict {
 }
 
 // needsOldSnapshot reports whether this replica's snapshot and log may be the last good copy of what its file has lost. It then
-// takes no snapshot by itself, unless a disk is short (room_maker.go). If several files all fail, the data is at fault.
+// takes no snapshot automatically, unless a disk is short (room_maker.go). If several files all fail, the data is at fault.
 func (s *shared) needsOldSnapshot() bool {
 	v := s.stateVerdict()
 	isSound := func(o service.StateStanding) bool { return !o.Damaged }
@@ -172,7 +172,7 @@ func (s *shared) whyNotCheckable(es *engine.Status) error {
 	switch {
 	case !s.checker.enabled || !s.life().IsSound():
 		return errCheckNeedsMachine
-	case s.lacksRoomToCheck(&opened.Capabilities):
+	case s.lacksSpaceToCheck(&opened.Capabilities):
 		return errCheckNoRoom
 	case opened.CheckFile != nil:
 		return nil
@@ -196,8 +196,8 @@ func (s *shared) whyNotHashed(can *fsm.Capabilities, es *engine.Status) error {
 	return nil
 }
 
-// lacksRoomToCheck knows that a database cannot reuse its write-ahead log during a read, and that others copy their state.
-func (s *shared) lacksRoomToCheck(can *fsm.Capabilities) bool {
+// lacksSpaceToCheck knows that a database cannot reuse its write-ahead log during a read, and that others copy their state.
+func (s *shared) lacksSpaceToCheck(can *fsm.Capabilities) bool {
 	if can.SQL {
 		return s.cfg.shortOf(service.Disk)()
 	}
@@ -207,51 +207,51 @@ func (s *shared) lacksRoomToCheck(can *fsm.Capabilities) bool {
 func timeOf(h *codec.Header) time.Time { return time.Unix(0, h.Time).UTC() }
 
 // openCheck executes a codec.ControlCheckStates. It only captures the state: the rest runs beside later commands. A replay
-// leaves the checks of the past out.
-func (a *applier) openCheck(h *codec.Header, d *codec.Decoder, at engine.Position) error {
+// leaves out the checks that it passes.
+func (dv *divergenceDetector) openCheck(h *codec.Header, d *codec.Decoder, at engine.Position) error {
 	if !d.Ended() {
 		return unknownEntry(at, errUnknownControl)
 	}
-	if !a.st.digests.OpenCheck(service.StateCheck{At: at, Number: a.st.number, Time: timeOf(h)}) {
+	if !dv.st.digests.OpenCheck(service.StateCheck{At: at, Number: dv.st.number, Time: timeOf(h)}) {
 		return nil
 	}
-	a.publishVerdict(at)
-	es := a.source.status()
-	if at <= a.machineStoredTo || a.whyNotCheckable(&es) != nil {
+	dv.publishVerdict(at)
+	es := dv.source.status()
+	if at <= dv.machineStoredTo || dv.whyNotCheckable(&es) != nil {
 		return nil
 	}
-	job := a.checker.begin(a.ctx, at)
+	job := dv.checker.begin(dv.ctx, at)
 	if job == nil {
 		return nil
 	}
-	run := &checkRun{replica: a.shared, job: job, can: a.opened.Capabilities, checkFile: a.opened.CheckFile, began: time.Now()}
-	if a.whyNotHashed(&run.can, &es) == nil {
-		if err := a.captureFor(run); err != nil {
+	run := &checkRun{replica: dv.shared, job: job, can: dv.opened.Capabilities, checkFile: dv.opened.CheckFile, began: time.Now()}
+	if dv.whyNotHashed(&run.can, &es) == nil {
+		if err := dv.captureFor(run); err != nil {
 			job.cancel()
-			a.checker.end(job, service.StateResult{})
+			dv.checker.end(job, service.StateResult{})
 			return err
 		}
 	}
-	a.closing.Go(run.finish)
+	dv.closing.Go(run.finish)
 	return nil
 }
 
-// captureFor gives a check the state to hash, or a reason why there is none. An error means that the machine is lost.
+// captureFor gives a check the state to hash, or a reason why there is none. An error means that the state machine is lost.
 // A database's capture is only a reader, so it does not keep snapshots and backups from the slot for minutes.
-func (a *applier) captureFor(run *checkRun) error {
+func (dv *divergenceDetector) captureFor(run *checkRun) error {
 	release := func() {}
 	if !run.can.SQL {
-		hold := a.captures.tryReserve(forHash)
+		hold := dv.captures.tryReserve(forHash)
 		if hold == nil {
 			run.note(errors.New("another state was being written"))
 			return nil
 		}
 		release = func() {
 			hold.Release()
-			a.queue.Notify() // a snapshot may have waited for the slot
+			dv.queue.Notify() // a snapshot may have waited for the slot
 		}
 	}
-	state, err := a.snapshots.timedSnapshot(a.ctx)
+	state, err := dv.snapshots.timedSnapshot(dv.ctx)
 	if err == nil {
 		run.state, run.release = state, release
 		return nil
@@ -262,7 +262,7 @@ func (a *applier) captureFor(run *checkRun) error {
 		return nil
 	}
 	fatal := !errors.Is(err, fsm.ErrUnsavable)
-	if _ = a.snapshotFailed(a.at, err, fatal); fatal {
+	if _ = dv.snapshotFailed(dv.at, err, fatal); fatal {
 		return lostIn("snapshot", err)
 	}
 	return nil
@@ -285,7 +285,7 @@ func (r *checkRun) finish() {
 	defer end(nil)
 	go func() {
 		for notify.Sleep(ctx, inspect.DiskCheckEvery) {
-			if r.replica.lacksRoomToCheck(&r.can) {
+			if r.replica.lacksSpaceToCheck(&r.can) {
 				end(errCheckNoRoom)
 			}
 		}
@@ -312,7 +312,7 @@ func (r *checkRun) hash(ctx context.Context) {
 	case ctx.Err() != nil:
 		r.note(context.Cause(ctx))
 	default:
-		if r.note(err); !r.can.SQL { // it may have cost the machine, so the next try must wait
+		if r.note(err); !r.can.SQL { // it may have cost the state machine, so the next try must wait
 			_ = r.replica.snapshotFailed(r.job.at, err, errors.Is(err, fsm.ErrLost))
 		}
 	}
@@ -329,7 +329,7 @@ func (r *checkRun) examineFile(ctx context.Context) {
 		return
 	}
 	defer r.replica.handle.Release(held)
-	if ctx.Err() != nil { // then the machine that is held may be another
+	if ctx.Err() != nil { // then the state machine that is held may be another
 		r.note(context.Cause(ctx))
 		return
 	}
@@ -358,58 +358,58 @@ func shortText(s string) string {
 }
 
 // judgeStates executes a codec.ControlStateResults.
-func (a *applier) judgeStates(h *codec.Header, d *codec.Decoder, at engine.Position) error {
+func (dv *divergenceDetector) judgeStates(h *codec.Header, d *codec.Decoder, at engine.Position) error {
 	var r digests.Results
 	if !r.Read(d) {
 		return unknownEntry(at, errUnknownControl)
 	}
-	ds := &a.st.digests
+	ds := &dv.st.digests
 	before := ds.Clone()
 	if !ds.JudgeStates(&r, timeOf(h)) {
 		return nil
 	}
-	a.checker.stop()
-	if a.audit.begun {
-		a.audit.Origin.Confirm(&ds.States, a.checker.status().Result.At)
-		a.applyAudit()
+	dv.checker.stop()
+	if dv.audit.begun {
+		dv.audit.Origin.Confirm(&ds.States, dv.checker.status().Result.At)
+		dv.publishAudit()
 	}
-	if a.isNew(at) {
-		a.logVerdict(before)
+	if dv.isNew(at) {
+		dv.logVerdict(before)
 	}
-	a.publishVerdict(at)
+	dv.publishVerdict(at)
 	return nil
 }
 
-func (a *applier) publishVerdict(at engine.Position) {
-	a.applyQuarantine(at)
-	a.changed()
+func (dv *divergenceDetector) publishVerdict(at engine.Position) {
+	dv.publishQuarantine(at)
+	dv.changed()
 }
 
 // logVerdict logs what a verdict has changed for the worse.
-func (a *applier) logVerdict(before *service.DigestReport) {
-	ds := &a.st.digests
+func (dv *divergenceDetector) logVerdict(before *service.DigestReport) {
+	ds := &dv.st.digests
 	for _, s := range ds.States.Standings {
-		switch was, node := before.States.Standing(s.Node), a.cfg.NameOf(s.Node); {
+		switch was, node := before.States.Standing(s.Node), dv.cfg.NameOf(s.Node); {
 		case ds.Quarantined(s.Node) && !before.Quarantined(s.Node):
-			a.log.Error("replica quarantined by a check of the states", "replica", node, "because", ds.Standing(s.Node).String())
+			dv.log.Error("replica quarantined by a check of the states", "replica", node, "because", ds.Standing(s.Node).String())
 		case s.Differs && !was.Differs:
-			a.log.Error("states differ, and no majority decides: no replica is quarantined", "replica", node, "number", ds.States.Last.Number)
+			dv.log.Error("states differ, and no majority decides: no replica is quarantined", "replica", node, "number", ds.States.Last.Number)
 		case s.Damaged && !was.Damaged:
-			a.log.Error("a machine's file has not passed its check, and no other replica can take over", "replica", node)
+			dv.log.Error("a machine's file has not passed its check, and no other replica can take over", "replica", node)
 		}
 	}
 }
 
 // voidCheckAt is called before each control entry. A skip may take back a command that was hashed, and an upgrade needs the
 // slot or the file. A restore forgets all checks, and a readmission voids the open one itself.
-func (a *applier) voidCheckAt(kind codec.Control, h *codec.Header) {
+func (dv *divergenceDetector) voidCheckAt(kind codec.Control, h *codec.Header) {
 	switch kind {
 	case codec.ControlReadmit:
-		a.checker.stop()
+		dv.checker.stop()
 	case codec.ControlUpgrade, codec.ControlDecision:
-		a.st.digests.VoidCheck(timeOf(h))
-		a.compared.Store(a.audit.Report(&a.st.digests))
-		if job := a.checker.stop(); job != nil && kind == codec.ControlUpgrade {
+		dv.st.digests.VoidCheck(timeOf(h))
+		dv.compared.Store(dv.audit.Report(&dv.st.digests))
+		if job := dv.checker.stop(); job != nil && kind == codec.ControlUpgrade {
 			select {
 			case <-job.ended:
 			case <-time.After(fsmhandle.QueryGrace):
@@ -418,12 +418,12 @@ func (a *applier) voidCheckAt(kind codec.Control, h *codec.Header) {
 	}
 }
 
-// handOverWithin is how long the callers of a damaged replica are told to retry. By then another leads, if the state is small.
+// handOverWithin is how long the callers of a corrupt replica are told to retry. By then another leads, if the state is small.
 const handOverWithin = 15 * time.Second
 
-// metDamage is called when a query or a snapshot has failed with fsm.ErrDamaged, and returns the error for its caller.
+// noteCorruption is called when a query or a snapshot has failed with fsm.ErrDamaged, and returns the error for its caller.
 // The replica serves on: only a check tells whether the others are any better.
-func (s *shared) metDamage(cause error) error {
+func (s *shared) noteCorruption(cause error) error {
 	text := shortText(cause.Error())
 	lasted, isNew := s.checker.noteDamage(text)
 	if isNew {
@@ -435,27 +435,4 @@ func (s *shared) metDamage(cause error) error {
 		code = engine.ErrMachineDown
 	}
 	return code.Because("the machine's file on this replica is damaged: %s; see 'diarchy group status %s'", text, s.cfg.Identity.Name)
-}
-
-// addStateGauges adds the metrics of the checks.
-func addStateGauges(gauge func(name, help string, read func(*service.ReplicaStatus) float64)) {
-	ofVerdict := func(name, help string, read func(*service.StateVerdict, service.StateStanding) float64) {
-		gauge(name, help, func(s *service.ReplicaStatus) float64 {
-			if s.Digests == nil {
-				return 0
-			}
-			return read(&s.Digests.States, s.Digests.States.Standing(s.Node))
-		})
-	}
-	seconds := func(t time.Time) float64 { return float64(max(t.Unix(), 0)) }
-	ofVerdict("states_agreed_timestamp_seconds", "When the replicas' whole states last agreed; 0 if they were never compared.",
-		func(v *service.StateVerdict, _ service.StateStanding) float64 { return seconds(v.Agreed.Time) })
-	ofVerdict("state_checks_missed", "Checks of the states in a row that were not completed.",
-		func(v *service.StateVerdict, _ service.StateStanding) float64 { return float64(v.Misses) })
-	ofVerdict("state_differs", "1 while this replica's whole state is known to differ from others'.",
-		func(_ *service.StateVerdict, own service.StateStanding) float64 { return oneIf(own.Differs) })
-	ofVerdict("state_file_damaged", "1 while the machine's file has not passed its last check.",
-		func(_ *service.StateVerdict, own service.StateStanding) float64 { return oneIf(own.Damaged) })
-	ofVerdict("state_mended_timestamp_seconds", "When this replica was last rebuilt after a check had quarantined it; 0 for never.",
-		func(_ *service.StateVerdict, own service.StateStanding) float64 { return seconds(own.MendedAt) })
 }

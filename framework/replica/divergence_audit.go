@@ -20,8 +20,8 @@ import (
 )
 
 // A replay by another build may give other results than those that were acknowledged. digests.Audit finds that out,
-// and this file acts on it. A replica whose past a new program has rewritten behaves like a quarantined one, but
-// writes nothing about it to the log. Its snapshot and log stay as they were, so the former build mends it.
+// and this file acts on it. A replica whose history a new build has rewritten behaves like a quarantined one, but
+// writes nothing about it to the log. Its snapshot and log stay as they were, so the former build repairs it.
 
 // buildsFile has a digests.Record. Earlier releases neither write nor read it.
 const buildsFile = "builds.json"
@@ -50,90 +50,97 @@ type buildOrigin struct{ atomic.Pointer[digests.Origin] }
 
 func (o *buildOrigin) get() digests.Origin { return *cmp.Or(o.Load(), &digests.Origin{}) }
 
-// discardRewrittenData is called before a machine starts. A durable one would go on from the state that was rewritten.
-func (a *applier) discardRewrittenData() error {
-	if !a.audit.Found.Rewrites() {
+// discardRewrittenData is called before a state machine starts. A durable one would go on from the state that was rewritten.
+func (dv *divergenceDetector) discardRewrittenData() error {
+	if !dv.audit.Found.Rewrites() {
 		return nil
 	}
-	a.discardOutputs()
-	a.handle.On(life.DataRewritten)
-	return a.launcher.Dirs.RemoveAll(instance.MachinePrefix)
+	dv.discardOutputs()
+	dv.handle.On(life.DataRewritten)
+	return dv.launcher.Dirs.RemoveAll(instance.MachinePrefix)
 }
 
-// beginAudit is called when a machine has loaded a state, which may have come from another replica.
-func (a *applier) beginAudit(snapshot engine.Position, foreign bool) error {
-	if a.audit.Found.Rewrites() {
-		if a.machineStoredTo != 0 {
-			return fmt.Errorf("another build has rewritten the data that machine %q keeps outside its directory, and no snapshot can replace it: delete that data", a.opened.Name)
+// beginAudit is called when a state machine has loaded a state, which may have come from another replica.
+func (dv *divergenceDetector) beginAudit(snapshot engine.Position, foreign bool) error {
+	if dv.audit.Found.Rewrites() {
+		if dv.machineStoredTo != 0 {
+			return fmt.Errorf("another build has rewritten the data that machine %q keeps outside its directory, and no snapshot can replace it: delete that data", dv.opened.Name)
 		}
-		a.handle.On(life.DataReplaced)
+		dv.handle.On(life.DataReplaced)
 	}
-	ds := &a.st.digests
-	a.audit.begun = true
-	a.audit.Begin(digests.Start{
-		Number: a.st.number, Epoch: ds.Epoch, Marked: ds.Marked, Foreign: foreign, End: max(a.audit.endAtOpen, a.progress.Position()),
-		Snapshot: snapshot, StoredTo: a.machineStoredTo,
+	ds := &dv.st.digests
+	dv.audit.begun = true
+	dv.audit.Begin(digests.Start{
+		Number: dv.st.number, Epoch: ds.Epoch, Marked: ds.Marked, Foreign: foreign, End: max(dv.audit.endAtOpen, dv.progress.Position()),
+		Snapshot: snapshot, StoredTo: dv.machineStoredTo,
 	})
 	return nil
 }
 
-// meetBuild is called before a machine serves. In a replayed upgrade, the replica may have served already.
-func (a *applier) meetBuild() {
-	if !a.audit.begun {
+// auditBuild is called before a state machine serves. In a replayed upgrade, the replica may have served already.
+func (dv *divergenceDetector) auditBuild() {
+	if !dv.audit.begun {
 		return
 	}
-	a.audit.Meet(digests.Machine{Name: a.st.active.Name, Build: fsmhandle.BuildOf(&a.opened)}, a.st.active.Since)
-	if a.audit.Holds() {
-		a.handle.On(life.MetNewProgram)
+	dv.audit.Meet(digests.Machine{Name: dv.st.active.Name, Build: fsmhandle.BuildOf(&dv.opened)}, dv.st.active.Since)
+	if dv.audit.Holds() {
+		dv.handle.On(life.MetNewProgram)
 	}
-	if o := a.audit.Origin; o.Kept && a.at < o.FormerTo {
-		a.snapshots.schedule.Urge(o.FormerTo) // see former_build.go
+	if o := dv.audit.Origin; o.Kept && dv.at < o.FormerTo {
+		dv.snapshots.schedule.Urge(o.FormerTo) // see former_build.go
 	}
-	a.applyAudit()
+	dv.publishAudit()
 }
 
-// concludeAudit is called when the applier has executed all that it knows to be committed.
-func (a *applier) concludeAudit() {
-	if a.audit.OnProbation() && a.machine != nil && a.audit.Conclude(a.at, a.source.status().Last, a.opened.Capabilities.Digest) {
-		a.applyAudit()
-		a.publish()
+// concludeAudit is called when the applier has executed all that it knows to be committed. It reports whether the audit
+// has ended now.
+func (dv *divergenceDetector) concludeAudit() bool {
+	hasEnded := dv.audit.OnProbation() && dv.machine != nil && dv.audit.Conclude(dv.at, dv.source.status().Last, dv.opened.Capabilities.Digest)
+	if hasEnded {
+		dv.publishAudit()
 	}
+	return hasEnded
+}
+
+// isBuildInDoubt reports whether a new build is being audited, or its audit has a finding.
+func (dv *divergenceDetector) isBuildInDoubt() bool {
+	return dv.audit.OnProbation() || dv.audit.Found != nil
 }
 
 // voidAudit is called at an entry that makes this replica's state the group's.
-func (a *applier) voidAudit(at engine.Position) {
-	a.audit.Void(at)
-	a.applyAudit()
+func (dv *divergenceDetector) voidAudit(at engine.Position) {
+	dv.audit.Void(at)
+	dv.publishAudit()
 }
 
-// applyAudit publishes and saves the audit's record, if that has changed.
-func (a *applier) applyAudit() {
-	found := a.audit.Found
-	if found != a.life().Replay() {
-		a.handle.SetReplay(found)
-		a.logReplay(found)
-		a.changed()
+// publishAudit publishes and saves the audit's record, if that has changed.
+func (dv *divergenceDetector) publishAudit() {
+	found := dv.audit.Found
+	if found != dv.life().Replay() {
+		dv.handle.SetReplay(found)
+		dv.logReplay(found)
+		dv.changed()
 	}
-	if a.audit.Equal(a.audit.saved) {
+	if dv.audit.Equal(dv.audit.saved) {
 		return
 	}
 	// One attempt for each change: the next replay finds the same again.
-	a.audit.saved = a.audit.Record
-	a.buildOrigin.Store(new(a.audit.Origin))
-	if err := storage.WriteJSON(a.dataDir.FS, a.dataDir.Path(buildsFile), a.audit.Record); err != nil {
-		a.log.Warn("cannot save which build runs this replica's log", "err", err)
+	dv.audit.saved = dv.audit.Record
+	dv.buildOrigin.Store(new(dv.audit.Origin))
+	if err := storage.WriteJSON(dv.dataDir.FS, dv.dataDir.Path(buildsFile), dv.audit.Record); err != nil {
+		dv.log.Warn("cannot save which build runs this replica's log", "err", err)
 	}
 }
 
-func (a *applier) logReplay(found *service.Replay) {
-	next := "see 'diarchy group status " + a.cfg.Identity.Name + "'"
+func (dv *divergenceDetector) logReplay(found *service.Replay) {
+	next := "see 'diarchy group status " + dv.cfg.Identity.Name + "'"
 	switch {
 	case found.Rewrites():
-		a.log.Error("this replica does not serve", "because", found.String(), "next", next)
+		dv.log.Error("this replica does not serve", "because", found.String(), "next", next)
 	case found.HasDiffered():
-		a.log.Warn("this replica's past has changed", "because", found.String(), "next", next)
+		dv.log.Warn("this replica's past has changed", "because", found.String(), "next", next)
 	case found != nil:
-		a.log.Info("another build runs this replica", "because", found.String())
+		dv.log.Info("another build runs this replica", "because", found.String())
 	}
 }
 

@@ -15,6 +15,82 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
+// This file is the leader's part in finding divergence: it proposes the comparisons of digests, runs the consistency checks,
+// and rebuilds the replicas that a check has quarantined.
+
+// firstReportWithin is how long a new leader waits for a voter whose status it lacks. That voter's digest may decide between
+// two others, and a dispute lasts until the next command. It is less than quietAfter, so a round follows soon.
+const firstReportWithin = 2 * time.Second
+
+// compareReplicas proposes a comparison if one is due.
+func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
+	every := l.cfg.Limits.CompareEvery()
+	if l.borrower.open.Load() > 0 { // a lender waits for the next point
+		every = min(every, time.Second)
+	}
+	if time.Since(l.timers.comparedAt) >= every {
+		if c := l.nextComparison(s); c != nil {
+			l.timers.comparedAt = time.Now()
+			l.propose(ctx, c.Encode())
+		}
+	}
+}
+
+// nextComparison collects the members' digests and returns the comparison to propose,
+// nil if there is none.
+func (l *leader) nextComparison(s *engine.Status) *digests.Comparison {
+	own := l.compared.Load()
+	if own == nil || l.cfg.PeerState == nil || l.isDistrusted() {
+		return nil
+	}
+	if len(s.Membership.Members) < 2 && !l.handle.IsHealthy(patienceOfLeader) {
+		return nil // no state machine would execute the entry
+	}
+	members := l.collectDigests(s.Membership, own)
+	_, number, _, _ := l.progress.Get()
+	return digests.Next(own, members, number)
+}
+
+// logLastDigest lets a lone voter that is closing log the digest of its last command, so that its next replay can be
+// compared to the end. One entry marks the point, and the next has its digest. Other groups go on without this replica.
+func (g *Group) logLastDigest(ctx context.Context) {
+	s, l := g.office.look()
+	if l == nil || s.Membership.Voters() != 1 || g.consensus.volatile() {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, patienceOfLeader)
+	defer cancel()
+	for range 2 {
+		c := l.nextComparison(&s)
+		if c == nil {
+			return
+		}
+		if _, err := g.proposer.controlUnchecked(ctx, c.Encode()); err != nil {
+			return // the next replay has less to compare
+		}
+	}
+}
+
+func (l *leader) collectDigests(ms engine.Membership, own *service.DigestReport) []digests.Member {
+	var members []digests.Member
+	for _, m := range ms.Members {
+		h := digests.Member{Node: m.ID, Voter: m.Suffrage == engine.Voter}
+		if m.ID == l.cfg.Self {
+			h.Report = own
+		} else if p, ok := l.cfg.PeerState(m.ID); ok && p.Reachable {
+			if h.Expected = makesProgress(&p.Machine); h.Expected {
+				h.Report = p.Digests
+			} else {
+				h.NoMachine = true
+			}
+		} else {
+			h.Expected = h.Voter && time.Since(l.began) < firstReportWithin
+		}
+		members = append(members, h)
+	}
+	return members
+}
+
 // stateChecks is the leader's duty to open checks of the states, to collect their results, and to rebuild the replicas that
 // they have quarantined. Only the office's goroutine uses it, but for "rebuilding".
 type stateChecks struct {
@@ -28,7 +104,7 @@ type stateChecks struct {
 	rebuildPause time.Duration
 }
 
-// A rebuild that fails is tried again after growing pauses. One try has rebuildWithin, and more for a large state.
+// A rebuild that fails is tried again with exponential backoff. One try has rebuildWithin, and more for a large state.
 const (
 	rebuildPauseMin = 5 * time.Second
 	rebuildPauseMax = time.Hour
@@ -74,7 +150,7 @@ func (c *stateChecks) mayOpen(p *digests.Panel) bool {
 	return !p.PutsOffCheck(time.Since(c.dueAt))
 }
 
-// panel may be called once a machine has run.
+// panel may be called once a state machine has run.
 func (g *Group) panel(s *engine.Status) *digests.Panel {
 	own := g.Status()
 	p := &digests.Panel{Report: own.Digests, Members: []service.ReplicaStatus{own}}

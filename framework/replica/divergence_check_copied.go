@@ -26,18 +26,18 @@ func (s *shared) loadCopied() {
 	s.checker.copiedAt.Store(uint64(r.Position))
 }
 
-// noteSource is called when a machine has loaded the snapshot at a position. If that is before the copy, the copy is gone.
-func (a *applier) noteSource(at engine.Position, foreign bool) {
-	if foreign || uint64(at) < a.checker.copiedAt.Load() {
-		a.noteCopied(at)
+// noteSource is called when a state machine has loaded the snapshot at a position. If that is before the copy, the copy is gone.
+func (dv *divergenceDetector) noteSource(at engine.Position, foreign bool) {
+	if foreign || uint64(at) < dv.checker.copiedAt.Load() {
+		dv.noteCopied(at)
 	}
 }
 
-func (a *applier) noteCopied(at engine.Position) {
-	if !a.checker.enabled || a.st.level < level.StateChecks || a.checker.copiedAt.Swap(uint64(at)) == uint64(at) {
+func (dv *divergenceDetector) noteCopied(at engine.Position) {
+	if !dv.checker.enabled || dv.st.level < level.StateChecks || dv.checker.copiedAt.Swap(uint64(at)) == uint64(at) {
 		return
 	}
-	if err := storage.WriteJSON(a.dataDir.FS, a.dataDir.Path(copiedFile), copiedRecord{at}); err != nil {
-		a.log.Warn("cannot save that this replica's state is a copy: after a restart it counts as its own", "err", err)
+	if err := storage.WriteJSON(dv.dataDir.FS, dv.dataDir.Path(copiedFile), copiedRecord{at}); err != nil {
+		dv.log.Warn("cannot save that this replica's state is a copy: after a restart it counts as its own", "err", err)
 	}
 }
