@@ -12,7 +12,6 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/replica/internal/applyqueue"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
-	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/resultstore"
 	"github.com/diarchy/diarchy/fsm"
 )
@@ -45,8 +44,8 @@ type applier struct {
 	// Each part owns the state of one subject. It builds on the execution, and cannot apply entries or start a machine.
 	snapshots  snapshotter
 	divergence divergenceDetector
+	crashes    crashHandler
 
-	scannedTo      engine.Position // the log was scanned for decisions up to this position
 	snapshotAtOpen engine.Position // of the engine's snapshot when this replica opened
 
 	// What is known of the machine, and when the next one starts (restart.go).
@@ -71,9 +70,6 @@ type applier struct {
 	heir           *heir
 	failedTakeOver engine.Position // of the upgrade in which that has last cost the machine
 
-	// Machines that crash.
-	poison poison.Guard
-	skips  skipper
 }
 
 // assembleApplier connects an applier with its parts. It reads nothing from the disk.
@@ -81,6 +77,7 @@ func assembleApplier(s *shared) *applier {
 	a := &applier{execution: execution{shared: s}}
 	a.snapshots = snapshotter{execution: &a.execution, onLost: a.machineLost}
 	a.divergence = divergenceDetector{execution: &a.execution, snapshots: &a.snapshots}
+	a.crashes = crashHandler{execution: &a.execution, audit: &a.divergence.audit, onLost: a.machineLost}
 	return a
 }
 
@@ -92,8 +89,8 @@ func newApplier(s *shared) *applier {
 	s.loadSnapshotFailure()
 	s.loadCopied()
 	a.stored = resultstore.Open(s.dataDir, s.log)
-	a.openSkipped()
-	a.loadHalt()
+	a.crashes.openSkipped()
+	a.crashes.loadHalt()
 	if a.divergence.quarantinedAt != 0 {
 		s.handle.On(life.Doubted)
 	}
@@ -132,7 +129,7 @@ func (a *applier) awaitWork() bool {
 	var retry <-chan time.Time
 	var ended <-chan struct{}
 	if a.machine != nil {
-		if ended = a.opened.Lost; a.skips.now.waits() || a.divergence.audit.OnProbation() {
+		if ended = a.opened.Lost; a.crashes.skipping.waits() || a.divergence.audit.OnProbation() {
 			retry = time.After(leadEvery) // nothing announces that a term has ended, or that the log was cut
 		} else if due, ok := a.retries.next(); ok {
 			retry = time.After(max(time.Until(due), leadEvery)) // it may be held back
@@ -180,7 +177,7 @@ func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 			return nil
 		}
 		t = applyqueue.Taken[applier]{Behind: true, Through: t.Through}
-	} else if a.life().Phase() == life.Halted && !a.resumeHalted() || a.mustWait() {
+	} else if a.life().Phase() == life.Halted && !a.resumeHalted() || a.crashes.mustWait() {
 		return nil
 	}
 	end := t.Through
@@ -195,7 +192,7 @@ func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 	case a.continueSkip(err):
 		return nil
 	case errors.Is(err, errHalted):
-		a.enterHalted()
+		a.crashes.enterHalted()
 		return nil
 	case err != nil:
 		a.machineLost(err)
@@ -234,7 +231,7 @@ func (a *applier) catchUp() error {
 		case len(entries) == 0 && through <= a.at:
 			return nil // the log cannot be read that far yet; the next announcement wakes this goroutine
 		}
-		if err := a.lookAhead(); err != nil {
+		if err := a.crashes.lookAhead(); err != nil {
 			return err
 		}
 		if err := a.apply(entries, through); err != nil {
@@ -284,7 +281,7 @@ func (a *applier) apply(entries []engine.Entry, end engine.Position) error {
 		i += n
 	}
 	a.advanceTo(end)
-	return a.checkSkip()
+	return a.crashes.checkSkip()
 }
 
 const (

@@ -92,7 +92,7 @@ func (b *batch) reset() {
 
 // applyBatch executes committed entries as one batch. It splits the batch only at control
 // entries, at portion.CallBytes, before a key that it has, at an outage, after the last command that a durable machine
-// has already stored, and around commands that may crash the machine (see admitCarefully). Afterwards a.at >= to. After
+// has already stored, and around commands that may crash the machine (see admitSuspect). Afterwards a.at >= to. After
 // an error the machine must be reloaded.
 func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 	defer a.feedApplied(a.at, entries)
@@ -122,8 +122,8 @@ func (a *applier) applyBatch(entries []engine.Entry, to engine.Position) error {
 			if err := a.applyControl(&h, data, e.Position); err != nil {
 				return err
 			}
-		case e.Position <= a.poison.Until():
-			if err := a.admitCarefully(&h, data, before, e.Position); err != nil {
+		case e.Position <= a.crashes.guard.Until():
+			if err := a.admitSuspect(&h, data, before, e.Position); err != nil {
 				return err
 			}
 		default:
@@ -245,7 +245,7 @@ func (a *applier) callApply(to engine.Position) error {
 	a.valves.commands.EndBatch(to, err == nil)
 	a.recorder.End()
 	if err != nil {
-		err = a.noteCrash(to, err) // before the answers that wait for the end of the call go on
+		err = a.crashes.noteCrash(to, err) // before the answers that wait for the end of the call go on
 	}
 	a.handle.EndCall()
 	b.took = time.Since(start)
@@ -258,7 +258,7 @@ func (a *applier) callApply(to engine.Position) error {
 		return err
 	}
 	if err != nil {
-		a.noteDeath(to, err)
+		a.crashes.noteDeath(to, err)
 		return lostIn(fmt.Sprintf("apply of commands %d to %d", b.entries[0].Index, b.entries[last].Index), err)
 	}
 	a.noteDue(b.results[last].Due, fb.Time)

@@ -44,9 +44,9 @@ func (a *applier) verify() error {
 	switch {
 	case a.machine == nil && l.IsServing():
 		return errors.New("1: queries reach a machine that is closed")
-	case l.IsSkipping() && a.skips.now == nil:
+	case l.IsSkipping() && a.crashes.skipping == nil:
 		return errors.New("2: requests wait for a skip that is not under way")
-	case l.Phase() == life.Halted && halt == nil, halt != nil && !a.poison.HaltedAt(halt.Position):
+	case l.Phase() == life.Halted && halt == nil, halt != nil && !a.crashes.guard.HaltedAt(halt.Position):
 		return errors.New("3: the life and the guard disagree about the halt")
 	case a.machine == nil:
 		return nil

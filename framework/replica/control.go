@@ -33,7 +33,7 @@ func (a *applier) applyControl(h *codec.Header, data []byte, at engine.Position)
 		return err
 	}
 	var err error
-	if a.needsCare(at) { // a machine has died on this entry's tick
+	if a.crashes.mustRunAlone(at) { // a machine has died on this entry's tick
 		err = a.executeAlone(at, execute)
 	} else {
 		err = execute(false)
@@ -116,7 +116,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		if d.Bad {
 			return nil, unknownEntry(at, errUnknownControl)
 		}
-		if refusal, err = a.poison.Check(s, at, a.st.skippedAt, a.st.switchedAt); err != nil {
+		if refusal, err = a.crashes.guard.Check(s, at, a.st.skippedAt, a.st.switchedAt); err != nil {
 			err = a.undoCommand(s, at, err)
 		}
 		return refusal, err
@@ -202,7 +202,7 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 	began := time.Now()
 	due, err := a.applyTick(fb, service.EventPosition{Number: a.st.number, Tick: at})
 	if err != nil {
-		a.noteDeath(at, err, notices...)
+		a.crashes.noteDeath(at, err, notices...)
 		return lostIn("tick", err)
 	}
 	a.machineTimers.pace.observe(fb.Late.Fire, time.Since(began), isOverdue(due, fb.Time))

@@ -184,7 +184,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 		return nil, err
 	}
 	a := assembleApplier(newShared(cfg, drawOrigin(), dir, staged, func() {}))
-	a.source, a.captures.borrower, a.skips.store = recordedLog{file, x}, alone{}, noSkipStore{}
+	a.source, a.captures.borrower, a.crashes.store = recordedLog{file, x}, alone{}, noSkipStore{}
 	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
 	if a.at, err = a.restoreNewest(); err == nil {
 		err = a.st.sessions.Check()
@@ -197,7 +197,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	for i := range x.ahead {
 		if kind, d := codec.ControlOf(&x.ahead[i]); kind == codec.ControlDecision {
 			if s := poison.ReadDecision(&d); s.Tick || s.Machine != "" || s.Number != c.Unskipped {
-				a.readDecisionEntry(&x.ahead[i])
+				a.crashes.readDecisionEntry(&x.ahead[i])
 			}
 		}
 	}
@@ -252,8 +252,8 @@ func (p *Playback) Next() (note string, err error) {
 		note = fmt.Sprintf("a backup is restored, and the numbers go on after %d", st.number)
 	case st.active != active:
 		note = "the group changes to machine " + st.active.Name
-	case a.poison.Decisions()[at].Restore:
-		note = "the group has skipped " + a.poison.Decisions()[at].What()
+	case a.crashes.guard.Decisions()[at].Restore:
+		note = "the group has skipped " + a.crashes.guard.Decisions()[at].What()
 	case slices.Contains(st.skippedAt, uint64(at)):
 		note = "the group has skipped " + service.CommandOrTick(number+1, st.number == number)
 	case st.number > number+1:

@@ -269,7 +269,7 @@ type question struct {
 	token    service.Token
 	time     time.Time
 	age      time.Duration
-	skips    bool            // the group skips commands (skip_reads.go)
+	skips    bool            // the group skips commands (crash_skip_reads.go)
 	index    []int           // which reads were asked; nil for all
 	ctx      context.Context // of the queries; set by ask
 	number   uint64          // from admission.Queries.Started
@@ -440,7 +440,7 @@ func (q *question) pass(k int, value []byte, err error) {
 	if q.machine.IsSuperseded() {
 		go q.b.askHeir(q.read(k), q.machine)
 	} else if q.skips {
-		q.passUnlessSpoiled(k, value, err)
+		q.passUnlessTainted(k, value, err)
 	} else {
 		q.reply(k, value, err)
 	}

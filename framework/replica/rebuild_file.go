@@ -160,7 +160,7 @@ func (m *member) restartWithoutFile(ctx context.Context) error {
 			return engine.ErrNoRoom.Because("%s; nothing was changed", err)
 		}
 		if a.diesOfDamage() && a.life().Halt() != nil { // the command was not to blame
-			defer a.clearHalt()
+			defer a.crashes.clearHalt()
 		}
 		return a.closeForRebuild(placement == budget.Beside)
 	})

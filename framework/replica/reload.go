@@ -47,11 +47,11 @@ func (a *applier) reload() error {
 	a.divergence.noteSource(at, foreign)
 	a.retainFrom(at)
 	a.at, a.snapshots.unsupported = at, false
-	a.clearHaltIfCovered()
+	a.crashes.clearHaltIfCovered()
 	a.stateReplacedAt(at)
 	a.snapshots.schedule.Restart(at)
 	a.trail.Clear()
-	a.replayTo = a.resumeSkip(max(a.progress.Position(), a.queue.Committed(), a.machineStoredTo, a.divergence.quarantinedAt))
+	a.replayTo = a.crashes.resumeSkip(max(a.progress.Position(), a.queue.Committed(), a.machineStoredTo, a.divergence.quarantinedAt))
 	a.handle.On(life.Loaded)
 	a.serve()
 	a.divergence.publishQuarantine(at)
@@ -175,13 +175,13 @@ func (a *applier) machinePosition() (engine.Position, error) {
 	if !ok || r.Group != a.cfg.Identity.ID {
 		return 0, engine.ErrInvalid.Because("the machine %q holds data of another group: give it an empty directory of its own", a.opened.Name)
 	}
-	if err := a.poison.CheckStored(r.At, r.SkippedAt); err != nil {
+	if err := a.crashes.guard.CheckStored(r.At, r.SkippedAt); err != nil {
 		return 0, err
 	}
 	// The replay begins after the last command that the machine has stored. Commands that were
 	// skipped before that point are not in the replay, so take their numbers from the machine's
 	// data.
-	a.poison.SetStored(r.SkippedAt)
+	a.crashes.guard.SetStored(r.SkippedAt)
 	a.addSkipped(r.Skipped...)
 	a.st.skippedAt, a.machineGotTo = poison.AddRecent(a.st.skippedAt, r.SkippedAt...), r.At
 	return r.At, nil

@@ -128,7 +128,7 @@ func (g *Group) LimitsToRaise(hash [32]byte) (service.Limits, error) {
 
 // restore executes a committed restore (see DESIGN.md). If this replica has not staged the
 // payload, it fetches the payload now. After an error, the applier starts a new machine,
-// which reaches the same entry again, and may halt there (restore_halt.go).
+// which reaches the same entry again, and may halt there (crash_halt.go).
 func (a *applier) restore(r codec.Restore, clock int64, at engine.Position) error {
 	defer a.pause(service.PauseRestore)()
 	a.handle.BeginLoad(at)

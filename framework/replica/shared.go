@@ -68,7 +68,7 @@ type shared struct {
 	keys             atomic.Pointer[keys.Table]   // replicatedState.keys
 	consumers        consumerView                 // replicatedState.consumers
 	lastSkip         atomic.Pointer[service.SkippedCommand]
-	putOff           putOffReads
+	postponed        postponedReads
 	retries          retries
 	departure        departure
 
@@ -97,7 +97,7 @@ func newShared(c *GroupConfig, origin uint64, dir datadir.Dir, st *staging.Store
 	s.retention.replica = s
 	s.machineTimers.due.earlier = make(chan struct{}, 1)
 	s.progress = progress.New(historyOf(c.Identity, FirstHistory(c.Identity.ID)), s.queue.EndGathering)
-	s.putOff.none = make(chan struct{}, 1)
+	s.postponed.none = make(chan struct{}, 1)
 	s.snapshotBytes.Store(-1)
 	s.newestSnapshot.Store(new(cadence.Snapshot))
 	s.handle = fsmhandle.New(life.New(time.Now()))

@@ -33,7 +33,7 @@ type snapshotConditions struct {
 // snapshotIfDue is called between two batches.
 func (a *applier) snapshotIfDue() {
 	a.stored.Prune(a.newestSnapshot.Load().At)
-	a.snapshots.takeIfDue(snapshotConditions{isBuildInDoubt: a.divergence.isBuildInDoubt(), isSkipping: a.skips.now != nil})
+	a.snapshots.takeIfDue(snapshotConditions{isBuildInDoubt: a.divergence.isBuildInDoubt(), isSkipping: a.crashes.skipping != nil})
 }
 
 // takeIfDue starts a snapshot if one is due. It is written beside later commands.

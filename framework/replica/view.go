@@ -39,7 +39,7 @@ func (g *Group) View(ctx context.Context, after service.Answer, view func(fsm.Ma
 		defer g.a.handle.Release(m) // the caller may recover from its own panic
 		view(m.Machine)
 	}()
-	if g.a.skipsCrashes() { // see skip_reads.go
+	if g.a.skipsCrashes() { // see crash_skip_reads.go
 		if ended := g.a.handle.EndOfCall(); ended != nil {
 			select {
 			case <-ended:

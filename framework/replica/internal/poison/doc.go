@@ -18,6 +18,6 @@
 // machine executes everything before the command and waits there, while the leader decides at once. The [Decider]
 // says which leader may, and a [Store] keeps such commands.
 //
-// The [Guard] has only the rules, and belongs to the applier's goroutine. halt.go in package replica runs the machine,
+// The [Guard] has only the rules, and belongs to the applier's goroutine. crash_halt.go in package replica runs the machine,
 // scans the log, and saves the halt on disk. Read guard.go first.
 package poison

@@ -10,18 +10,18 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
-// A skip fails no read, and no read sees what a skipped command did before it threw. So in a group that skips, an
-// answer waits for the end of the batch that the machine is executing. If that ends in a skip, the next machine
+// A skip fails no read, and no read sees what a skipped command did before it threw. So in a group that skips, a
+// result waits for the end of the batch that the state machine is executing. If that ends in a skip, the next state machine
 // is asked.
 
-// putOffReads counts the reads that wait for the next machine, or for its answer.
-type putOffReads struct {
+// postponedReads counts the reads that wait for the next state machine, or for its result.
+type postponedReads struct {
 	count atomic.Int64
 	none  chan struct{} // buffers one signal that the count has fallen to 0
 }
 
-// await waits a limited time until no read is put off.
-func (p *putOffReads) await(ctx context.Context, limit time.Duration) {
+// await waits a limited time until no read is postponed.
+func (p *postponedReads) await(ctx context.Context, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for p.count.Load() > 0 && ctx.Err() == nil {
@@ -32,8 +32,8 @@ func (p *putOffReads) await(ctx context.Context, limit time.Duration) {
 	}
 }
 
-// passUnlessSpoiled is the method "pass" for a group that skips. It does not block.
-func (q *question) passUnlessSpoiled(k int, value []byte, err error) {
+// passUnlessTainted is question.pass for a group that skips. It does not block.
+func (q *question) passUnlessTainted(k int, value []byte, err error) {
 	b := q.b
 	settle := func() {
 		if q.machine.IsTainted() {
@@ -63,9 +63,9 @@ func (b *readBatch) only(i int) *readBatch {
 		done: func(_ int, a service.Answer, err error) { b.done(i, a, err) }}
 }
 
-// askNextMachine asks the i-th query when the machine of a skip has loaded its state. It does not block.
+// askNextMachine asks the i-th query when the state machine of a skip has loaded its state. It does not block.
 func (b *readBatch) askNextMachine(i int) {
-	p := &b.g.a.putOff
+	p := &b.g.a.postponed
 	p.count.Add(1)
 	alone := &readBatch{g: b.g, ctx: b.ctx, reads: b.reads[i : i+1], mayBlock: true, done: func(_ int, a service.Answer, err error) {
 		if p.count.Add(-1) == 0 {

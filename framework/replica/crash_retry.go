@@ -10,13 +10,12 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/deadlines"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
-// A crash that blames the node halts a machine like any other, because the blame may be wrong, and only a halted
-// group can be resolved. But a full disk gets room again, so the replica gives its machine the command again after
-// growing pauses. It counts as halted until a machine has survived. Any other halt gets one retry when the plugin's
+// A crash that blames the node halts a state machine like any other, because the blame may be wrong, and only a halted
+// group can be resolved. But a full disk gets free space again, so the replica gives its state machine the command again with
+// exponential backoff. It counts as halted until a state machine has survived. Any other halt gets one retry when the plugin's
 // limits have changed, since a killed process does not always tell which limit it has exceeded.
 //
 // A retry must not cross a decision about the command. The leader holds its retries back from before it looks at the
@@ -34,25 +33,25 @@ const (
 	costlyPauseMax = time.Hour
 )
 
-// retries says when a halted machine gets its command again. It is safe for concurrent use.
+// retries says when a halted state machine gets its command again. It is safe for concurrent use.
 type retries struct {
 	mu     sync.Mutex
 	at     engine.Position // of the newest halt
 	pause  time.Duration
 	due    time.Time // zero unless a retry is planned
-	trying bool      // from the start of a retry until the halt has ended, or the next machine is back at the command
+	trying bool      // from the start of a retry until the halt has ended, or the next state machine is back at the command
 	holds  int
-	costly bool // the last machine was killed because it filled the node's memory
+	costly bool // the last state machine was killed because it filled the node's memory
 }
 
-// died is called with the error that halts a machine, also after a retry.
+// died is called with the error that halts a state machine, also after a retry.
 func (r *retries) died(cause error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.costly = errors.Is(cause, portion.ErrOutOfMemory)
 }
 
-// plan is called when a machine has come to the command that it is halted at.
+// plan is called when a state machine has come to the command that it is halted at.
 func (r *retries) plan(h *service.HaltedCommand, hasNewLimits bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -110,7 +109,7 @@ func (r *retries) idle() bool {
 	return !r.trying
 }
 
-// holdRetries waits for the end of a retry that is under way. No other begins until the result is called.
+// holdRetries waits for the end of a retry that is in progress. No other begins until the result is called.
 func (g *Group) holdRetries(ctx context.Context) (release func(), _ error) {
 	r := &g.a.retries
 	r.addHolds(1)
@@ -125,43 +124,21 @@ func (g *Group) holdRetries(ctx context.Context) (release func(), _ error) {
 	return release, nil
 }
 
-// retryIfDue lets the halted machine have its command once, if it is time.
-func (a *applier) retryIfDue() bool {
+// retryIfDue lets the halted state machine have its command once, if it is time.
+func (cr *crashHandler) retryIfDue() bool {
 	// The tail of a halted leader's log may be a decision whose proposer has given up waiting.
-	if s := a.source.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !a.retries.begin() {
+	if s := cr.source.status(); s.Role == engine.RoleLeader && s.Commit < s.Last || !cr.retries.begin() {
 		return false
 	}
-	a.log.Info("the halted machine gets its command again, because the node or a limit may have been to blame", "at", a.life().Halt().What())
-	a.poison.Retry()
-	a.backoff = 0 // retries have their own pauses, in which a machine answers stale reads
+	cr.log.Info("the halted machine gets its command again, because the node or a limit may have been to blame", "at", cr.life().Halt().What())
+	cr.guard.Retry()
 	return true
 }
 
-// processLimits returns the limits of the newest machine, if that is a plugin.
-func (a *applier) processLimits() string {
-	if p := a.opened.Process; p != nil {
+// processLimits returns the limits of the newest state machine, if that is a plugin.
+func (cr *crashHandler) processLimits() string {
+	if p := cr.opened.Process; p != nil {
 		return p.Limits
 	}
 	return ""
-}
-
-// crashCause returns what the error of a call into the machine names as its cause, or nothing.
-func (a *applier) crashCause(failure error) (cause fsm.CrashCause) {
-	if crash, ok := errors.AsType[*fsm.Crash](failure); ok {
-		return crash.Cause
-	}
-	if errors.Is(failure, portion.ErrOutOfMemory) {
-		return fsm.ByMemory
-	}
-	if a.opened.Process == nil { // a plugin's error is only a text, or that of its connection
-		if c := portion.CauseOf(failure); c != fsm.ByException {
-			return c
-		}
-	}
-	return cause
-}
-
-// nodeFault returns the service.HaltedCommand.NodeFault for the error of a call into the machine.
-func (a *applier) nodeFault(failure error) string {
-	return poison.NodeFault(a.crashCause(failure), a.cfg.shortOf(service.Disk)())
 }

@@ -17,8 +17,8 @@ import (
 func withNotes(r *rig) { r.cfg.CreatedLevel = level.HandoverNotes }
 
 // note commits the handover note of the leader that has written the method foreign's commands.
-func (r *skipRig) note(answeredTo engine.Position) {
-	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&codec.Header{Origin: 1}, poison.HandoverNote(answeredTo))})
+func (r *skipRig) note(acknowledgedTo engine.Position) {
+	r.engine.Append(engine.Entry{Kind: engine.KindControl, Data: entryOf(&codec.Header{Origin: 1}, poison.HandoverNote(acknowledgedTo))})
 }
 
 func (r *skipRig) notes() (n int) {

@@ -22,7 +22,7 @@ import (
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
-// checkHalted returns an error if this replica leads and its machine is halted, or if it stands aside. It is
+// checkHalted returns an error if this replica leads and its state machine is halted, or if it is suspended. It is
 // called before a command is proposed, so its error means that the command has not
 // happened.
 func (o *office) checkHalted() error {
@@ -64,10 +64,10 @@ func (o *office) checkHalted() error {
 		name, h.What(), name, name, h.Number, otherWay)
 }
 
-// Resolve, called on the leader, decides about the command at which the group's machine
-// is halted: skip it, or execute it with another machine. It returns when the decision is
-// committed and this replica's machine has passed the command. The caller should first
-// let every replica try the other machine ([Trial]). Errors: ErrNotLeader, ErrConflict
+// Resolve, called on the leader, decides about the command at which the group's state machine
+// is halted: skip it, or execute it with another state machine. It returns when the decision is
+// committed and this replica's state machine has passed the command. The caller should first
+// let every replica try the other state machine ([Trial]). Errors: ErrNotLeader, ErrConflict
 // and ErrMachineDown (nothing changed), ErrMaybe.
 func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
 	return g.ResolveDropping(ctx, r, nil)
@@ -81,7 +81,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 	}
 	defer release()
 	h, err := g.checkResolution(r)
-	if err == nil && (r.Skip || h.Restore) { // another machine refuses a restore that was not tried on it
+	if err == nil && (r.Skip || h.Restore) { // another state machine refuses a restore that was not tried on it
 		err = g.checkLoss(ctx, h, r)
 	}
 	if err != nil {
@@ -99,14 +99,14 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 	if _, err = g.proposer.controlUnchecked(ctx, d.Body()); err != nil {
 		return err
 	}
-	// Until this replica's machine has passed the command, the caller's next one could still be refused.
+	// Until this replica's state machine has passed the command, the caller's next one could still be refused.
 	if err := g.awaitChange(ctx, func() bool { return g.a.life().Halt() != h }); err != nil {
 		return engine.ErrMaybe.Because("the decision is committed, but the machine has not got past the command yet: %v", err)
 	}
 	return nil
 }
 
-// CheckResolution returns the command at which the machine is halted, or an error if the
+// CheckResolution returns the command at which the state machine is halted, or an error if the
 // group cannot take the given decision about this command now.
 func (g *Group) CheckResolution(r service.Resolution) (*halt, error) {
 	h, err := g.checkResolution(r)
@@ -151,15 +151,15 @@ func (g *Group) errExecuted(by engine.NodeID, h *life.Halt) error {
 		g.cfg.NameOf(by), h.What())
 }
 
-// proofPatience is how long a skip waits for members that have not come to the command yet.
-const proofPatience = 10 * time.Second
+// proofTimeout is how long a skip waits for members that have not come to the command yet.
+const proofTimeout = 10 * time.Second
 
 // checkLoss returns an error if a skip could take back what a client has been told, unless the operator accepts that.
 func (g *Group) checkLoss(ctx context.Context, h *life.Halt, r service.Resolution) error {
-	term, end := g.consensus.status().Term, time.Now().Add(deadlines.WithinHalf(ctx, proofPatience))
+	term, end := g.consensus.status().Term, time.Now().Add(deadlines.WithinHalf(ctx, proofTimeout))
 	for {
 		members := g.askMembers(ctx)
-		if s := g.consensus.status(); s.Term != term { // another leader may have answered meanwhile
+		if s := g.consensus.status(); s.Term != term { // another leader may have acknowledged it meanwhile
 			return NotLeader(s)
 		}
 		for _, m := range members {
@@ -184,7 +184,7 @@ func (g *Group) checkLoss(ctx context.Context, h *life.Halt, r service.Resolutio
 
 // askMembers returns what each member says now. What it has said before may be from before it executed a command.
 func (g *Group) askMembers(ctx context.Context) []service.ReplicaStatus {
-	ctx, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, proofPatience))
+	ctx, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, proofTimeout))
 	defer cancel()
 	members := g.consensus.status().Membership.Members
 	all := make([]service.ReplicaStatus, len(members))
@@ -204,7 +204,7 @@ func (g *Group) askMember(ctx context.Context, id engine.NodeID) (_ service.Repl
 	switch {
 	case id == g.cfg.Self:
 		s := g.Status()
-		s.Applied = g.a.answeredTo()
+		s.Applied = g.a.acknowledgedTo()
 		return s, true
 	case g.cfg.FreshPeerState != nil:
 		return g.cfg.FreshPeerState(ctx, id)
@@ -220,8 +220,8 @@ func (c *GroupConfig) named(members []service.ReplicaStatus) []service.ReplicaSt
 	return members
 }
 
-// switchMachine switches to the machine that the group has chosen for the next command. A
-// replica that cannot switch does not execute the command. Its machine stays down, and
+// switchMachine switches to the state machine that the group has chosen for the next command. A
+// replica that cannot switch does not execute the command. Its state machine stays down, and
 // the replica tries again.
 func (a *applier) switchMachine(d poison.Decision) error {
 	defer a.queue.Notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
@@ -238,9 +238,9 @@ func (a *applier) switchMachine(d poison.Decision) error {
 	return nil
 }
 
-// tryHalted tests whether the new machine m can execute the command at which the group's
-// machine is halted. The trial has started m and loaded it with w, a copy of the group's
-// state. There is nothing to test if the machine is not halted at the command t.At.
+// tryHalted tests whether the new state machine m can execute the command at which the group's
+// state machine is halted. The trial has started m and loaded it with w, a copy of the group's
+// state. There is nothing to test if the state machine is not halted at the command t.At.
 func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, can fsm.Capabilities, w *statefile.PayloadWriter) error {
 	stop := s.life().Halt()
 	if stop == nil || stop.Restore || stop.Number != t.At || w.Info.Number+1 != t.At {

@@ -342,7 +342,7 @@ func TestOtherCrashesHalt(t *testing.T) {
 	} {
 		skipping(t, &brittles{}, set, func(t *testing.T, r *skipRig) {
 			r.begin("a", "boom")()
-			r.expectHalt(2, "panic: no such seat, in replica.(*brittle).handle at skip_test.go:")
+			r.expectHalt(2, "panic: no such seat, in replica.(*brittle).handle at crash_skip_test.go:")
 			if _, err := r.add(1, service.Session{}); !strings.Contains(fmt.Sprint(err), "'diarchy group on-crash g skip'") {
 				t.Error(err)
 			}

@@ -15,20 +15,20 @@ import (
 )
 
 // A leader may skip only a command that nobody has been told of, and it cannot know what its predecessor has
-// answered. So a leader of a group that skips leaves its office in three steps:
+// acknowledged. So a leader of a group that skips steps down in three steps:
 //
-//  1. It takes no more entries, and gives the waiting callers a moment to get their answers.
-//  2. It fails the callers that are left. From now on it cannot answer a command that is in the log.
-//  3. It commits a handover note, which has the last position that it may have answered.
+//  1. It takes no more entries, and gives the waiting callers a moment to get their results.
+//  2. It fails the callers that are left. From now on it cannot acknowledge a command that is in the log.
+//  3. It commits a handover note, which has the last position that it may have acknowledged.
 //
-// poison.Decider says who may then skip the commands after that position. No step waits for the machine, because a
+// poison.Decider says who may then skip the commands after that position. No step waits for the state machine, because a
 // queue of commands that throw can take far longer than a node has to stop. A note that gets lost only costs a halt.
 
 // departure is the state for this. It is safe for concurrent use.
 type departure struct {
 	// leaving counts the calls of leave that have not ended. The proposer reads it under the lock of the pending.Table.
 	leaving atomic.Int32
-	// deliveredTo is the last position that was answered before the end of its batch.
+	// deliveredTo is the last position that was acknowledged before the end of its batch.
 	deliveredTo atomic.Uint64
 	// notedAt is the position of the newest note that the applier has passed.
 	notedAt atomic.Uint64
@@ -36,12 +36,12 @@ type departure struct {
 
 var errLeaving = engine.ErrNotLeader.Because("this replica hands leadership over")
 
-// notePollEvery is how often a leader looks whether its note is committed.
+// notePollEvery is how often a leader checks whether its note is committed.
 const notePollEvery = 5 * time.Millisecond
 
-// answeredTo returns the last position that this replica may have answered since it was opened. The applier
+// acknowledgedTo returns the last position that this replica may have acknowledged since it was opened. The applier
 // publishes a position before it takes that position's callers from the table.
-func (s *shared) answeredTo() engine.Position {
+func (s *shared) acknowledgedTo() engine.Position {
 	return max(s.progress.Position(), engine.Position(s.departure.deliveredTo.Load()))
 }
 
@@ -66,7 +66,7 @@ func (c *consensus) leave(ctx context.Context) (stay func()) {
 		}
 	}
 	s.pending.FailAll(engine.ErrMaybe.Because("the leader hands over before it has executed the command: it may have happened, or may yet"))
-	if answered, last := s.answeredTo(), c.status().Last; answered < last && !c.commitNote(ctx, answered, last) {
+	if answered, last := s.acknowledgedTo(), c.status().Last; answered < last && !c.commitNote(ctx, answered, last) {
 		s.log.Info("the handover note was not committed: the next leader may be unable to skip what is left in the log")
 	}
 	return stay
@@ -97,7 +97,7 @@ func (s *shared) proposeUnawaited(body []byte, groupTime int64) {
 	s.source.propose([]engine.Proposal{{Kind: engine.KindControl, Data: entry}})
 }
 
-// closeNote commits a tick once the machine has passed a note. Reads now show the commands before the note, so
+// closeNote commits a tick once the state machine has passed a note. Reads now show the commands before the note, so
 // it must not stay the last entry of an idle group, from which any later leader would take the right to skip them.
 func (l *leader) closeNote(ctx context.Context) {
 	at := l.departure.notedAt.Load()
