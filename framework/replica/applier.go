@@ -45,6 +45,7 @@ type applier struct {
 	snapshots  snapshotter
 	divergence divergenceDetector
 	crashes    crashHandler
+	upgrades   upgrader
 
 	snapshotAtOpen engine.Position // of the engine's snapshot when this replica opened
 
@@ -64,12 +65,6 @@ type applier struct {
 	pace         batchPace
 	executedAt   time.Time // when the machine got its last batch
 
-	lostInHandover engine.Position // of the upgrade in which the machine was last lost while it captured its state
-
-	// The next version, if it is to take over the machine's files (takeover.go).
-	heir           *heir
-	failedTakeOver engine.Position // of the upgrade in which that has last cost the machine
-
 }
 
 // assembleApplier connects an applier with its parts. It reads nothing from the disk.
@@ -78,6 +73,7 @@ func assembleApplier(s *shared) *applier {
 	a.snapshots = snapshotter{execution: &a.execution, onLost: a.machineLost}
 	a.divergence = divergenceDetector{execution: &a.execution, snapshots: &a.snapshots}
 	a.crashes = crashHandler{execution: &a.execution, audit: &a.divergence.audit, onLost: a.machineLost}
+	a.upgrades = upgrader{execution: &a.execution, snapshots: &a.snapshots, runJobs: a.runQueuedJobs}
 	return a
 }
 
@@ -122,6 +118,9 @@ func (a *applier) runJobs(jobs []func(*applier)) {
 		f(a)
 	}
 }
+
+// runQueuedJobs is called where the applier waits for long, or works for long.
+func (a *applier) runQueuedJobs() { a.runJobs(a.queue.TakeJobs()) }
 
 // awaitWork blocks until there is something to do. It returns false once the replica
 // is closed.
@@ -211,7 +210,7 @@ func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 // entries are applied.
 func (a *applier) catchUp() error {
 	for a.ctx.Err() == nil && !a.queue.EndBehind(a.at) {
-		a.runJobs(a.queue.TakeJobs())
+		a.runQueuedJobs()
 		if a.machine == nil {
 			return nil // one of the jobs (see queue.Do) has found that the machine is lost
 		}

@@ -87,7 +87,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	case codec.ControlUpgrade:
 		return a.upgrade(h, &d, at)
 	case codec.ControlUpgradeOutcome:
-		return nil, nil // awaitUpgradeOutcome has already read this entry and acted on it
+		return nil, nil // awaitOutcome has already read this entry and acted on it
 	case codec.ControlCompare:
 		return nil, a.divergence.compare(&d, at)
 	case codec.ControlCheckStates:

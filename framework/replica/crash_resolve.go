@@ -89,7 +89,7 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 	}
 	d := poison.Decision{Number: r.At, Tick: h.Tick, Restore: h.Restore && r.Skip, At: h.Position, Overrules: h.Tried}
 	if !r.Skip {
-		to, err := Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.successor(g.a.shared)
+		to, err := Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.target(g.a.shared)
 		if err != nil {
 			return err
 		}
@@ -225,12 +225,12 @@ func (c *GroupConfig) named(members []service.ReplicaStatus) []service.ReplicaSt
 // the replica tries again.
 func (a *applier) switchMachine(d poison.Decision) error {
 	defer a.queue.Notify() // notify again: switching may have consumed a wake-up that was meant for the method "run"
-	next, err := a.decidedSuccessor(d.Successor(), d.At)
+	next, err := a.upgrades.prepareDecided(d.Successor(), d.At)
 	if err != nil {
 		return err
 	}
 	if next.err != nil {
-		a.discardSuccessor(next)
+		a.upgrades.discard(next)
 		return fmt.Errorf("the group has chosen machine %s to execute %s, but this replica cannot switch to it: %w", d.Machine, d.What(), next.err)
 	}
 	a.st.switchedAt = poison.AddRecent(a.st.switchedAt, uint64(d.At))

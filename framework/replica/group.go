@@ -206,7 +206,7 @@ type Group struct {
 	aside      asideRequests
 	trials     trial.Board
 	keepers    atomic.Int32                   // see KeepLeading
-	calledOff  atomic.Pointer[upgradeFailure] // the last upgrade that has failed under this leader
+	lastAbort  atomic.Pointer[upgradeFailure] // the last upgrade that has failed under this leader
 	unregister func()
 	closing    atomic.Bool
 	destroyed  atomic.Bool

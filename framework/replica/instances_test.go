@@ -174,8 +174,8 @@ var purposeCases = []struct {
 	{"takeover", budget.Takeover, func(string) fsm.Machine { return offeringSum{onDiskSum("")} }, nil, func(ctx context.Context, b *budgetRig) (err error) {
 		b.g.ExpectUpgrade(ctx, "next")
 		b.onApplier(func(a *applier) {
-			<-a.heir.done
-			err = a.heir.err
+			<-a.upgrades.inPlace.done
+			err = a.upgrades.inPlace.err
 		})
 		return err
 	}},

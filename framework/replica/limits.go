@@ -118,7 +118,7 @@ func (a *applier) reopenMachine(at engine.Position) error {
 	if a.opened.Capabilities.Durable && !a.isPlayback() { // a playback may give each machine another directory
 		return a.reopenOnData(at)
 	}
-	hold, err := a.captures.reserveBetweenJobs(a, forLimits)
+	hold, err := a.captures.reserveBetweenJobs(forLimits, a.runQueuedJobs)
 	if err != nil {
 		return err
 	}

@@ -438,7 +438,7 @@ func (q *question) hold(a heldAnswer) bool {
 // pass returns an answer to the caller.
 func (q *question) pass(k int, value []byte, err error) {
 	if q.machine.IsSuperseded() {
-		go q.b.askHeir(q.read(k), q.machine)
+		go q.b.askNewVersion(q.read(k), q.machine)
 	} else if q.skips {
 		q.passUnlessTainted(k, value, err)
 	} else {

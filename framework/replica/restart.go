@@ -96,7 +96,7 @@ func (a *applier) closeMachine(cause closeCause, err error) {
 	if rule.leaves {
 		a.handle.OnBecause(rule.event, err)
 	}
-	a.closeHeir()
+	a.upgrades.closeInPlace()
 	a.machine, a.opened = nil, fsmhandle.WithoutFuncs(a.opened)
 	a.captures.setHeld(false)
 	a.checker.reset()

@@ -378,7 +378,7 @@ func TestUpgradeHasNoTermsBelowTheirLevel(t *testing.T) {
 		})
 		r.mustAdd(1, service.Session{})
 		trial := Trial{Machine: "picky", UpgradeOptions: service.UpgradeOptions{DropFields: []string{"sales"}}}
-		if to, err := trial.successor(r.g.a.shared); err != nil || string(to.Append(nil)) != "picky" {
+		if to, err := trial.target(r.g.a.shared); err != nil || string(to.Append(nil)) != "picky" {
 			t.Errorf("earlier releases would get %+v, %v", to, err)
 		}
 		if _, _, err := trial.Run(t.Context(), r.g); !strings.Contains(fmt.Sprint(err), "only from feature level 5") {

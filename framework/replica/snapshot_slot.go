@@ -165,16 +165,17 @@ func (c *captures) tryReserve(p purpose) *slot.Hold { return c.slot.TryTake(p.na
 
 // reserveBetweenJobs is reserve for the applier's goroutine. The holder may be waiting for one of the applier's jobs (see
 // queue.Do), so it runs them meanwhile. One of them may close the state machine.
-func (c *captures) reserveBetweenJobs(a *applier, p purpose) (*slot.Hold, error) {
+func (c *captures) reserveBetweenJobs(p purpose, runJobs func()) (*slot.Hold, error) {
+	s := c.replica
 	for {
-		if hold := c.slot.Take(p.name, a.queue.Wake(), a.ctx.Done()); hold != nil {
-			a.queue.Notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
+		if hold := c.slot.Take(p.name, s.queue.Wake(), s.ctx.Done()); hold != nil {
+			s.queue.Notify() // notify again: the loop may have consumed a wake-up that was meant for the method "run"
 			return hold, nil
 		}
-		if err := a.ctx.Err(); err != nil {
+		if err := s.ctx.Err(); err != nil {
 			return nil, err
 		}
-		a.runJobs(a.queue.TakeJobs())
+		runJobs()
 	}
 }
 

@@ -15,44 +15,44 @@ import (
 
 const (
 	// upgradeTimeoutMin and upgradeTimeoutMax limit how long replicas may prepare a new
-	// machine before the upgrade is aborted.
+	// state machine before the upgrade is aborted.
 	upgradeTimeoutMin = 30 * time.Second
 	upgradeTimeoutMax = time.Hour
 	// upgradePollEvery is how often a leader checks whether the replicas are ready.
 	upgradePollEvery = 20 * time.Millisecond
 )
 
-// CommitUpgrade, called on the leader, switches all replicas to another machine at the same
+// CommitUpgrade, called on the leader, switches all replicas to another state machine at the same
 // position of the log. It returns when this replica has switched, with the number of the
-// last command that the old machine executed. ErrNotUpgraded means that too few replicas
-// were ready in time and the group keeps its machine. The caller should first let every
-// replica try the machine ([Trial]).
+// last command that the old state machine executed. ErrNotUpgraded means that too few replicas
+// were ready in time and the group keeps its state machine. The caller should first let every
+// replica try the state machine ([Trial]).
 func (g *Group) CommitUpgrade(ctx context.Context, machine string, timeout time.Duration) (uint64, error) {
 	return Trial{Machine: machine}.Commit(ctx, g, timeout)
 }
 
 // Commit is [Group.CommitUpgrade] with the options of the trial.
 func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uint64, error) {
-	to, err := t.successor(g.a.shared)
+	to, err := t.target(g.a.shared)
 	if err != nil {
 		return 0, err
 	}
 	defer g.trials.ShowSwitch(t.Machine)()
-	g.calledOff.Store(nil)
+	g.lastAbort.Store(nil)
 	// The caller's retry would repeat the trial, and meet a full queue just as likely.
 	for end := time.Now().Add(deadlines.WithinHalf(ctx, upgradeTimeoutMin)); ; {
 		r, err := g.proposer.control(ctx, encodeUpgrade(to, timeout))
 		queueIsFull := err == engine.ErrBusy // other refusals name their cause
 		if !queueIsFull || time.Now().After(end) || !notify.Sleep(ctx, upgradePollEvery) {
-			return r.Token.Number, g.calledOff.Load().explain(t.Machine, err)
+			return r.Token.Number, g.lastAbort.Load().explain(t.Machine, err)
 		}
 	}
 }
 
-// An upgradeFailure is why a leader has called an upgrade off. The log has only the outcome.
+// An upgradeFailure is why a leader has aborted an upgrade. The log has only the outcome.
 type upgradeFailure struct{ machine, cause string }
 
-// explain adds the cause to the error of an upgrade to a machine, if that error names none.
+// explain adds the cause to the error of an upgrade to a state machine, if that error names none.
 func (f *upgradeFailure) explain(machine string, err error) error {
 	if f == nil || err == nil || f.machine != machine || engine.AsError(err).Message != engine.ErrNotUpgraded.Message {
 		return err
@@ -61,7 +61,7 @@ func (f *upgradeFailure) explain(machine string, err error) error {
 		"the old one keeps running, and nothing was changed", f.cause)
 }
 
-// ConfirmedMachine, called on the leader, describes the machine that the group runs after all that was committed before
+// ConfirmedMachine, called on the leader, describes the state machine that the group runs after all that was committed before
 // the call. Status can name an earlier one: a replay passes them all, and a leader may be behind its log, or deposed.
 func (g *Group) ConfirmedMachine(ctx context.Context) (service.MachineStatus, error) {
 	if err := g.barrier.awaitReadIndex(ctx); err != nil {
@@ -104,7 +104,7 @@ func (j *upgradeAttempt) decide(ctx context.Context, l *leader, s *engine.Status
 		return true
 	}
 	if ready < need && cause != "" {
-		l.group.calledOff.Store(&upgradeFailure{up.Machine, cause})
+		l.group.lastAbort.Store(&upgradeFailure{up.Machine, cause})
 	}
 	if err := l.group.proposer.controlBriefly(ctx, encodeUpgradeOutcome(up.At, ready >= need)); err != nil {
 		l.cfg.Logger.Debug("outcome of an upgrade", "err", err)
@@ -112,9 +112,9 @@ func (j *upgradeAttempt) decide(ctx context.Context, l *leader, s *engine.Status
 	return true
 }
 
-// countReady counts the voters whose new machine is ready, and those whose new machine
+// countReady counts the voters whose new state machine is ready, and those whose new state machine
 // has failed. The parameter "heard" is true when every voter has had time to report: a
-// voter without a running machine then counts as failed. "cause" is the first error that a voter reports.
+// voter without a running state machine then counts as failed. "cause" is the first error that a voter reports.
 func (l *leader) countReady(s *engine.Status, own *service.UpgradeStatus, heard bool) (ready, failed int, cause string) {
 	for _, m := range s.Membership.Members {
 		if m.Suffrage != engine.Voter {

@@ -21,17 +21,18 @@ import (
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
-// The last resort for a machine that gives no state is an upgrade like any other, with another source of the state: a
-// Playback, in which the mended machine takes over at the last snapshot, and executes the log since.
+// The last resort for a state machine that gives no state is an upgrade like any other, with another source of the state: a
+// Playback, in which the fixed state machine takes over at the last snapshot, and executes the log since.
 //
-// Each replica has its last snapshot at another position, and the mended machine may answer differently in between.
-// So the entry names the newest of them, and a replica with an older one lets its old machine go on to there.
+// Each replica has its last snapshot at another position, and the fixed state machine may give other results in between.
+// So the entry names the newest of them, and a replica with an older one lets its old state machine go on to there.
 //
-// Only the machine's state is replaced. The applier has executed the log up to the upgrade on the old machine, and does
-// so in every replay. So the results in sessions, the events and the digests stay those that the clients have seen.
+// Only the state machine's state is replaced. The applier has executed the log up to the upgrade on the old state machine,
+// and does so in every replay. So the results in sessions, the events and the digests stay those that the clients have
+// seen.
 
 // ReplayBase, called on the leader, returns the position of the newest snapshot that a member is known to have.
-// It refuses unless a member's machine has failed to write its state: no other reason justifies a change of the past.
+// It refuses unless a member's state machine has failed to write its state: no other reason justifies rewriting history.
 func (g *Group) ReplayBase(ctx context.Context) (engine.Position, error) {
 	s := g.consensus.status()
 	var asking sync.WaitGroup
@@ -92,35 +93,35 @@ func (c *consensus) exportFrom(ctx context.Context, at engine.Position, snapshot
 	return x, file.Remove, nil
 }
 
-// A mendedReplay makes the state with which a successor that replays takes over.
-type mendedReplay struct {
+// A fixedReplay makes the state with which a candidate that replays takes over.
+type fixedReplay struct {
 	replica *shared
 	job     *instance.Job // whose budget covers the playbacks
 	to      codec.Successor
-	name    string // the old machine's own
+	name    string // the old state machine's own
 	through engine.Position
-	// If "compares" is true, the old machine executes the log beside the mended one. The replay then fails at
-	// an answer that differs and is not accepted, unless it only shows those in its report.
+	// If "compares" is true, the old state machine executes the log beside the fixed one. The replay then fails at
+	// a result that differs and is not accepted, unless it only shows those in its report.
 	compares, onlyShows bool
 	report              service.TrialReport
 }
 
-// capture is a stateSource. It returns ErrInvalid if the mended machine is at fault.
-func (r *mendedReplay) capture(ctx context.Context, f captureFunc) error {
+// capture is a stateSource. It returns ErrInvalid if the fixed state machine is at fault.
+func (r *fixedReplay) capture(ctx context.Context, f captureFunc) error {
 	x, release, err := r.replica.source.past(ctx, r.to.After, r.through)
 	if err != nil {
 		return r.failure(ctx, err)
 	}
 	defer release()
-	mended, err := r.play(ctx, x, x.first == r.to.After)
+	fixed, err := r.play(ctx, x, x.first == r.to.After)
 	if err != nil {
 		return r.failure(ctx, err)
 	}
-	defer mended.close()
-	if err := r.run(ctx, x, mended); err != nil {
+	defer fixed.close()
+	if err := r.run(ctx, x, fixed); err != nil {
 		return r.failure(ctx, err)
 	}
-	w, at, err := mended.a.snapshots.capture(ctx, false)
+	w, at, err := fixed.a.snapshots.capture(ctx, false)
 	if err != nil {
 		return r.failure(ctx, fmt.Errorf("on %s too, %w", r.to.Machine, err))
 	}
@@ -128,25 +129,25 @@ func (r *mendedReplay) capture(ctx context.Context, f captureFunc) error {
 	return f(ctx, w, at)
 }
 
-func (r *mendedReplay) failure(ctx context.Context, err error) error {
+func (r *fixedReplay) failure(ctx context.Context, err error) error {
 	if ctx.Err() != nil {
 		return engine.ErrDeadline.Because("the replay on %s has not ended in time; nothing was changed: %v", r.to.Machine, ctx.Err())
 	}
 	return engine.ErrInvalid.Because("in the replay of the log, %s", err)
 }
 
-func (r *mendedReplay) run(ctx context.Context, x *Export, mended *replayer) error {
-	if err := mended.skipTo(r.to.After); err != nil {
+func (r *fixedReplay) run(ctx context.Context, x *Export, fixed *replayer) error {
+	if err := fixed.skipTo(r.to.After); err != nil {
 		return err
 	}
-	if !mended.isMended {
-		mended.isMended = true
-		if err := mended.a.switchMachine(poison.Decision{Machine: r.to.Machine, At: r.to.After}); err != nil {
+	if !fixed.isMended {
+		fixed.isMended = true
+		if err := fixed.a.switchMachine(poison.Decision{Machine: r.to.Machine, At: r.to.After}); err != nil {
 			return err
 		}
 	}
 	if !r.compares {
-		return mended.skipTo(r.through)
+		return fixed.skipTo(r.through)
 	}
 	old, err := r.play(ctx, x, false)
 	if err != nil {
@@ -154,10 +155,10 @@ func (r *mendedReplay) run(ctx context.Context, x *Export, mended *replayer) err
 	}
 	defer old.close()
 	for err = old.skipTo(r.to.After); err == nil && old.hasUpTo(r.through); {
-		if err = cmp.Or(old.step(r.through), mended.step(r.through)); err == nil {
-			r.compare(old.answers, mended.answers)
+		if err = cmp.Or(old.step(r.through), fixed.step(r.through)); err == nil {
+			r.compare(old.answers, fixed.answers)
 		}
-		if err == nil && old.a.st.number != mended.a.st.number {
+		if err == nil && old.a.st.number != fixed.a.st.number {
 			return fmt.Errorf("only one version is over the quota for a command with an idempotency key, so they disagree on whether its repeat is executed, near command %d", old.a.st.number)
 		}
 	}
@@ -168,15 +169,15 @@ func (r *mendedReplay) run(ctx context.Context, x *Export, mended *replayer) err
 	return err
 }
 
-// compare gets the answers to the same entries. A machine without ticks has none for a tick.
-func (r *mendedReplay) compare(old, mended []answer) {
-	for i := range max(len(old), len(mended)) {
+// compare gets the answers to the same entries. A state machine without ticks has none for a tick.
+func (r *fixedReplay) compare(old, fixed []answer) {
+	for i := range max(len(old), len(fixed)) {
 		var was, is answer
 		if i < len(old) {
 			was = old[i]
 		}
-		if i < len(mended) {
-			is = mended[i]
+		if i < len(fixed) {
+			is = fixed[i]
 		}
 		what := was
 		if i >= len(old) {
@@ -192,12 +193,12 @@ func (r *mendedReplay) compare(old, mended []answer) {
 	}
 }
 
-// A replayer is a Playback of the replica's own log, on the replica's machines.
+// A replayer is a Playback of the replica's own log, on the replica's state machines.
 type replayer struct {
 	*Playback
 	export    *Export
 	removeDir func()
-	isMended  bool     // the mended machine stands for every machine that is started from now on
+	isMended  bool     // the fixed state machine stands for every state machine that is started from now on
 	answers   []answer // of the last step
 }
 
@@ -215,7 +216,7 @@ func (a answer) String() string {
 	return script.ShownCommand(a.entry)
 }
 
-func (r *mendedReplay) play(ctx context.Context, x *Export, isMended bool) (*replayer, error) {
+func (r *fixedReplay) play(ctx context.Context, x *Export, isMended bool) (*replayer, error) {
 	s := r.replica
 	dir, removeDir, err := r.job.TempDir()
 	if err != nil {
@@ -286,7 +287,7 @@ func (p *replayer) step(to engine.Position) (err error) {
 type replayedMachine struct {
 	fsm.Machine
 	in       *replayer
-	handover *fsm.Handover // nil for an old machine
+	handover *fsm.Handover // nil for an old state machine
 }
 
 func (m *replayedMachine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {

@@ -23,7 +23,7 @@ var larger = map[string]int{
 	"framework/catalogue.State":             91,
 	"framework/internal/datadir.Dir":        68,
 	"framework/replica.Group":               97,
-	"framework/replica.applier":             143,
+	"framework/replica.applier":             131,
 	"framework/replica.shared":              65,
 	"raftengine.replica":                    84,
 	"server.Server":                         149,

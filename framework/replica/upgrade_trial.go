@@ -18,13 +18,13 @@ import (
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
-// A Trial gives a copy of a replica's state to another version of its machine, checks that version's
+// A Trial gives a copy of a replica's state to another version of its state machine, checks that version's
 // invariant, and closes it again. The group is not affected.
 type Trial struct {
 	Machine string
 	// At is the number of the command at which the group is halted, or 0. The new version must execute it.
 	At uint64
-	// CompareFields looks for fields or columns that the new version loses, or with Replay for answers that differ.
+	// CompareFields looks for fields or columns that the new version loses, or with Replay for results that differ.
 	// A database with new steps must also load its own snapshot. One replica is enough.
 	CompareFields bool
 	// ReplayAfter is the leader's [Group.ReplayBase]. It is only for Replay.
@@ -37,7 +37,7 @@ type Trial struct {
 // Pin is called on the leader before Run. Commit then returns ErrNotUpgraded if a restore or another upgrade
 // comes in between, because the trial says nothing about the state after those.
 func (t Trial) Pin(g *Group) (Trial, error) {
-	if err := g.a.checkGate(life.Capture); err != nil { // a replay passes machines and histories that have ended
+	if err := g.a.checkGate(life.Capture); err != nil { // a replay passes state machines and histories that have ended
 		return t, err
 	}
 	t.basis = new(codec.Basis)
@@ -46,10 +46,11 @@ func (t Trial) Pin(g *Group) (Trial, error) {
 	return t, nil
 }
 
-// Run returns ErrInvalid if the replica should not switch to the machine. A dry run returns that only if
-// the machine cannot load the state, and reports its other faults. ErrNoRoom means that the node lacks the memory or the disk for the trial.
+// Run returns ErrInvalid if the replica should not switch to the state machine. A dry run returns that only if the
+// state machine cannot load the state, and reports its other faults. ErrNoRoom means that the node lacks the memory or the
+// disk for the trial.
 func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialReport, error) {
-	to, err := t.successor(g.a.shared)
+	to, err := t.target(g.a.shared)
 	if err != nil {
 		return fsm.Opened{}, service.TrialReport{}, err
 	}
@@ -89,8 +90,8 @@ func (t Trial) advise(err error, to codec.Successor) error {
 	return err
 }
 
-// successor returns the machine with the terms that all replicas can read.
-func (t Trial) successor(s *shared) (to codec.Successor, err error) {
+// target returns the state machine with the terms that all replicas can read.
+func (t Trial) target(s *shared) (to codec.Successor, err error) {
 	if to.Machine = t.Machine; s.allRead(level.UpgradeTerms) {
 		to.DropFields = t.DropFields
 	} else if t.Replay {
@@ -105,14 +106,14 @@ func (t Trial) successor(s *shared) (to codec.Successor, err error) {
 	switch {
 	case t.Machine == "" || len(t.Machine) > service.MachineBytesMax:
 		err = engine.ErrInvalid.Because("a machine's name has 1 to %d bytes", service.MachineBytesMax)
-	case len(to.Append(nil)) > successorBytesMax:
-		err = engine.ErrInvalid.Because("the fields to drop do not fit into %d bytes: name the ends of their paths, or '*'; nothing was changed", successorBytesMax)
+	case len(to.Append(nil)) > targetBytesMax:
+		err = engine.ErrInvalid.Because("the fields to drop do not fit into %d bytes: name the ends of their paths, or '*'; nothing was changed", targetBytesMax)
 	}
 	return to, err
 }
 
-// successorBytesMax leaves room for the rest of a control entry.
-const successorBytesMax = service.ControlBytesMax - 64
+// targetBytesMax leaves room for the rest of a control entry.
+const targetBytesMax = service.ControlBytesMax - 64
 
 // on returns the trial with what it needs of a replica.
 func (t Trial) on(g *Group, to codec.Successor, progress *trial.Progress) *trial.Trial {
@@ -129,7 +130,7 @@ func (t Trial) on(g *Group, to codec.Successor, progress *trial.Progress) *trial
 }
 
 // trialSource is the trial.Source of the present state. Its function's context has no wish for pages, so that the
-// trial's own machines write rows.
+// trial's own state machines write rows.
 func (c *captures) trialSource(ctx context.Context, pages bool, use func(context.Context, *statefile.PayloadWriter) error) error {
 	ctx, cancel := c.replica.whileOpen(ctx)
 	defer cancel()
@@ -144,7 +145,7 @@ func (c *captures) trialSource(ctx context.Context, pages bool, use func(context
 
 // tryReplayed runs a trial with the state that the new version makes from the log.
 func tryReplayed(ctx context.Context, s *shared, t *trial.Trial) (result trial.Result, err error) {
-	replay := &mendedReplay{replica: s, to: t.To, compares: t.CompareFields, onlyShows: t.DryRun}
+	replay := &fixedReplay{replica: s, to: t.To, compares: t.CompareFields, onlyShows: t.DryRun}
 	source := func(ctx context.Context, f captureFunc) error {
 		t.Progress.Enter("executing the log since the last snapshot")
 		return s.launcher.Run(ctx, budget.UpgradeTrial, func(ctx context.Context, job *instance.Job) error {
