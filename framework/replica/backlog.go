@@ -75,13 +75,13 @@ type restriction struct {
 }
 
 // restriction returns the present one, if this replica leads.
-func (o *office) restriction() restriction {
-	if why := o.noRoom(); why != "" {
+func (loop *leaderLoop) restriction() restriction {
+	if why := loop.noRoom(); why != "" {
 		return restriction{why: why}
 	}
-	bytes, largest := o.consumers.Load().Backlog()
-	limit := o.limits.Load().BacklogMax()
-	if bytes < limit || o.consensus.mustLead() != nil {
+	bytes, largest := loop.consumers.Load().Backlog()
+	limit := loop.limits.Load().BacklogMax()
+	if bytes < limit || loop.consensus.mustLead() != nil {
 		return restriction{}
 	}
 	return restriction{

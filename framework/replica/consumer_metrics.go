@@ -39,7 +39,7 @@ func (m consumerMetrics) Describe(out chan<- *prometheus.Desc) {
 
 // Collect implements prometheus.Collector.
 func (m consumerMetrics) Collect(out chan<- prometheus.Metric) {
-	_, l := m.g.office.look()
+	_, l := m.g.leaderLoop.current()
 	if l == nil {
 		return
 	}

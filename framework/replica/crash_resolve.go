@@ -25,27 +25,27 @@ import (
 // checkHalted returns an error if this replica leads and its state machine is halted, or if it is suspended. It is
 // called before a command is proposed, so its error means that the command has not
 // happened.
-func (o *office) checkHalted() error {
-	o.wake()
-	if o.life().MustStandAside() {
-		return cmp.Or(o.consensus.mustLead(), error(life.ErrAskAnother))
+func (loop *leaderLoop) checkHalted() error {
+	loop.wake()
+	if loop.life().MustStandAside() {
+		return cmp.Or(loop.consensus.mustLead(), error(life.ErrAskAnother))
 	}
-	h := o.life().Halt()
-	if h == nil || o.consensus.status().Role != engine.RoleLeader {
+	h := loop.life().Halt()
+	if h == nil || loop.consensus.status().Role != engine.RoleLeader {
 		return nil
 	}
-	v := o.group.survey()
+	v := loop.group.survey()
 	if to, ok := v.betterLeader(h.PassedBy); ok {
-		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), o.cfg.NameOf(to))
+		return engine.ErrMachineDown.Because("the leader's machine is halted at %s; node %s will lead instead", h.What(), loop.cfg.NameOf(to))
 	}
-	name, otherWay := o.cfg.Identity.Name, ""
+	name, otherWay := loop.cfg.Identity.Name, ""
 	if h.Restore {
 		return engine.ErrHalted.Because("group %q executes nothing: its machine cannot load the backup of a restore; "+
 			"see 'diarchy group status %[1]s'", name)
 	}
 	if h.NodeFault != "" {
 		return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s, and blames the %s of node %s. "+
-			"It goes on by itself once that is put right; see 'diarchy group status %[1]s'", name, h.What(), h.NodeFault, o.cfg.NameOf(o.cfg.Self))
+			"It goes on by itself once that is put right; see 'diarchy group status %[1]s'", name, h.What(), h.NodeFault, loop.cfg.NameOf(loop.cfg.Self))
 	}
 	if h.ByNewBuild {
 		return engine.ErrHalted.Because("group %q executes nothing: a new build of its machine dies on %s of its past; see 'diarchy group status %s'", name, h.What(), name)
@@ -53,11 +53,11 @@ func (o *office) checkHalted() error {
 	if h.TimedOut {
 		return engine.ErrHalted.Because("group %q executes nothing: %s exceeds the state machine's time limit, batch_deadline; see 'diarchy group status %[1]s'", name, h.What())
 	}
-	if risk, mayPass := health.SkipRisk(&h.HaltedCommand, o.cfg.named(v.members())); risk != "" && !mayPass {
+	if risk, mayPass := health.SkipRisk(&h.HaltedCommand, loop.cfg.named(v.members())); risk != "" && !mayPass {
 		return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s. "+
 			"A skip could lose an acknowledged write, because %s; see 'diarchy group status %[1]s'", name, h.What(), risk)
 	}
-	if !h.Tick && !o.skipsCrashes() {
+	if !h.Tick && !loop.skipsCrashes() {
 		otherWay = "; after 'diarchy group on-crash " + name + " skip' the group skips later commands that throw by itself"
 	}
 	return engine.ErrHalted.Because("group %q executes nothing: its machine dies on %s; see 'diarchy group status %s', then 'diarchy group resolve %s --at %d --skip' or '--upgrade NAME@VERSION'%s",

@@ -76,7 +76,7 @@ func (cs Consumers) change(ctx context.Context, c service.ConsumerChange) (none 
 		return none, err
 	}
 	receipt, err := g.proposer.control(ctx, (&consumers.Change{ConsumerChange: c}).Encode())
-	switch _, l := g.office.look(); {
+	switch _, l := g.leaderLoop.current(); {
 	case l == nil:
 	case c.Op == service.ConsumerDelete:
 		l.consumerBatches.Forget(c.Consumer)
@@ -109,7 +109,7 @@ func (cs Consumers) checkReady() error {
 
 // catchUp returns once this replica is the confirmed leader, and has executed all that earlier leaders have committed.
 func (cs Consumers) catchUp(ctx context.Context) (*leader, error) {
-	s, l := cs.g.office.look()
+	s, l := cs.g.leaderLoop.current()
 	if l == nil {
 		return nil, NotLeader(s)
 	}
@@ -157,7 +157,7 @@ type fetch struct {
 func (f *fetch) renew() {
 	table := f.g.a.consumers.Load()
 	c, err := table.Find(f.Consumer)
-	if _, l := f.g.office.look(); l != nil && err == nil && f.holds(c.Turn) {
+	if _, l := f.g.leaderLoop.current(); l != nil && err == nil && f.holds(c.Turn) {
 		l.consumerLeases.Renew(table, c.Turn, time.Now())
 	}
 }
@@ -223,7 +223,7 @@ func (f *fetch) run(ctx context.Context) (service.Delivery, error) {
 // its handover note. So this replica must still lead its term after it has loaded the table.
 func (f *fetch) find(table *consumers.Table) (*consumers.Consumer, error) {
 	isLeaving := f.g.a.departure.leaving.Load() > 0
-	switch s, l := f.g.office.look(); {
+	switch s, l := f.g.leaderLoop.current(); {
 	case f.g.closing.Load():
 		return nil, engine.ErrStopped
 	case isLeaving:

@@ -148,7 +148,7 @@ func (dv *divergenceDetector) logReplay(found *service.Replay) {
 // returns the members that it has quarantined, which the caller must rebuild: replicas replay from different
 // snapshots, so even those with the same new build may have different states.
 func (g *Group) Accept(ctx context.Context) (rebuild []engine.NodeID, err error) {
-	s, l := g.office.look()
+	s, l := g.leaderLoop.current()
 	if l == nil {
 		return nil, NotLeader(s)
 	}

@@ -97,7 +97,7 @@ func TestRewrittenReplicaMayNotLead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newLone(t, nil)
 		r.reopen("double")
-		s, l := r.g.office.look()
+		s, l := r.g.leaderLoop.current()
 		if why, _ := l.whyNotLead(&s); why != "its machine is "+service.MachineRewritten {
 			t.Errorf("its reason to hand over is %q", why)
 		}
@@ -111,7 +111,7 @@ func TestFormerBuildEndsTheHaltOfANewOne(t *testing.T) {
 		if m := r.reopen("b"); m.Halted == nil || !m.Halted.ByNewBuild {
 			t.Fatalf("%+v", m)
 		}
-		if err := r.g.office.checkHalted(); !errors.Is(err, engine.ErrHalted) || strings.Contains(err.Error(), "--skip") {
+		if err := r.g.leaderLoop.checkHalted(); !errors.Is(err, engine.ErrHalted) || strings.Contains(err.Error(), "--skip") {
 			t.Errorf("clients are told: %v", err)
 		}
 		if _, err := r.g.Snapshot(r.ctx()); !errors.Is(err, engine.ErrMachineDown) || r.g.Status().Snapshot != 0 {

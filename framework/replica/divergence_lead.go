@@ -54,7 +54,7 @@ func (l *leader) nextComparison(s *engine.Status) *digests.Comparison {
 // logLastDigest lets a lone voter that is closing log the digest of its last command, so that its next replay can be
 // compared to the end. One entry marks the point, and the next has its digest. Other groups go on without this replica.
 func (g *Group) logLastDigest(ctx context.Context) {
-	s, l := g.office.look()
+	s, l := g.leaderLoop.current()
 	if l == nil || s.Membership.Voters() != 1 || g.consensus.volatile() {
 		return
 	}
@@ -92,7 +92,7 @@ func (l *leader) collectDigests(ms engine.Membership, own *service.DigestReport)
 }
 
 // stateChecks is the leader's duty to open checks of the states, to collect their results, and to rebuild the replicas that
-// they have quarantined. Only the office's goroutine uses it, but for "rebuilding".
+// they have quarantined. Only the leaderLoop's goroutine uses it, but for "rebuilding".
 type stateChecks struct {
 	open     engine.Position // the check that was last seen open
 	openedAt time.Time       // when it was first seen

@@ -23,8 +23,8 @@ import (
 // leader's log turns out to be sealed, its end does not count: the group has gone on in the new engine.
 type freshness struct {
 	*member
-	office   *office
-	caughtUp atomic.Bool // never reset
+	leaderLoop *leaderLoop
+	caughtUp   atomic.Bool // never reset
 
 	mu         sync.Mutex
 	known      bool            // a leader has been seen
@@ -114,7 +114,7 @@ func (f *freshness) hasCaughtUp() bool {
 	if f.caughtUp.Load() {
 		return true
 	}
-	switch s, l := f.office.look(); {
+	switch s, l := f.leaderLoop.current(); {
 	case l != nil:
 		f.noteLeader(s.Term, l.inherited, f.ownHalt())
 	case s.Leader != "" && f.cfg.FreshPeerState == nil: // without a node, the replica knows only its own log
@@ -172,7 +172,7 @@ func (f *freshness) awaitInherited(ctx context.Context, l *leader) error {
 
 // checkInspection returns nil when the state may be shown to an operator. Nodes send inspections to the leader.
 func (f *freshness) checkInspection(ctx context.Context) error {
-	_, l := f.office.look()
+	_, l := f.leaderLoop.current()
 	err := f.awaitInherited(ctx, l)
 	if err == nil && f.awaitsRestore() {
 		return errNotLoaded
@@ -186,7 +186,7 @@ func (b *readBatch) askAsLeader() {
 	f := &b.g.freshness
 	down := f.checkGate(life.Query)
 	hasToken := func(q service.ReadQuery) bool { return q.After != service.Token{} }
-	switch s, l := f.office.look(); {
+	switch s, l := f.leaderLoop.current(); {
 	case l == nil && b.reads[0].Consistency == service.Stale:
 		b.fail(errCatchingUp)
 	case l == nil:

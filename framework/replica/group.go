@@ -189,7 +189,7 @@ type Group struct {
 	proposer   proposer
 	barrier    barrier
 	freshness  freshness
-	office     office
+	leaderLoop leaderLoop
 	roomMaker  roomMaker
 	timekeeper timekeeper
 	former     formerBuild
@@ -276,10 +276,10 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	}
 	g.a = &member{shared: s, consensus: g.consensus}
 	g.a.borrower = &borrower{member: g.a, group: g}
-	g.office = office{member: g.a, group: g, woken: make(chan struct{}, 1)}
-	g.proposer = proposer{member: g.a, office: &g.office, stopping: &g.closing}
-	g.barrier = barrier{member: g.a, office: &g.office}
-	g.freshness = freshness{member: g.a, office: &g.office}
+	g.leaderLoop = leaderLoop{member: g.a, group: g, woken: make(chan struct{}, 1)}
+	g.proposer = proposer{member: g.a, leaderLoop: &g.leaderLoop, stopping: &g.closing}
+	g.barrier = barrier{member: g.a, leaderLoop: &g.leaderLoop}
+	g.freshness = freshness{member: g.a, leaderLoop: &g.leaderLoop}
 	g.roomMaker = roomMaker{member: g.a, group: g}
 	g.timekeeper = timekeeper{replica: s, proposer: &g.proposer}
 	s.source, s.captures.borrower = g.consensus, g.a.borrower
@@ -298,7 +298,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.a.queue.Notify()
 	g.loops.Go(func() { g.relayChanges(loopCtx) })
 	g.loops.Go(func() { g.freshness.run(loopCtx) })
-	g.loops.Go(func() { g.office.run(loopCtx) })
+	g.loops.Go(func() { g.leaderLoop.run(loopCtx) })
 	g.loops.Go(func() { g.timekeeper.run(loopCtx, g.changes) })
 	return g, nil
 }

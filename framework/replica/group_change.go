@@ -20,7 +20,7 @@ import (
 //   - If the leader itself is to be removed or demoted, Change transfers leadership and
 //     returns ErrNotLeader: the caller then asks the new leader.
 func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, force bool) error {
-	s, l := g.office.look()
+	s, l := g.leaderLoop.current()
 	if l == nil {
 		return NotLeader(s)
 	}

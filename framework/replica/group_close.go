@@ -88,7 +88,7 @@ func (g *Group) finishBatch(ctx context.Context) {
 
 // transferBeforeClose hands leadership over, if there is another voter.
 func (g *Group) transferBeforeClose(ctx context.Context) {
-	s, l := g.office.look()
+	s, l := g.leaderLoop.current()
 	if l == nil || s.Membership.Voters() < 2 {
 		return
 	}

@@ -48,12 +48,12 @@ func (f *followerRounds) observe(s *engine.Status) map[engine.NodeID]health.Foll
 
 // Report is what this replica tells others about itself.
 func (g *Group) Report() health.Report {
-	s, l := g.office.look()
+	s, l := g.leaderLoop.current()
 	r := health.Report{Status: g.statusWith(s, l), Incarnation: g.cfg.Identity.Incarnation, Membership: s.Membership, Peers: s.Peers}
 	opened, _ := g.a.handle.OpenedAs()
 	r.Durable, r.Unused = opened.Capabilities.Durable, s.Unused
 	if l != nil {
-		r.Followers, r.NoRoom, r.SnapshotBytes = l.followers.observe(&s), g.office.noRoom(), g.roomMaker.snapshotBytes()
+		r.Followers, r.NoRoom, r.SnapshotBytes = l.followers.observe(&s), g.leaderLoop.noRoom(), g.roomMaker.snapshotBytes()
 	}
 	return r
 }

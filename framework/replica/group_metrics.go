@@ -139,7 +139,7 @@ func newStatusMetrics(g *Group) *statusMetrics {
 	gauge("idempotency_keys", "Idempotency keys that the group holds.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Keys) })
 	gauge("idempotency_keys_used_ratio", "The most that a caller has used of its share of the keys. At 1, its new keys are rejected.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.KeysPercent) / 100 })
 	gauge("quota_bytes", "The group's limit on diarchy_state_bytes; 0 for none.", func(s *service.ReplicaStatus) float64 { return float64(s.Usage.Quota) })
-	gauge("group_no_room", "1 on a leader that takes only commands that free memory or disk.", func(*service.ReplicaStatus) float64 { return oneIf(g.office.noRoom() != "") })
+	gauge("group_no_room", "1 on a leader that takes only commands that free memory or disk.", func(*service.ReplicaStatus) float64 { return oneIf(g.leaderLoop.noRoom() != "") })
 	gauge("overloaded", "1 while this replica keeps rejecting or delaying requests because its state machine is too slow.", func(s *service.ReplicaStatus) float64 {
 		return oneIf(s.Overload != service.Overload{})
 	})

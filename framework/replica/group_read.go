@@ -12,12 +12,12 @@ import (
 // A barrier holds a request back until this replica's state is new enough for it. It is safe for concurrent use.
 type barrier struct {
 	*member
-	office *office
+	leaderLoop *leaderLoop
 }
 
 // awaitReadIndex waits until this replica has applied every command that was answered before the call.
 func (b *barrier) awaitReadIndex(ctx context.Context) error {
-	if err := b.office.checkHalted(); err != nil {
+	if err := b.leaderLoop.checkHalted(); err != nil {
 		return err // the machine would never reach the read index
 	}
 	at, err := b.confirmLeader(ctx)
@@ -35,7 +35,7 @@ func (b *barrier) awaitPosition(ctx context.Context, at engine.Position) error {
 // awaitToken waits until the client's own writes are applied on this replica.
 func (b *barrier) awaitToken(ctx context.Context, t service.Token) error {
 	if b.sameHistory(t.History) != nil { // the replay, or an entry that is known to be committed, may begin that history
-		if err := b.awaitApplied(ctx, b.office.checkHalted); err != nil {
+		if err := b.awaitApplied(ctx, b.leaderLoop.checkHalted); err != nil {
 			return err
 		}
 		limited, cancel := context.WithTimeout(ctx, b.cfg.patience())

@@ -16,7 +16,7 @@ func (g *Group) EngineChanged() <-chan struct{} { return g.consensus.changed() }
 
 // Quiet reports whether this replica needs no frequent attention: it does not lead, or
 // has had no requests for a while.
-func (g *Group) Quiet() bool { return g.office.quiet.Load() }
+func (g *Group) Quiet() bool { return g.leaderLoop.quiet.Load() }
 
 // Latency is the distribution of the latency of commands proposed on this replica; nil if
 // there were none.
@@ -27,9 +27,9 @@ func (g *Group) Latency() *service.Latency { return g.a.metrics.latency.read() }
 func (g *Group) Changed() <-chan struct{} { return g.changes.Wait() }
 
 // Status is this replica's status.
-func (g *Group) Status() service.ReplicaStatus { return g.statusWith(g.office.look()) }
+func (g *Group) Status() service.ReplicaStatus { return g.statusWith(g.leaderLoop.current()) }
 
-// statusWith gets the results of office.look.
+// statusWith gets the results of leaderLoop.current.
 func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	at, number, now, history := g.a.progress.Get()
 	s := service.ReplicaStatus{

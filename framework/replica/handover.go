@@ -137,7 +137,7 @@ func (l *leader) whyNotLead(s *engine.Status) (why reason, accepts func(service.
 		return "its disk hangs", nil
 	case c.accepts != nil:
 		return reason(c.warning), c.accepts
-	case l.group.office.shouldMakeWay():
+	case l.group.leaderLoop.shouldMakeWay():
 		return "its node is short of memory or disk", func(r service.ReplicaStatus) bool { return !l.cfg.isShort(r.Node) && clockAgrees(r) }
 	case stays:
 		return "", nil
@@ -272,7 +272,7 @@ func (g *Group) handOver(ctx context.Context, to engine.NodeID, why string) bool
 
 // Transfer hands leadership over to a voter that is fit; with "", to any.
 func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
-	s, l := g.office.look()
+	s, l := g.leaderLoop.current()
 	switch m, ok := s.Membership.Find(to); {
 	case l == nil:
 		return NotLeader(s)

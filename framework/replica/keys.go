@@ -31,7 +31,7 @@ func (p *proposer) checkKey(k service.IdempotencyKey) error {
 	if p.keys.Load().HasRoom(k.Owner) || p.knowsKey(k) {
 		return nil
 	}
-	p.office.wake() // for expireKeys
+	p.leaderLoop.wake() // for expireKeys
 	group := p.cfg.Identity.Name
 	return cmp.Or(p.consensus.mustLead(), error(engine.ErrTooManyKeys.Because(
 		"group %q has no room for another idempotency key of this caller: retry when older keys have expired, or raise the limit with 'diarchy group limits %s --keys N'", group, group)))

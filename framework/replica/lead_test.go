@@ -248,8 +248,8 @@ func TestNewTermStartsWithFreshState(t *testing.T) {
 			r.engine.Peers = []engine.PeerProgress{{Node: "c", Contact: time.Now()}}
 		})
 		synctest.Wait()
-		_, first := r.g.office.look()
-		if _, again := r.g.office.look(); first == nil || again != first {
+		_, first := r.g.leaderLoop.current()
+		if _, again := r.g.leaderLoop.current(); first == nil || again != first {
 			t.Fatal("the term has no leader, or two")
 		}
 		if r.g.Status().Warning == "" || first.peersAside.Load() == nil {
@@ -260,12 +260,12 @@ func TestNewTermStartsWithFreshState(t *testing.T) {
 		if w := r.g.Status().Warning; w != "" {
 			t.Errorf("the new term begins with the warning %q", w)
 		}
-		if _, second := r.g.office.look(); second.peersAside.Load() != nil || second.followers.rounds != nil {
+		if _, second := r.g.leaderLoop.current(); second.peersAside.Load() != nil || second.followers.rounds != nil {
 			t.Error("the new term begins with what the old one knew of the members")
 		}
 
 		r.engine.Lead(false)
-		if _, l := r.g.office.look(); l != nil || r.g.office.holder.Load() != nil {
+		if _, l := r.g.leaderLoop.current(); l != nil || r.g.leaderLoop.holder.Load() != nil {
 			t.Error("a follower keeps its leader")
 		}
 	})

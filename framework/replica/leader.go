@@ -26,7 +26,7 @@ const (
 const patienceOfLeader = time.Second
 
 // A leader is this replica while it leads one term. It has what the replica has found out in that term, so
-// none of that can mislead it in a later one. The office makes and drops it.
+// none of that can mislead it in a later one. The leaderLoop makes and drops it.
 //
 // A new duty is a call in the method round. Its state is a field here, whose zero value is the start of a term.
 type leader struct {
@@ -46,14 +46,14 @@ type leader struct {
 	consumerStalls  consumers.Stalls
 	consumerBatches consumers.Batches
 
-	// Only the office's goroutine uses these.
+	// Only the leaderLoop's goroutine uses these.
 	race   health.Race
 	last   engine.Position // the end of the log
 	busyAt time.Time       // when the log last grew, a member was short, or a state was being borrowed
 }
 
 // timers limit how often a replica acts as leader, and how long it waits. They outlive a term, or each change
-// of leader would lift the limits. Only the office's goroutine uses them.
+// of leader would lift the limits. Only the leaderLoop's goroutine uses them.
 type timers struct {
 	comparedAt time.Time
 	checks     stateChecks
@@ -65,7 +65,7 @@ type timers struct {
 
 // hasEnded reports whether the leader's term is over.
 func (l *leader) hasEnded() bool {
-	_, now := l.group.office.look()
+	_, now := l.group.leaderLoop.current()
 	return now != l
 }
 
@@ -115,45 +115,46 @@ func (l *leader) proposeIfHealthy(ctx context.Context, body []byte) {
 	}
 }
 
-// An office holds the leader while this replica leads, and runs its rounds. It lives as long as the replica.
-type office struct {
+// A leaderLoop runs the leader's periodic duties. It creates a leader for each term that this replica leads, and lives as
+// long as the replica.
+type leaderLoop struct {
 	*member
 	group  *Group
-	holder atomic.Pointer[leader] // its term may have ended: see look
+	holder atomic.Pointer[leader] // its term may have ended: see current
 	timers timers
 	quiet  atomic.Bool   // this replica does not lead, or has had no requests for a while
 	woken  chan struct{} // buffers one signal that a request has ended a quiet time
 }
 
-// look returns the engine's status with the leader of its term, which is nil unless this replica leads. Whoever
+// current returns the engine's status with the leader of its term, which is nil unless this replica leads. Whoever
 // first sees a term begin or end makes or drops the leader, because a round may last for seconds.
-func (o *office) look() (engine.Status, *leader) {
+func (loop *leaderLoop) current() (engine.Status, *leader) {
 	for {
-		held := o.holder.Load() // first, so that an old status cannot replace a later leader
-		s, l := o.consensus.status(), held
+		held := loop.holder.Load() // first, so that an old status cannot replace a later leader
+		s, l := loop.consensus.status(), held
 		if s.Role != engine.RoleLeader {
 			l = nil
 		} else if l == nil || l.term != s.Term {
-			l = &leader{member: o.member, group: o.group, timers: &o.timers, term: s.Term, inherited: s.Last, began: time.Now(), busyAt: time.Now()}
+			l = &leader{member: loop.member, group: loop.group, timers: &loop.timers, term: s.Term, inherited: s.Last, began: time.Now(), busyAt: time.Now()}
 		}
-		if l == held || o.holder.CompareAndSwap(held, l) {
+		if l == held || loop.holder.CompareAndSwap(held, l) {
 			return s, l
 		}
 	}
 }
 
-// run is the office's goroutine. It begins a round at each change of the replica, and when one is due.
-func (o *office) run(ctx context.Context) {
+// run is the leaderLoop's goroutine. It begins a round at each change of the replica, and when one is due.
+func (loop *leaderLoop) run(ctx context.Context) {
 	timer := time.NewTimer(leadEvery)
 	defer timer.Stop()
 	for {
-		changed := o.group.changes.Wait()
+		changed := loop.group.changes.Wait()
 		var again <-chan time.Time
-		if s, l := o.look(); l == nil {
-			o.quiet.Store(true)
+		if s, l := loop.current(); l == nil {
+			loop.quiet.Store(true)
 		} else {
 			pause := l.round(ctx, &s)
-			o.quiet.Store(pause == quietEvery)
+			loop.quiet.Store(pause == quietEvery)
 			timer.Reset(untilNext(pause))
 			again = timer.C
 		}
@@ -163,7 +164,7 @@ func (o *office) run(ctx context.Context) {
 				waiting = false
 			case <-again:
 				waiting = false
-			case <-o.woken:
+			case <-loop.woken:
 				timer.Reset(untilNext(leadEvery)) // check soon, but only after the request has had its effect
 			case <-ctx.Done():
 				return
@@ -173,9 +174,9 @@ func (o *office) run(ctx context.Context) {
 }
 
 // wake ends a quiet time. It is called for every request to this replica.
-func (o *office) wake() {
-	if o.quiet.Load() && o.quiet.Swap(false) {
-		notify.Poke(o.woken)
+func (loop *leaderLoop) wake() {
+	if loop.quiet.Load() && loop.quiet.Swap(false) {
+		notify.Poke(loop.woken)
 	}
 }
 

@@ -27,7 +27,7 @@ func (g *Group) KeepAlive(ctx context.Context, id service.SessionID, owner servi
 	if s.Role != engine.RoleLeader {
 		return NotLeader(s)
 	}
-	g.office.wake()
+	g.leaderLoop.wake()
 	// If the session is unknown here, its timeout starts when this replica executes its opening.
 	g.a.leases.Extend(uint64(s.Term), id, owner)
 	readIndex, err := g.a.confirmLeader(ctx)
@@ -56,7 +56,7 @@ func (b *barrier) awaitLease(ctx context.Context, id service.SessionID, readInde
 		if b.progress.Position() >= needed {
 			return nil
 		}
-		if err := b.office.checkHalted(); err != nil {
+		if err := b.leaderLoop.checkHalted(); err != nil {
 			return err // the machine would never get there
 		}
 		brief, cancel := context.WithTimeout(ctx, leaseRecheck)

@@ -34,7 +34,7 @@ func (g *Group) WantLimits(l service.Limits, at uint64) {
 	}
 	u.mu.Unlock()
 	if isNew {
-		g.office.wake()
+		g.leaderLoop.wake()
 	}
 }
 

@@ -91,7 +91,7 @@ func (p *proposer) renumberFirst(ctx context.Context, kind codec.Control) error 
 	if !makesTick || !p.renumbering.Load() || p.awaitsRestore() {
 		return nil
 	}
-	if _, l := p.office.look(); l != nil {
+	if _, l := p.leaderLoop.current(); l != nil {
 		l.renumber(ctx)
 	}
 	return p.checkRenumbered()

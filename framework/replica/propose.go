@@ -17,11 +17,11 @@ import (
 // A proposer is the way into the log, for commands and for the framework's own entries. It is safe for concurrent use.
 type proposer struct {
 	*member
-	office    *office
-	stopping  *atomic.Bool // Group.closing
-	follows   atomic.Bool  // the replica does not lead; it lags a little behind the engine
-	screening screening
-	sessions  sessionBatches
+	leaderLoop *leaderLoop
+	stopping   *atomic.Bool // Group.closing
+	follows    atomic.Bool  // the replica does not lead; it lags a little behind the engine
+	screening  screening
+	sessions   sessionBatches
 }
 
 // ProposeAsync proposes many commands. It calls the given function once for each command,
@@ -29,7 +29,7 @@ type proposer struct {
 // the later commands are refused too, so that no command overtakes another. The errors are
 // those of Propose.
 func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done func(i int, r service.Receipt, err error)) {
-	if r := g.office.restriction(); r.why != "" || g.proposer.screening.commands.Load() > 0 {
+	if r := g.leaderLoop.restriction(); r.why != "" || g.proposer.screening.commands.Load() > 0 {
 		g.proposer.screen(ctx, r, cs, done)
 		return
 	}
@@ -129,7 +129,7 @@ func (p *proposer) canPropose(ctx context.Context) error {
 	if ctx.Err() != nil {
 		return engine.ErrDeadline
 	}
-	return p.office.checkHalted()
+	return p.leaderLoop.checkHalted()
 }
 
 // checkCommands adds to the map "refused".

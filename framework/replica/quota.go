@@ -45,7 +45,7 @@ func (g *Group) WantQuota(bytes int64, at uint64) {
 	}
 	u.mu.Unlock()
 	if isNew {
-		g.office.wake()
+		g.leaderLoop.wake()
 	}
 }
 

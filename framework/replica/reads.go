@@ -115,7 +115,7 @@ func (b *readBatch) confirmWithFreshTime() {
 // quorum and the machine at the same time, because both answers take about equally long.
 func (b *readBatch) confirm() {
 	g := b.g
-	if err := g.office.checkHalted(); err != nil { // the machine would never reach the read index
+	if err := g.leaderLoop.checkHalted(); err != nil { // the machine would never reach the read index
 		b.fail(err)
 		return
 	}

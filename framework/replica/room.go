@@ -55,35 +55,35 @@ func (l *leader) notePeersAside(s *engine.Status) bool {
 }
 
 // noRoom returns why this replica leads and refuses the commands that free no room, or "".
-func (o *office) noRoom() string {
-	if short := o.blocking(o.cfg.shortages()); short != nil {
+func (loop *leaderLoop) noRoom() string {
+	if short := loop.blocking(loop.cfg.shortages()); short != nil {
 		return health.DescribeShortage(short.Name, short.Room)
 	}
 	return ""
 }
 
 // shouldMakeWay reports whether this leader's node is short, and the group could grow under another leader.
-func (o *office) shouldMakeWay() bool {
-	if !o.cfg.isShort(o.cfg.Self) {
+func (loop *leaderLoop) shouldMakeWay() bool {
+	if !loop.cfg.isShort(loop.cfg.Self) {
 		return false
 	}
-	asFollower := slices.Clone(o.cfg.shortages())
+	asFollower := slices.Clone(loop.cfg.shortages())
 	for i, s := range asFollower {
-		asFollower[i].StandsAside = s.StandsAside || s.Node == o.cfg.Self
+		asFollower[i].StandsAside = s.StandsAside || s.Node == loop.cfg.Self
 	}
-	return o.blocking(asFollower) == nil
+	return loop.blocking(asFollower) == nil
 }
 
 // blocking applies health.Blocking to what this replica knows. It returns nil unless the replica leads.
-func (o *office) blocking(shortages []service.Shortage) *service.Shortage {
-	if l := o.holder.Load(); len(shortages) == 0 && (l == nil || l.peersAside.Load() == nil) {
+func (loop *leaderLoop) blocking(shortages []service.Shortage) *service.Shortage {
+	if l := loop.holder.Load(); len(shortages) == 0 && (l == nil || l.peersAside.Load() == nil) {
 		return nil // the usual case, without a call into the engine
 	}
-	s, l := o.look()
+	s, l := loop.current()
 	if l == nil {
 		return nil
 	}
-	if !o.group.CanStandAside() { // then no member can
+	if !loop.group.CanStandAside() { // then no member can
 		shortages = slices.Clone(shortages)
 		for i := range shortages {
 			shortages[i].StandsAside = false
@@ -92,7 +92,7 @@ func (o *office) blocking(shortages []service.Shortage) *service.Shortage {
 	if aside := l.peersAside.Load(); aside != nil {
 		shortages = slices.Concat(shortages, *aside)
 	}
-	return health.Blocking(shortages, s.Membership, func(id engine.NodeID) bool { return o.cfg.hears(s.Peers, id) })
+	return health.Blocking(shortages, s.Membership, func(id engine.NodeID) bool { return loop.cfg.hears(s.Peers, id) })
 }
 
 // screening has the commands that wait while the machine is asked whether they free room. Each batch

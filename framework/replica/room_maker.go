@@ -54,8 +54,8 @@ func (l *lastTry) due(at engine.Position, state, free int64, now time.Time) bool
 // that for a member whose disk is short. Only one goroutine may call it.
 func (g *Group) GiveUpRoom(ctx context.Context, free int64) {
 	g.roomMaker.openWayBack(ctx, free)
-	if g.office.shouldMakeWay() && g.MustLead() == nil {
-		g.office.wake()
+	if g.leaderLoop.shouldMakeWay() && g.MustLead() == nil {
+		g.leaderLoop.wake()
 	}
 	g.roomMaker.shrink(ctx, free)
 }

@@ -143,7 +143,7 @@ func (b *borrower) lenders(need health.Need) []engine.NodeID {
 func (b *borrower) ask(ctx context.Context, id engine.NodeID, need health.Need, q LoanRequest) (_ *borrowedState, err error) {
 	b.open.Add(1)
 	defer b.open.Add(-1)
-	b.group.office.wake() // the follower needs a point to compare
+	b.group.leaderLoop.wake() // the follower needs a point to compare
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
 	go b.watch(ctx, id, need, cancel)

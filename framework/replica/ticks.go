@@ -123,7 +123,7 @@ func (k *timekeeper) timeIsOld(now time.Time) bool {
 // freshenTime returns nil if a linearizable read can begin. Otherwise it returns a channel that is closed when
 // a tick has been applied, or has failed. Reads go on with the old time while nothing can be stored.
 func (k *timekeeper) freshenTime(now time.Time) <-chan struct{} {
-	if !k.timeIsOld(now) || k.proposer.office.noRoom() != "" || !k.replica.handle.IsHealthy(patienceOfLeader) ||
+	if !k.timeIsOld(now) || k.proposer.leaderLoop.noRoom() != "" || !k.replica.handle.IsHealthy(patienceOfLeader) ||
 		k.proposer.consensus.mustLead() != nil {
 		return nil
 	}
