@@ -16,14 +16,12 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 )
 
-// applier runs a group's committed entries on its machine. It also implements everything else
-// that does not depend on the engine: sessions, time, command numbers, results, restarts of the
-// machine, snapshots and restores.
+// applier runs a group's committed entries on its machine. It keeps the sessions, the time and the command numbers, and
+// starts and closes machines. Snapshots, divergence, crashes and upgrades each have a part of their own.
 //
-// One goroutine (run) owns the applier. Other goroutines use only the struct "shared" in it.
-// To use the other fields, they pass a function to queue.Do. The applier's goroutine then calls
-// that function. A machine that hangs blocks only this goroutine: the engine continues to store
-// and vote.
+// One goroutine (run) owns the applier. Other goroutines use only its struct "shared". To use the other fields, they pass
+// a function to queue.Do, which the applier's goroutine then calls. A machine that hangs blocks only this goroutine: the
+// engine continues to store and vote.
 //
 // The machine has applied exactly the commands that the field "st" counts, up to the position "at". That position goes
 // back when another machine replays; the one in "progress", which readers see, never does. A caller waits in "pending"
@@ -64,7 +62,6 @@ type applier struct {
 	controlValue []byte // the Receipt.Value for the proposer of the control entry in hand
 	pace         batchPace
 	executedAt   time.Time // when the machine got its last batch
-
 }
 
 // assembleApplier connects an applier with its parts. It reads nothing from the disk.
@@ -119,7 +116,7 @@ func (a *applier) runJobs(jobs []func(*applier)) {
 	}
 }
 
-// runQueuedJobs is called where the applier waits for long, or works for long.
+// runQueuedJobs keeps other goroutines from waiting for the end of a long step.
 func (a *applier) runQueuedJobs() { a.runJobs(a.queue.TakeJobs()) }
 
 // awaitWork blocks until there is something to do. It returns false once the replica

@@ -78,7 +78,7 @@ func (cr *crashHandler) noteCrash(to engine.Position, failure error) error {
 	return cr.awaitSkip(poison.Decision{Number: b.entries[i].Index, At: last, Threw: true, Exception: poison.Exception(crash)}, failure)
 }
 
-// noteDeath records that the state machine died while it executed the entries after a.at, up to the
+// noteDeath records that the state machine died while it executed the entries after its position, up to the
 // given position. The notices are those of a tick.
 func (cr *crashHandler) noteDeath(to engine.Position, cause error, notices ...fsm.Notice) {
 	if cr.ctx.Err() != nil || errors.Is(cause, fsm.ErrDetached) {

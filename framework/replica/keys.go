@@ -118,7 +118,7 @@ func (a *applier) keepKeys(steps []step, resultsKnown bool) {
 }
 
 // keepKey adds the key of an executed or skipped command to the table. For a command that a durable machine had stored,
-// storedResults.recall has set the result.
+// recallKeys has set the result.
 func (a *applier) keepKey(s *step, resultsKnown bool) {
 	r := &s.key.record
 	switch {

@@ -87,10 +87,9 @@ type shared struct {
 func newShared(c *GroupConfig, origin uint64, dir datadir.Dir, st *staging.Store, changed func()) *shared {
 	s := &shared{
 		cfg: c, log: c.Logger, origin: origin, openedAt: c.Now(),
-		queue: applyqueue.New[applier](c.Queues.RingBytes), pending: pending.New(c.Queues.Proposals, c.Queues.ProposalBytes), retained: newRetained(c.Queues),
-		dataDir: dir, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
-		changed: changed, metrics: newGroupMetrics(),
-		valves: newValves(c),
+		queue: applyqueue.New[applier](c.Queues.RingBytes), pending: pending.New(c.Queues.Proposals, c.Queues.ProposalBytes),
+		retained: newRetained(c.Queues), dataDir: dir, staged: st, done: make(chan struct{}), loaded: make(chan struct{}),
+		changed: changed, metrics: newGroupMetrics(), valves: newValves(c),
 	}
 	s.ctx, s.cancel = context.WithCancel(context.Background())
 	s.captures.replica, s.captures.slot = s, slot.New()

@@ -83,7 +83,7 @@ func (sn *snapshotter) timedSnapshot(ctx context.Context) (fsm.Snapshot, error) 
 }
 
 // sessionResultsMax limits the total size of the command results in a snapshot. A replica
-// that starts from the snapshot needs these results to answer clients that repeat a
+// that starts from the snapshot needs these results for clients that repeat a
 // command.
 const sessionResultsMax = 256 << 20
 

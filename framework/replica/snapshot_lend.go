@@ -45,7 +45,7 @@ type Loan struct {
 	Build *service.Build `json:"build,omitempty"`
 }
 
-// Lend answers a leader's request. It writes the payload of a snapshot, unless the leader can as well capture itself.
+// Lend serves a leader's request. It writes the payload of a snapshot, unless the leader can as well capture itself.
 func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan, err error) {
 	ctx, cancel := g.a.whileOpen(ctx)
 	defer cancel()
@@ -72,7 +72,7 @@ func (g *Group) Lend(ctx context.Context, q LoanRequest, w io.Writer) (loan Loan
 	return loan, cmp.Or(pass.check(), l.checkPast())
 }
 
-// A lender answers one request.
+// A lender serves one request.
 type lender struct {
 	*member
 	LoanRequest

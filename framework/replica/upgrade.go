@@ -28,7 +28,7 @@ import (
 //     replica that replays the log, or was down, does the same as the other replicas.
 //   - If the outcome is commit and the replica cannot start the new state machine, the replica
 //     stays at the upgrade with its state machine down, and tries again.
-//   - Every snapshot contains a.st.active. So a replica that starts from an older
+//   - Every snapshot names the active state machine. So a replica that starts from an older
 //     snapshot runs the old state machine up to the upgrade, and a replica that starts from a
 //     newer snapshot runs the new state machine at once.
 //

@@ -301,7 +301,7 @@ func (a *applier) commitInPlace(next *inPlaceCandidate) error {
 
 // readerOwner is implemented by state machines in another process.
 type readerOwner interface {
-	// EndReaders ends the further processes that answer the state machine's queries. Later queries may fail.
+	// EndReaders ends the further processes that serve the state machine's queries. Later queries may fail.
 	EndReaders()
 }
 

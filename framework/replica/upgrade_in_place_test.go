@@ -269,7 +269,7 @@ func TestOldVersionAnswersNothingFromTheHeirsFile(t *testing.T) {
 
 // Whichever snapshot a replica starts from, the version in it must find its own file or none.
 func TestPowerCutsWhileADirectoryPasses(t *testing.T) {
-	disk, old, heir := memfs.New(), statefile.ActiveMachine{}, statefile.ActiveMachine{Since: 7}
+	disk, old, next := memfs.New(), statefile.ActiveMachine{}, statefile.ActiveMachine{Since: 7}
 	open := func(dirs *instance.Dirs, dir string, version int) fsm.Opened {
 		m := heirloom.New(heirloom.Config{Version: version, Locks: new(heirloom.Locks), Violate: func(what string) { t.Fatal(what) }})
 		o, err := dirs.Open(t.Context(), m, dir)
@@ -298,10 +298,10 @@ func TestPowerCutsWhileADirectoryPasses(t *testing.T) {
 	must("", errors.Join(take(fsm.SurveyFiles), take(fsm.PrepareTakeOver)))
 	cutPower := func(isPassed bool) {
 		for seed := range uint64(40) {
-			for version, runs := range map[int]statefile.ActiveMachine{1: old, 2: heir} {
+			for version, runs := range map[int]statefile.ActiveMachine{1: old, 2: next} {
 				after := instance.NewDirs(disk.Crash(rand.New(rand.NewPCG(seed, 0))), ".")
 				if o := open(after, must(after.Find(runs)), version); isPassed && version == 2 && string(o.Host) != "new" {
-					t.Fatal("the heir has lost its file")
+					t.Fatal("the new version has lost its file")
 				}
 			}
 		}
@@ -310,6 +310,6 @@ func TestPowerCutsWhileADirectoryPasses(t *testing.T) {
 		cutPower(false)
 		return nil
 	})
-	must(dirs.Pass(files, heir, func() error { return take(fsm.CommitTakeOver) }))
+	must(dirs.Pass(files, next, func() error { return take(fsm.CommitTakeOver) }))
 	cutPower(true)
 }

@@ -169,7 +169,7 @@ func (r *fixedReplay) run(ctx context.Context, x *Export, fixed *replayer) error
 	return err
 }
 
-// compare gets the answers to the same entries. A state machine without ticks has none for a tick.
+// compare gets the results of the same entries. A state machine without ticks has none for a tick.
 func (r *fixedReplay) compare(old, fixed []answer) {
 	for i := range max(len(old), len(fixed)) {
 		var was, is answer
@@ -260,7 +260,7 @@ func (p *replayer) skipTo(to engine.Position) (err error) {
 	return err
 }
 
-// replayedCommandsMax limits a step, whose answers are in memory twice.
+// replayedCommandsMax limits a step, whose results are in memory twice.
 const replayedCommandsMax = 32
 
 // step applies one control entry or some commands, at most up to a position.
@@ -283,7 +283,7 @@ func (p *replayer) step(to engine.Position) (err error) {
 	return err
 }
 
-// A replayedMachine tells its replayer what it answers.
+// A replayedMachine tells its replayer its results.
 type replayedMachine struct {
 	fsm.Machine
 	in       *replayer

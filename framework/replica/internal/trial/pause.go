@@ -34,7 +34,7 @@ func (r *run) timeStepsInPlace(ctx context.Context) (took time.Duration, err err
 		return 0, fsm.ErrUnsupported
 	}
 	r.Progress.Enter("timing the new steps")
-	heir, err := r.open(r.To.Machine, 0)
+	next, err := r.open(r.To.Machine, 0)
 	if err != nil {
 		return 0, err
 	}
@@ -44,11 +44,11 @@ func (r *run) timeStepsInPlace(ctx context.Context) (took time.Duration, err err
 		}
 	}
 	step(r.old, fsm.OfferFiles)
-	step(heir, fsm.SurveyFiles)
+	step(next, fsm.SurveyFiles)
 	began := time.Now()
-	step(heir, fsm.PrepareTakeOver)
+	step(next, fsm.PrepareTakeOver)
 	took = time.Since(began)
-	heir.instance.Close()
+	next.instance.Close()
 	if _, lost := r.old.Opened.TakeOver(ctx, fsm.TakeOverRequest{Step: fsm.KeepFiles}); lost != nil && err == nil {
 		err = fmt.Errorf("give the files back: %w", lost)
 	}
