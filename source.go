@@ -2,26 +2,82 @@ package diarchy
 
 import "embed"
 
+// The directives below are generated. If one matches no files, run: go run ./internal/testkit/embedlist
+
 // Source is the part of this module's source code that a plugin and its tests import.
 // 'diarchy plugin new' copies it into projects that cannot download the module. Programs
-// that do not use Source do not contain it.
+// that do not use Source do not contain it. It has no test files.
 //
-//go:embed go.mod go.sum LICENSE
-//go:embed fsm/*.go fsm/fsmtest/*.go fsm/kv/*.go fsm/sqlite/*.go fsm/typed/*.go
-//go:embed fsm/sqlite/internal/conn/*.go fsm/sqlite/internal/format/*.go fsm/sqlite/internal/guard/*.go fsm/sqlite/internal/store/*.go
-//go:embed framework/*.go framework/internal/*/*.go framework/replica/*.go framework/replica/internal/*/*.go
-//go:embed framework/catalogue/*.go framework/engine/*.go framework/enginekit/*.go framework/eras/*.go framework/health/*.go
-//go:embed framework/nodetest/*.go framework/peer/*.go framework/peerpb/*.go framework/plan/*.go framework/programs/*.go
-//go:embed framework/service/*.go framework/streamnet/*.go
-//go:embed client/*.go client/clientpb/*.go internal/protocol/*/*.go
-//go:embed plugins/fsmpb/*.go plugins/internal/wire/*.go plugins/plugintest/*.go plugins/sdk/*.go
-//go:embed storage/*.go storage/internal/optional/*.go storage/journal/*.go storage/memfs/*.go
-//go:embed raftengine/*.go raftengine/internal/*/*.go
-//go:embed vsrengine/*.go vsrengine/journal/*.go vsrengine/journal/memfs/*.go vsrengine/vsr/*.go vsrengine/wire/*.go
-//go:embed internal/base/certs/*.go internal/base/flow/*/*.go internal/base/hlog/*.go internal/base/text/rewind/*.go internal/base/text/bytesize/*.go
-//go:embed internal/base/files/diskspace/*.go internal/base/files/durable/*.go internal/base/files/filehash/*.go internal/base/files/filelock/*.go internal/base/files/textfile/*.go
-//go:embed internal/base/system/memlimit/*.go internal/base/system/neterr/*.go internal/base/system/race/*.go internal/invariants/*.go internal/lab/inprocess/*.go internal/level/*.go internal/machine/*/*.go
-//go:embed clustertest/*.go internal/testkit/eventually/*.go internal/testkit/memnet/*.go internal/testkit/noderig/*.go internal/testkit/onethread/*.go
-//go:embed server/*.go server/internal/*/*.go server/page/*.go server/page/*.html server/page/*.css server/page/*.js
-//go:embed internal/base/system/loopback/*.go internal/base/system/offspring/*.go internal/base/text/display/*.go
+//go:embed go.mod go.sum LICENSE server/page/*.html server/page/*.css server/page/*.js
+//go:embed client/*[^t].go client/*[^s]t.go
+//go:embed client/clientpb/*[^t].go client/clientpb/*[^s]t.go
+//go:embed clustertest/*[^t].go clustertest/*[^_]test.go
+//go:embed framework/*[^t].go framework/*[^s]t.go
+//go:embed framework/catalogue/*[^t].go framework/catalogue/*[^s]t.go
+//go:embed framework/engine/*[^t].go
+//go:embed framework/enginekit/*[^t].go
+//go:embed framework/eras/*[^t].go
+//go:embed framework/health/*[^t].go
+//go:embed framework/internal/*/*[^t].go framework/internal/*/*[^s]t.go framework/internal/*/*[^e]st.go framework/internal/*/*[^_]test.go
+//go:embed framework/nodetest/*[^_]test.go
+//go:embed framework/peer/*[^t].go
+//go:embed framework/peerpb/*[^t].go
+//go:embed framework/plan/*[^t].go framework/plan/*[^s]t.go
+//go:embed framework/programs/*[^t].go
+//go:embed framework/replica/*[^t].go framework/replica/*[^s]t.go
+//go:embed framework/replica/internal/*/*[^t].go framework/replica/internal/*/*[^s]t.go framework/replica/internal/*/*[^e]st.go
+//go:embed framework/service/*[^t].go framework/service/*[^s]t.go
+//go:embed framework/streamnet/*[^t].go framework/streamnet/*[^s]t.go
+//go:embed fsm/*[^t].go fsm/*[^s]t.go
+//go:embed fsm/fsmtest/*[^t].go fsm/fsmtest/*[^s]t.go fsm/fsmtest/*[^_]test.go
+//go:embed fsm/kv/*[^t].go fsm/kv/*[^s]t.go
+//go:embed fsm/sqlite/*[^t].go
+//go:embed fsm/sqlite/internal/conn/*[^t].go
+//go:embed fsm/sqlite/internal/format/*[^t].go
+//go:embed fsm/sqlite/internal/guard/*[^t].go
+//go:embed fsm/sqlite/internal/store/*[^t].go fsm/sqlite/internal/store/*[^s]t.go
+//go:embed fsm/typed/*[^t].go
+//go:embed internal/invariants/*[^t].go
+//go:embed internal/lab/inprocess/*[^t].go
+//go:embed internal/level/*[^t].go
+//go:embed internal/machine/*/*[^t].go internal/machine/*/*[^s]t.go internal/machine/*/*[^e]st.go
+//go:embed internal/protocol/*/*[^t].go
+//go:embed internal/base/certs/*[^t].go
+//go:embed internal/base/files/diskspace/*[^t].go
+//go:embed internal/base/files/durable/*[^t].go
+//go:embed internal/base/files/filehash/*[^t].go
+//go:embed internal/base/files/filelock/*[^t].go
+//go:embed internal/base/files/textfile/*[^t].go
+//go:embed internal/base/flow/*/*[^t].go internal/base/flow/*/*[^s]t.go
+//go:embed internal/base/hlog/*[^t].go
+//go:embed internal/base/system/loopback/*[^t].go
+//go:embed internal/base/system/memlimit/*[^t].go internal/base/system/memlimit/*[^s]t.go
+//go:embed internal/base/system/neterr/*[^t].go
+//go:embed internal/base/system/offspring/*[^t].go
+//go:embed internal/base/system/race/*[^t].go
+//go:embed internal/base/text/bytesize/*[^t].go
+//go:embed internal/base/text/display/*[^t].go
+//go:embed internal/base/text/rewind/*[^t].go
+//go:embed internal/testkit/eventually/*[^t].go
+//go:embed internal/testkit/memnet/*[^t].go internal/testkit/memnet/*[^s]t.go
+//go:embed internal/testkit/noderig/*[^t].go
+//go:embed internal/testkit/onethread/*[^t].go
+//go:embed plugins/fsmpb/*[^t].go
+//go:embed plugins/internal/wire/*[^t].go plugins/internal/wire/*[^s]t.go
+//go:embed plugins/plugintest/*[^_]test.go
+//go:embed plugins/sdk/*[^t].go
+//go:embed raftengine/*[^t].go raftengine/*[^s]t.go raftengine/*[^t]est.go
+//go:embed raftengine/internal/*/*[^t].go raftengine/internal/*/*[^s]t.go
+//go:embed server/*[^t].go server/*[^s]t.go
+//go:embed server/internal/*/*[^s]t.go
+//go:embed server/page/*[^t].go server/page/*[^s]t.go server/page/*[^e]st.go
+//go:embed storage/*[^t].go
+//go:embed storage/internal/optional/*[^t].go
+//go:embed storage/journal/*[^t].go storage/journal/*[^s]t.go
+//go:embed storage/memfs/*[^t].go storage/memfs/*[^s]t.go
+//go:embed vsrengine/*[^t].go vsrengine/*[^s]t.go vsrengine/*[^t]est.go
+//go:embed vsrengine/journal/*[^t].go
+//go:embed vsrengine/journal/memfs/*[^t].go
+//go:embed vsrengine/vsr/*[^t].go vsrengine/vsr/*[^s]t.go vsrengine/vsr/*[^t]est.go
+//go:embed vsrengine/wire/*[^t].go
 var Source embed.FS
