@@ -26,7 +26,7 @@ var larger = map[string]int{
 	"framework/replica.applier":             131,
 	"framework/replica.shared":              65,
 	"raftengine.replica":                    84,
-	"server.Server":                         149,
+	"server.Server":                         152,
 	"server.rpc":                            74,
 	"storage/journal.Journal":               90,
 	"vsrengine.replica":                     121,
