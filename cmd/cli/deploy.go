@@ -332,7 +332,7 @@ func (d *deployment) resume(ctx context.Context, from departure, at uint64, mach
 	if err := d.awaitServing(ctx, machine); err != nil {
 		return err
 	}
-	value, warnings := d.outcome(machine, true), from.warnings(d.t.runningVersion(ctx, d.group))
+	value, warnings := d.outcome(machine, true), from.warnings(d.t.runningVersion(ctx, d.group), false)
 	value["warnings"] = warnings
 	return done(d.cmd, value, "%s", withWarnings(fmt.Sprintf("group %s runs %s, from command %d on", d.group, buildName(machine), at), warnings))
 }

@@ -28,15 +28,19 @@ func (t *target) runningVersion(ctx context.Context, group string) string {
 	return leadingMachine(s).GetVersion()
 }
 
-// warnings returns what to say about a switch to a version.
-func (d departure) warnings(to string) []string {
+// warnings returns what to say about a switch to a version. Once it is made, a revert would only undo that switch.
+func (d departure) warnings(to string, isDryRun bool) []string {
 	unordered := d.version != "" && to != "" && d.version != to && !versions.IsDowngrade(to, d.version)
 	if !versions.IsDowngrade(d.version, to) && !(d.back && unordered) {
 		return []string{}
 	}
+	otherwise := fmt.Sprintf("restore an earlier backup: see 'diarchy explain developing/rollback'. "+
+		"'diarchy group revert %s' does not help now, because it would return to version %q", d.group, d.version)
+	if isDryRun {
+		otherwise = fmt.Sprintf("use 'diarchy group revert %s' instead, which restores the build and the data from before the last upgrade", d.group)
+	}
 	return []string{fmt.Sprintf("version %q gets data that version %q has written, so the next upgrade may run a migration again. "+
-		"Make the migration skip converted data, or see 'diarchy group revert %s', which restores the build and the data from before the last upgrade",
-		to, d.version, d.group)}
+		"Make the migration skip converted data, or %s", to, d.version, otherwise)}
 }
 
 // refuse is the leader's check, for a dry run that has passed nodes of an earlier release.

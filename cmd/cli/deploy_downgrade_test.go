@@ -28,7 +28,8 @@ import (
 // All wallets count euros in version 1, and convert them to cents in any other.
 const (
 	refusedDowngrade = `version "1" is older than version "2".*--allow-downgrade.*nothing was changed`
-	migratesAgain    = `WARNING: [^\n]*may run a migration again[^\n]*diarchy group revert wallet`
+	migratesAgain    = `WARNING: [^\n]*may run a migration again[^\n]*developing/rollback[^\n]*diarchy group revert wallet' does not help now`
+	wouldMigrate     = `WARNING: [^\n]*may run a migration again[^\n]*use 'diarchy group revert wallet' instead`
 )
 
 type wallet struct{ Amount int }
@@ -145,7 +146,7 @@ func TestIntendedDowngradeWarns(t *testing.T) {
 		m.unwarned(m.expect("deploy --back --group wallet", "runs")) // to version 2
 		m.expect("deploy --back --group wallet", migratesAgain)
 		m.unwarned(m.expect("group upgrade wallet --plugin wallet@2", "runs"))
-		m.expect("group upgrade wallet --plugin wallet@1 --dry-run", migratesAgain)
+		m.expect("group upgrade wallet --plugin wallet@1 --dry-run", wouldMigrate)
 		m.expect("group upgrade wallet --plugin wallet@1", migratesAgain)
 		m.expect("group revert wallet --from plugin:wallet@1 --confirm wallet", "wallet@2")
 	})

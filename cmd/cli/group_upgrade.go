@@ -74,7 +74,7 @@ func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, from depar
 	}
 	warnings := up.GetTrial().GetWarnings()
 	if !up.GetTrial().GetMigrated() { // a database records which migrations have run
-		warnings = append(warnings, from.warnings(up.GetVersion())...)
+		warnings = append(warnings, from.warnings(up.GetVersion(), o.DryRun)...)
 	}
 	names, untried := t.nodeNames(ctx), []string{}
 	for _, id := range up.GetUntried() {
@@ -113,7 +113,7 @@ func resolveByUpgrade(ctx context.Context, cmd *cobra.Command, t *target, group 
 	if err := t.Group(group).UpgradeAtDropping(ctx, at, "plugin:"+plugin, drop...); err != nil {
 		return err
 	}
-	warnings := from.warnings(t.runningVersion(ctx, group))
+	warnings := from.warnings(t.runningVersion(ctx, group), false)
 	return done(cmd, map[string]any{"group": group, "at": at, "plugin": plugin, "warnings": warnings},
 		"%s", withWarnings(fmt.Sprintf("group %s switches to %s at command %d", group, plugin, at), warnings))
 }

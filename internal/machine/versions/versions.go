@@ -24,9 +24,17 @@ func IsOrdered(version string) bool {
 	return semver.IsValid(withV(version)) && !hashOrDate.MatchString(compared)
 }
 
-// IsDowngrade reports whether a change of version certainly leads to an older one.
+// IsDowngrade reports whether a change of version certainly leads to an older one. People mean "rc10" to follow
+// "rc9", which Semantic Versioning compares as text.
 func IsDowngrade(from, to string) bool {
-	return IsOrdered(from) && IsOrdered(to) && isLower(to, from)
+	return IsOrdered(from) && IsOrdered(to) && isLower(splitNumbers(to), splitNumbers(from))
+}
+
+var letterAndDigit = regexp.MustCompile(`([[:alpha:]])(\d)`)
+
+// splitNumbers turns "1.0.0-rc9" into "1.0.0-rc.9".
+func splitNumbers(version string) string {
+	return letterAndDigit.ReplaceAllString(strings.TrimPrefix(version, "v"), "$1.$2")
 }
 
 // RefuseDowngrade returns the error for a downgrade that nobody has asked for, or nil for any other change.
@@ -35,7 +43,8 @@ func RefuseDowngrade(from, to string) error {
 		return nil
 	}
 	return fmt.Errorf("version %q is older than version %q, which the group runs, so the next upgrade could run a migration twice. "+
-		"Deploy the current sources, or add --allow-downgrade; 'diarchy group revert' returns to the earlier data too", to, from)
+		"Deploy the current sources, or add --allow-downgrade; "+
+		"unless the group is halted, 'diarchy group revert' returns to the earlier data too", to, from)
 }
 
 func isLower(a, b string) bool {

@@ -21,7 +21,7 @@ func TestReads(t *testing.T) {
 func TestIsDowngrade(t *testing.T) {
 	for _, c := range [][2]string{
 		{"2", "1"}, {"10", "9"}, {"v1.10.0", "1.9.3"}, {"1.1", "1"}, {"1.0.0", "1.0.0-rc1"}, {"1.0.4712", "1.0.4711"},
-		{"2.0.0+3f0c2a9", "1.0.0+20270104"}, {"12028", "12027"},
+		{"2.0.0+3f0c2a9", "1.0.0+20270104"}, {"12028", "12027"}, {"v1.0.0-rc10", "1.0.0-rc9"}, {"1.0.0-rc1", "1.0.0-beta12"},
 	} {
 		if newer, older := c[0], c[1]; !IsDowngrade(newer, older) || IsDowngrade(older, newer) {
 			t.Errorf("%q is not newer than %q", newer, older)
