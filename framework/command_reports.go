@@ -55,7 +55,7 @@ type reporter struct {
 	slow   slowCommands
 }
 
-// A observation observes the requests of one call. A nil watch means that nobody needs reports.
+// An observation follows the requests of one call. It is nil if nobody needs reports.
 type observation struct {
 	*reporter
 	ctx        context.Context
@@ -65,7 +65,7 @@ type observation struct {
 	leaderless atomic.Int64 // ns
 }
 
-// begin returns the context in which the requests must run, and their watch.
+// begin returns the context in which the requests must run, and their observation.
 func (w *reporter) begin(ctx context.Context, group string) (context.Context, *observation) {
 	if w.cfg.SlowCommand == 0 && w.cfg.Trace == nil {
 		return ctx, nil
@@ -75,7 +75,7 @@ func (w *reporter) begin(ctx context.Context, group string) (context.Context, *o
 	return router.WithLeaderWait(ctx, &v.leaderless), v
 }
 
-// observedRequest is what a watch needs to know of a request.
+// observedRequest is what an observation needs to know of a request.
 type observedRequest struct {
 	kind, traceparent string
 	name              string // if empty, it is in the data

@@ -41,7 +41,7 @@ import (
 // forwards requests for all other groups. It implements service.Service.
 //
 // A Node only ties parts together (wiring.go). Its exported methods check a request and pass it to them. Each part owns
-// its state, and may use the parts above it in the list of fields. No field changes after OpenNode.
+// its state, and imports only the parts above it in the list of fields. No field changes after OpenNode.
 type Node struct {
 	cfg     *NodeConfig
 	log     *slog.Logger

@@ -22,15 +22,16 @@ import (
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
-// checkHalted returns an error if this replica leads and its state machine is halted, or if it is suspended. It is
+// checkHalted returns an error if this replica leads and its state machine is halted, or if it stands aside. It is
 // called before a command is proposed, so its error means that the command has not
 // happened.
 func (loop *leaderLoop) checkHalted() error {
 	loop.wake()
-	if loop.life().MustStandAside() {
+	now := loop.life()
+	if now.MustStandAside() {
 		return cmp.Or(loop.consensus.mustLead(), error(life.ErrAskAnother))
 	}
-	h := loop.life().Halt()
+	h := now.Halt()
 	if h == nil || loop.consensus.status().Role != engine.RoleLeader {
 		return nil
 	}

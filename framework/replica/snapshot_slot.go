@@ -31,7 +31,7 @@ type stateBorrower interface {
 	// applies reports whether this replica leads followers, and clients could notice a capture.
 	applies() bool
 	// obtain returns a state that was checked, and that the caller must close. It returns errCaptureHere if the
-	// replica must capture automatically, also when the pass is no longer valid.
+	// replica must capture the state itself, also when the pass is no longer valid.
 	obtain(ctx context.Context, p pass, q LoanRequest, t terms) (*borrowedState, error)
 }
 

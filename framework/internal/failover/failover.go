@@ -123,7 +123,7 @@ func (t *attempt) step(ctx context.Context, v *view.View) error {
 // startTicks is how long a failover waits for a replica that is starting, or for a node that has stopped responding.
 const startTicks = 30
 
-// checkComplete returns an error while a plan would leave out a replica that is about to respond. That is permanently, but
+// checkComplete returns an error while a plan would leave out a replica that is about to respond. Leaving it out is permanent, but
 // one such replica must not hold up all groups for ever.
 func (t *attempt) checkComplete(s *catalogue.State, sides plan.Sides, answers health.Survey) error {
 	reached, patient := 0, time.Since(t.checked) < startTicks*t.cfg.Tick

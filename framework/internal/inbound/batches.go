@@ -149,7 +149,7 @@ func (f *forwarded[Q, A]) end(ref uint64) bool {
 	return true
 }
 
-// A response is the response to one forwarded command or read.
+// A response is the outcome of one forwarded command or read.
 type response interface{ GetValue() []byte }
 
 // outbox collects the responses of one stream until they are sent. To bound its memory, it

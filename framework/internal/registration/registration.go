@@ -51,7 +51,7 @@ type Registrar struct {
 	cfg Config
 
 	// silent is the time of the first attempt at which the owner of this node's name did not
-	// response, or zero. Only Register uses it.
+	// respond, or zero. Only Register uses it.
 	silent  time.Time
 	left    sync.Once
 	drained atomic.Bool // the node has left the catalogue permanently

@@ -61,7 +61,7 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// Supervisor holds its replicas.
+// A Supervisor holds a node's replicas.
 //
 // Invariants:
 //   - a Table is never modified: a changed copy replaces it in the field "table". At
