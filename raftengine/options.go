@@ -63,9 +63,15 @@ var optionKeys = []string{electionOption, heartbeatOption, logStoreOption, packe
 // Driver returns this engine's entry for cmd/cli's table of engines.
 func Driver() engine.Driver {
 	return engine.Driver{
-		New: New, Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features,
+		New: New, Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features, SupportsFS: supportsFS,
 		Timeouts: map[string]string{heartbeatOption: defaultHeartbeat.String(), electionOption: defaultHeartbeat.String()},
 	}
+}
+
+// supportsFS is false for the old stores, whose libraries open their files themselves.
+func supportsFS(options map[string]string) bool {
+	s, err := parseOptions(options)
+	return err == nil && s.logStore != storeWAL && s.logStore != storeBolt
 }
 
 // Check returns an error if this engine does not support the durability or an option.

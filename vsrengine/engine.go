@@ -144,7 +144,8 @@ func driverWith(s seams) engine.Driver {
 			return e, nil
 		},
 		Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features,
-		Timeouts: map[string]string{optHeartbeat: defaultHeartbeat.String(), optSuspect: defaultLoss.String()},
+		SupportsFS: func(map[string]string) bool { return true },
+		Timeouts:   map[string]string{optHeartbeat: defaultHeartbeat.String(), optSuspect: defaultLoss.String()},
 	}
 }
 

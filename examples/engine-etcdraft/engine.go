@@ -32,6 +32,7 @@ func driverWith(open opener) engine.Driver {
 			return e, nil
 		},
 		Check: Check, Features: features,
+		SupportsFS: func(map[string]string) bool { return true },
 	}
 }
 

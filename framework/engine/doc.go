@@ -4,8 +4,8 @@
 // Audience: authors of engines. Other programs need only its errors.
 //
 // It contains no engine. Package framework/replica executes the entries that an engine
-// has committed. To write an engine, read engine.go first, then errors.go, and run the
-// tests in framework/enginetest. Package framework/enginekit has the parts that every
+// has committed. To write an engine, read engine.go first, then driver.go and errors.go, and run
+// the tests in framework/enginetest. Package framework/enginekit has the parts that every
 // engine needs.
 //
 // The terms are neutral. The engines' own terms for them are:

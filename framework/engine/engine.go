@@ -39,9 +39,11 @@ const (
 // An Entry is one committed entry. Data is shared and must not be modified.
 type Entry struct {
 	Position Position
-	Term     Term
-	Kind     Kind
-	Data     []byte
+	// Term is the same on all replicas, and never falls along the log: no entry has a lower
+	// Term than an entry before it.
+	Term Term
+	Kind Kind
+	Data []byte
 }
 
 // A Proposal is one entry to be replicated. The engine keeps Data, so the caller must not
@@ -83,7 +85,8 @@ type Engine interface {
 	// maxBytes of data, but at least one entry if there is any. The answer is complete up
 	// to the position "through". The engine's own entries leave gaps, so "through" can
 	// advance without any entry. If the log no longer has the entry asked for, the error is
-	// a *CompactedError. Every entry above the newest durable snapshot is kept.
+	// a *CompactedError. Every entry above the newest durable snapshot is kept. After Close
+	// the error is ErrStopped, even if the engine still has the entries in memory.
 	//
 	// The host may call Snapshot for the last position of an answer of Entries or of an Announce. So
 	// each answer and each Announce must end where the engine can take a snapshot. For example, an
@@ -128,6 +131,9 @@ type Engine interface {
 	// every proposal has its outcome, and Host is not called any more. If a storage call
 	// hangs, Close returns soon after ctx has ended, with an error that wraps ctx's error.
 	// Another call of Close then waits until everything has ended.
+	//
+	// After Close, Status reports RoleStopped. ReadIndex, Entries, Snapshot, OpenSnapshot, Change
+	// and Transfer return ErrStopped.
 	Close(ctx context.Context) error
 }
 
@@ -368,7 +374,7 @@ type Config struct {
 	// disk. An engine may refuse that.
 	Dir string
 	// FS is the file system that Dir is on; nil is the real one. Engines get both from
-	// [Config.Storage].
+	// [Config.Storage]. See also Driver.SupportsFS.
 	FS storage.FS
 	// Bootstrap is the first membership of a new group, the same on every member. It is
 	// nil for a replica that joins a group, and ignored if the replica has state already.
@@ -447,48 +453,6 @@ func (c *Config) Storage() (storage.FS, string) {
 		return storage.OS, c.Dir
 	}
 	return c.FS, c.Dir
-}
-
-// Driver is one kind of engine. Programs register drivers by name.
-type Driver struct {
-	New func(ctx context.Context, c Config) (Engine, error)
-	// Check validates options and durability before anything starts.
-	Check func(durability string, options map[string]string) error
-	// CheckConfig returns an error if New would refuse the combination of Durability,
-	// Options, EntryBytesMax, Heartbeat and Election. It also returns an error if nodes of
-	// an earlier release would refuse the combination, as long as Level shows that the cluster may
-	// have such nodes. It reads no other fields, and may be nil.
-	CheckConfig func(c Config) error
-	// Recover rewrites the membership of a stopped replica after its group has lost its
-	// quorum for ever. It reads only Cluster, Group, Self, Dir, FS, Durability, Options,
-	// EntryBytesMax and Logger of c. It removes whatever would keep the replica from
-	// starting. If several survivors are recovered with the same members, the group must
-	// continue with the most complete of their logs.
-	//
-	// The framework calls Recover on a copy of the replica's directory, also for a dry run.
-	// It keeps the original, and makes the copy durable. So Recover need not survive a crash.
-	Recover  func(ctx context.Context, c Config, members []Member) (RecoverReport, error)
-	Features Features
-	// Timeouts are the options that decide how soon the engine replaces a failed leader,
-	// with their defaults. Comparisons of engines show these options. The map may be nil.
-	Timeouts map[string]string
-}
-
-// RecoverReport says what a recovered replica contributes to its group.
-type RecoverReport struct {
-	// Term and Last rank the survivors' logs: the highest Term wins, then the highest Last.
-	Term Term
-	// Snapshot is the position of the newest readable snapshot, or 0. The log is readable
-	// without a gap from there to Last. Last does not count entries that Recover adds.
-	Last, Snapshot Position
-	Old, New       []Member
-	// UnusableEntries counts the entries after Last of which the replica knows. The first of
-	// them is damaged or missing.
-	UnusableEntries uint64
-	// EndUnknown: the log may have had even more entries.
-	EndUnknown bool
-	// DamagedSnapshots counts the snapshots that cannot be read.
-	DamagedSnapshots int
 }
 
 // SnapshotBytesPerSec is the default speed limit for writing snapshots. It is low enough
