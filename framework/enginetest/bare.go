@@ -67,7 +67,7 @@ func (ec engineCase) run(t *testing.T, s Start) {
 		b.add(first).start()
 	}
 	b.leader()
-	ec.body(b)
+	guard(t, func() { ec.body(b) })()
 }
 
 func (b *engineGroup) add(first []engine.Member) *member {
@@ -123,7 +123,7 @@ func (n *member) tryStart() error {
 func watchEngine(t *testing.T, id engine.NodeID, e engine.Engine) (end func()) {
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
-	wg.Go(func() {
+	wg.Go(guard(t, func() {
 		var was engine.Status
 		for {
 			changed := e.Changed()
@@ -140,7 +140,7 @@ func watchEngine(t *testing.T, id engine.NodeID, e engine.Engine) (end func()) {
 				return
 			}
 		}
-	})
+	}))
 	return func() { close(stop); wg.Wait() }
 }
 
@@ -166,6 +166,11 @@ func (n *member) stopEngine(ctx context.Context) {
 	if err := n.e.Close(ctx); err != nil {
 		n.b.t.Errorf("%s: close: %v", n.id, err)
 	}
+	n.release()
+}
+
+// release ends what belongs to an engine that has been closed.
+func (n *member) release() {
 	n.host.close()
 	n.watch()
 	if err := n.streams.Close(); err != nil {

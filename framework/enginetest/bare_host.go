@@ -84,6 +84,19 @@ func (r *record) outcome(ref uint64) (engine.Outcome, bool) {
 	return p.outcome, p.told
 }
 
+// isCommitted reports whether an outcome or an announcement has shown a proposal as committed.
+func (r *record) isCommitted(ref uint64) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	p := r.sent[ref-1]
+	for _, e := range r.log {
+		if e.sum == p.sum {
+			return true
+		}
+	}
+	return p.told && p.outcome.Err == nil
+}
+
 func (r *record) resolve(id engine.NodeID, o engine.Outcome) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -270,6 +283,12 @@ func (h *host) at() engine.Position {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.through
+}
+
+func (h *host) isClosed() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return !h.open
 }
 
 func (h *host) installed() []engine.Position {

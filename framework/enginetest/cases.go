@@ -90,3 +90,58 @@ var cases = []testCase{
 	{"MemoryOfAMinorityLost", 3, caseMemoryMinority},
 	{"MemoryLost", 3, caseMemoryLost},
 }
+
+// engineCases are the cases that run engines alone. Their functions are in the engine_
+// files.
+var engineCases = []engineCase{
+	// The log and the outcomes of proposals.
+	{"EngineEntries", 3, engineEntries, nil},
+	{"EngineEntriesBounded", 3, engineEntriesBounded, nil},
+	{"EngineCompacted", 3, engineCompacted, nil},
+	{"EngineOutcomes", 3, engineOutcomes, nil},
+	{"EngineRefusals", 3, engineRefusals, smallQueue},
+	{"EngineManyAtOnce", 3, engineManyAtOnce, nil},
+	{"EngineBigAndEmpty", 3, engineBigAndEmpty, nil},
+
+	// Reads and status.
+	{"EngineReadIndex", 3, engineReadIndex, nil},
+	{"EngineReadIndexRefused", 3, engineReadIndexRefused, nil},
+	{"EngineReadsSeeWrites", 3, engineReadsSeeWrites, nil},
+	{"EngineFollowerReads", 3, engineFollowerReads, nil},
+	{"EngineFollowerReadsCutOff", 3, engineFollowerReadsCutOff, nil},
+	{"EngineFollowerReadsDeposed", 5, engineFollowerReadsDeposed, nil},
+	{"EngineChanged", 3, engineChanged, nil},
+	{"EngineStatus", 3, engineStatus, nil},
+
+	// Snapshots.
+	{"EngineSnapshots", 3, engineSnapshots, nil},
+	{"EngineSnapshotFails", 3, engineSnapshotFails, nil},
+	{"EngineSnapshotWhileRead", 3, engineSnapshotWhileRead, nil},
+	{"EngineInstall", 3, engineInstall, nil},
+
+	// Membership and leadership.
+	{"EngineTransferRefused", 3, engineTransferRefused, nil},
+	{"EngineTransferUnderLoad", 3, engineTransferUnderLoad, nil},
+	{"EngineTransferFails", 3, engineTransferFails, nil},
+	{"EngineChangeRefused", 3, engineChangeRefused, nil},
+	{"EngineLearnerStays", 3, engineLearnerStays, nil},
+
+	// Close.
+	{"EngineCloseInFlight", 3, engineCloseInFlight, nil},
+	{"EngineCloseCutOff", 3, engineCloseCutOff, nil},
+	{"EngineReopens", 3, engineReopens, nil},
+
+	// The classic bug that needs no power cut.
+	{"EngineCommitsWithAMajority", 5, engineCommitsWithAMajority, nil},
+}
+
+// powerCases are the cases that cut the power of engines. Their functions are in engine_durability.go.
+var powerCases = []powerCase{
+	{"EngineSyncs", "never syncs", once(engineSyncs)},
+	{"EngineSyncsBeforeItAcknowledges", "acknowledges, then syncs", once(engineSyncsFirst)},
+	{"EngineRemembersItsVote", "forgets its vote in a restart", once(engineRemembersVote)},
+	{"EngineRemembersItsPromise", "forgets its promise in a restart", once(engineRemembersPromise)},
+	{"EnginePowerCutOfOne", "leaves a part of its log or snapshot unsynced", once(enginePowerCutOfOne)},
+	{"EnginePowerCutOfOneAtASync", "cannot recover from an interrupted write", atSyncs{}.run},
+	{"EnginePowerCutOfAllAtASync", "cannot recover from an interrupted write", atSyncs{all: true}.run},
+}

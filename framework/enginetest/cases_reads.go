@@ -3,6 +3,7 @@ package enginetest
 import (
 	"context"
 	"errors"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -148,7 +149,10 @@ func caseDeposedReads(c *cluster) {
 	}
 	answers := make(chan answer, 100)
 	stop := make(chan struct{})
-	go func() {
+	endReads := sync.OnceFunc(func() { close(stop) })
+	defer endReads()
+	g := old.g
+	c.spawn(func() {
 		defer close(answers)
 		for {
 			select {
@@ -157,27 +161,27 @@ func caseDeposedReads(c *cluster) {
 			case <-time.After(time.Millisecond):
 			}
 			ctx, cancel := context.WithTimeout(context.Background(), 200*time.Millisecond)
-			a, err := query(ctx, old.g, service.ReadQuery{Data: getQuery("x")})
+			a, err := query(ctx, g, service.ReadQuery{Data: getQuery("x")})
 			cancel()
 			out, _ := decodeRead(a.Value)
 			answers <- answer{out.Value, err}
 		}
-	}()
+	})
 	drained := make(chan struct{})
-	go func() {
+	c.spawn(func() {
 		defer close(drained)
 		for a := range answers {
 			if a.err == nil && a.value != "new" {
 				c.violated("Linearizability", "a deposed leader answered %q", a.value)
 			}
 		}
-	}()
+	})
 	c.leader(old)
 	c.write(kv.Put("x", []byte("new"), 0))
 	c.sleep(time.Second)
 	old.heal() // messages in flight arrive late
 	c.sleep(2 * time.Second)
-	close(stop)
+	endReads()
 	<-drained
 	c.mustRead("x", "new")
 }

@@ -100,14 +100,14 @@ func caseCloseUnderLoad(c *cluster) {
 		g := n.g
 		var wg sync.WaitGroup
 		for range 20 {
-			wg.Go(func() {
+			wg.Go(guard(c.t, func() {
 				ctx, cancel := context.WithTimeout(context.Background(), within)
 				defer cancel()
 				if r, err := g.Propose(ctx, service.Command{Data: put(i)}); err == nil {
 					c.acknowledge(r.Token.Number, put(i))
 				}
 				_, _ = g.Query(ctx, service.ReadQuery{Data: getQuery("key1")}) // the call must return, whatever its result
-			})
+			}))
 		}
 		n.closeCleanly()
 		wg.Wait()

@@ -87,12 +87,12 @@ func caseSnapshotsUnderLoad(c *cluster) {
 	stop := c.load(6)
 	var wg sync.WaitGroup
 	for _, n := range c.nodes {
-		wg.Go(func() {
+		wg.Go(guard(c.t, func() {
 			for range 10 {
 				c.snapshot(n)
 				c.sleep(50 * time.Millisecond)
 			}
-		})
+		}))
 	}
 	wg.Wait()
 	l := c.leader()

@@ -96,7 +96,10 @@ func caseUpgradeUnderLoad(c *cluster) {
 		n.ledger.hangRestore()
 	}
 	done := make(chan error, 1)
-	go func() { done <- c.upgrade("five") }()
+	c.spawn(func() {
+		defer close(done) // upgrade does not return if it fails the test
+		done <- c.upgrade("five")
+	})
 	c.until("every replica prepares it", func() bool {
 		for _, n := range c.nodes {
 			if !n.ledger.isRestoring() {

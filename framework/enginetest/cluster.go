@@ -49,7 +49,8 @@ type cluster struct {
 
 	history  history.History
 	watches  sync.WaitGroup
-	unusable bool // true if the test case left the group unable to serve, on purpose
+	loads    []func() int // each stops the clients of one call of load
+	unusable bool         // true if the test case left the group unable to serve, on purpose
 }
 
 // node is one member of the group. It remains when its replica is stopped or restarted.
@@ -157,9 +158,12 @@ func (n *node) tryStart() error {
 	c.mu.Lock()
 	n.g = g
 	c.mu.Unlock()
-	c.watches.Go(func() { c.watch(ctx, n.id, g) })
+	c.spawn(func() { c.watch(ctx, n.id, g) })
 	return nil
 }
+
+// spawn runs f in a goroutine. f must return once the replicas have stopped: the case waits for that, also after a failure.
+func (c *cluster) spawn(f func()) { c.watches.Go(guard(c.t, f)) }
 
 // now returns the time by this node's clock.
 func (n *node) now() time.Time {
@@ -430,6 +434,9 @@ func (c *cluster) stopAndJudge() {
 	for _, n := range c.nodes {
 		n.ledger.release()
 		n.closeCleanly()
+	}
+	for _, stop := range c.loads { // a case that has failed has not stopped them
+		stop()
 	}
 	c.watches.Wait()
 	if !c.unusable {

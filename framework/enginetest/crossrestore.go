@@ -6,7 +6,6 @@ import (
 	"errors"
 	"fmt"
 	"testing"
-	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -24,7 +23,7 @@ func CrossRestore(t *testing.T, from, to Start) {
 		t.Run(fmt.Sprintf("onto %d", there), func(t *testing.T) {
 			t.Parallel()
 			var saved savedGroup
-			synctest.Test(t, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
 				c := newCluster(t, from, 3)
 				defer c.finish()
 				saved = c.save(300)
@@ -32,7 +31,7 @@ func CrossRestore(t *testing.T, from, to Start) {
 			if t.Failed() {
 				return
 			}
-			synctest.Test(t, func(t *testing.T) {
+			inBubble(t, func(t *testing.T) {
 				c := newCluster(t, to, 3)
 				defer c.finish()
 				c.restoreSaved(saved, there)

@@ -6,7 +6,6 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
-	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica"
@@ -22,7 +21,7 @@ func (r *damageRunner) underLoad(t *testing.T) {
 		rounds = 60
 	}
 	rng := r.rng(t.Name())
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		c := newCluster(t, r.s, 3, func(c *cluster) { c.policy = replica.SnapshotPolicy{Entries: 200, Bytes: 1 << 40} })
 		defer c.finish()
 		stop := c.load(3)

@@ -32,7 +32,7 @@ const quiet = time.Second
 // the highest index lacks the writes after the restart.
 func newSpecimen(t *testing.T, s Start, id byte, voters int, lagging bool) (x *specimen) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		b := &engineGroup{t: t, s: s, network: newNetwork(s), group: engine.GroupIdentity{ID: engine.UUID{id}, Name: "damaged"}, record: newRecord(t)}
 		var first []engine.Member
 		for i := range voters {
@@ -105,7 +105,7 @@ func (b *engineGroup) image(n *member) *image {
 // copy is running yet.
 func (x *specimen) run(t *testing.T, s Start, f func(b *engineGroup)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) {
+	inBubble(t, func(t *testing.T) {
 		b := &engineGroup{t: t, s: s, network: newNetwork(s), group: x.group, record: x.record.clone(t)}
 		for i := range x.now {
 			n := b.add(nil)

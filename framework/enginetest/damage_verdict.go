@@ -46,7 +46,7 @@ func (d *damageRun) start(ns ...*member) {
 	errs := make([]error, len(ns))
 	var all sync.WaitGroup
 	for i, n := range ns {
-		all.Go(func() { errs[i] = n.tryStart() })
+		all.Go(guard(n.b.t, func() { errs[i] = n.tryStart() }))
 	}
 	all.Wait()
 	for i, n := range ns {

@@ -12,7 +12,6 @@ import (
 	"strings"
 	"sync"
 	"testing"
-	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -56,7 +55,7 @@ func lines(trace []string, from, to int) (out string) {
 
 func traceOf(t *testing.T, name string, seed uint64, s Start) (trace []string) {
 	t.Run(name, func(t *testing.T) {
-		synctest.Test(t, func(t *testing.T) {
+		inBubble(t, func(t *testing.T) {
 			c := newCluster(t, s, 3, scripted)
 			defer c.finish()
 			trace = (&script{c: c, rng: rand.New(rand.NewPCG(seed, 42))}).run()

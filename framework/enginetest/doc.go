@@ -17,17 +17,32 @@
 // The cases whose names begin with Engine run engines without appliers and machines.
 // Their host checks that all calls follow the contract.
 //
+// Some of the Engine cases cut the power: the replicas' files are on storage/memfs, and lose what was
+// not synced. These cases need engine.Driver.SupportsFS. Without it they are skipped, and Run warns
+// that durability is untested. They run only in virtual time. Two of them cut the power at every third
+// sync of a workload, or at every sync if ENGINETEST_ALL=1 is in the environment. In all other cases
+// the files are in real directories, and a crash loses nothing that was written.
+//
+// A case that fails, panics or leaves goroutines behind does not stop the others. Only a panic in a
+// goroutine that the engine or a replica has started ends the process.
+//
 // By default a case runs in a testing/synctest bubble over an in-memory network, where an
 // outage of minutes takes milliseconds. With Start.Real it runs over TCP in real time.
 // The Engine cases then run only if ENGINETEST_ALL=1 is in the environment. Under the race
 // detector, tests that import this package run on one thread, because bubbles would crash it.
 //
 // Read cluster.go for the harness, then the cases_ files. bare.go and the engine_ files
-// are for engines alone. modes.go lists the cases that memory mode cannot run.
+// are for engines alone. modes.go says which cases are skipped, and why.
 package enginetest
 
 import (
 	"os"
+	"regexp"
+	"runtime"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -55,6 +70,7 @@ type Start struct {
 // Run runs every case as a subtest.
 func Run(t *testing.T, s Start) {
 	checkNames(t)
+	warnIfUntested(t, s)
 	for _, c := range cases {
 		s.run(t, c.name, func(t *testing.T) { c.run(t, s) })
 	}
@@ -62,6 +78,9 @@ func Run(t *testing.T, s Start) {
 		return // the Engine cases take a hundred times as long in real time as in a synctest bubble
 	}
 	for _, c := range engineCases {
+		s.run(t, c.name, func(t *testing.T) { c.run(t, s) })
+	}
+	for _, c := range powerCases {
 		s.run(t, c.name, func(t *testing.T) { c.run(t, s) })
 	}
 }
@@ -76,11 +95,51 @@ func (s Start) run(t *testing.T, name string, f func(*testing.T)) {
 		}
 		t.Parallel() // cases over TCP mostly wait, and a case in a bubble mostly uses one core
 		if s.Real {
-			f(t)
+			guard(t, func() { f(t) })()
 			return
 		}
-		synctest.Test(t, f)
+		inBubble(t, f)
 	})
+}
+
+// guard returns a function that calls f, and turns a panic into a failure of the test. The panic
+// would end the process, and hide the results of the other cases.
+func guard(t *testing.T, f func()) func() {
+	return func() {
+		defer func() {
+			if p := recover(); p != nil {
+				t.Errorf("the case has ended in a panic: %v\n%s", p, debug.Stack())
+			}
+		}()
+		f()
+	}
+}
+
+// inBubble is synctest.Test, except that goroutines which are blocked for ever fail the test
+// without a panic.
+func inBubble(t *testing.T, f func(*testing.T)) {
+	var label atomic.Value // how a dump of all goroutines marks those of this bubble
+	defer func() {
+		if p := recover(); p != nil {
+			mine, _ := label.Load().(string)
+			t.Fatalf("%v\n%s", p, stacksWith(mine))
+		}
+	}()
+	synctest.Test(t, func(t *testing.T) {
+		label.Store(string(bubbleLabel.Find(debug.Stack())))
+		defer synctest.Wait() // a goroutine that reports a failure after the end of its test panics
+		guard(t, func() { f(t) })()
+	})
+}
+
+var bubbleLabel = regexp.MustCompile(`synctest bubble \d+\b.`)
+
+// stacksWith returns the stacks of the first few goroutines that have the label.
+func stacksWith(label string) string {
+	dump := make([]byte, 4<<20)
+	stacks := strings.Split(string(dump[:runtime.Stack(dump, true)]), "\n\n")
+	stacks = slices.DeleteFunc(stacks, func(stack string) bool { return !strings.Contains(stack, label) })
+	return strings.Join(stacks[:min(len(stacks), 5)], "\n\n")
 }
 
 // A testCase runs on a cluster of voters that has elected a leader.
@@ -93,5 +152,5 @@ type testCase struct {
 func (tc testCase) run(t *testing.T, s Start) {
 	c := newCluster(t, s, tc.voters, func(c *cluster) { c.faultyMachine = faults[tc.name] })
 	defer c.finish()
-	tc.body(c)
+	guard(t, func() { tc.body(c) })()
 }

@@ -113,11 +113,11 @@ func engineReadIndex(b *engineGroup) {
 	defer cancel()
 	var wg sync.WaitGroup
 	for range 3000 {
-		wg.Go(func() {
+		wg.Go(guard(b.t, func() {
 			if at, err := readIndex(ctx, l.e); err != nil || at < p {
 				b.t.Errorf(mark.Unsafe+"read index %d, %v; %d was acknowledged before", at, err, p)
 			}
-		})
+		}))
 	}
 	wg.Wait()
 	for _, n := range b.nodes {
@@ -182,8 +182,10 @@ func engineChanged(b *engineGroup) {
 	seen := map[engine.NodeID]engine.Status{}
 	stop := make(chan struct{})
 	var wg sync.WaitGroup
+	defer wg.Wait()
+	defer close(stop)
 	for _, n := range b.nodes {
-		wg.Go(func() {
+		wg.Go(guard(b.t, func() {
 			for {
 				changed := n.e.Changed()
 				s := n.e.Status()
@@ -196,7 +198,7 @@ func engineChanged(b *engineGroup) {
 					return
 				}
 			}
-		})
+		}))
 	}
 	for range 5 {
 		l := b.leader()
@@ -222,8 +224,6 @@ func engineChanged(b *engineGroup) {
 		}
 		return true
 	})
-	close(stop)
-	wg.Wait()
 }
 
 // engineStatus checks the status of an idle group.

@@ -25,6 +25,7 @@ func engineCloseInFlight(b *engineGroup) {
 			n.isolate() // so that the calls wait
 		}
 		wait := n.callEverything()
+		b.t.Cleanup(wait) // after a failure, the calls end when the group is stopped
 		time.Sleep(time.Duration(round) * 5 * time.Millisecond)
 		b.until("the group can lose it", func() bool { return b.canStop(n) })
 		e, h := n.e, n.host
@@ -56,17 +57,17 @@ func (n *member) callEverything() (wait func()) {
 	e, h, b := n.e, n.host, n.b
 	var wg sync.WaitGroup
 	again := func(f func(context.Context) error) {
-		wg.Go(func() {
+		wg.Go(guard(b.t, func() {
 			for {
 				ctx, cancel := context.WithTimeout(context.Background(), within)
 				err := f(ctx)
 				cancel()
-				if errors.Is(err, engine.ErrStopped) || e.Status().Role == engine.RoleStopped {
+				if errors.Is(err, engine.ErrStopped) || e.Status().Role == engine.RoleStopped || h.isClosed() {
 					return
 				}
 				time.Sleep(time.Millisecond)
 			}
-		})
+		}))
 	}
 	for range 4 {
 		again(func(ctx context.Context) error { _, err := e.ReadIndex(ctx); return err })

@@ -50,7 +50,9 @@ func engineTransferUnderLoad(b *engineGroup) {
 		before := l.send(times(50, 20)...)
 		stop := make(chan struct{})
 		var wg sync.WaitGroup
-		wg.Go(func() {
+		endLoad := sync.OnceFunc(func() { close(stop); wg.Wait() })
+		defer endLoad()
+		wg.Go(guard(b.t, func() {
 			for {
 				l.send(times(5, 20)...)
 				select {
@@ -59,15 +61,14 @@ func engineTransferUnderLoad(b *engineGroup) {
 				case <-time.After(time.Millisecond):
 				}
 			}
-		})
+		}))
 		ctx, cancel := context.WithTimeout(context.Background(), within)
 		err := l.e.Transfer(ctx, to.id)
 		cancel()
 		if err != nil {
 			b.t.Errorf("from %s to %s: %v", l.id, to.id, err)
 		}
-		close(stop)
-		wg.Wait()
+		endLoad()
 		for _, ref := range before {
 			if o := b.outcome(ref); o.Err != nil && engine.HappenedOf(o.Err) != engine.No {
 				b.t.Errorf("a proposal before the transfer: %v", o.Err)
@@ -123,13 +124,13 @@ func engineChangeRefused(b *engineGroup) {
 	done := map[engine.NodeID]error{}
 	var wg sync.WaitGroup
 	for i := range 8 {
-		wg.Go(func() {
+		wg.Go(guard(b.t, func() {
 			id := engine.NodeID(string(rune('a' + i)))
 			err := l.e.Change(ctx, add(id), now.ID)
 			mu.Lock()
 			done[id] = err
 			mu.Unlock()
-		})
+		}))
 	}
 	wg.Wait()
 	made := 0

@@ -1,6 +1,9 @@
 package enginetest
 
 import (
+	"fmt"
+	"os"
+	"slices"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -33,13 +36,32 @@ var needsMemory = map[string]bool{"MemoryLost": true, "MemoryOfAMinorityLost": t
 
 // skipReason returns the reason why a case cannot run in a mode, "" if it can.
 func skipReason(s Start, name string) string {
+	cutsPower := slices.ContainsFunc(powerCases, func(c powerCase) bool { return c.name == name })
 	switch why, disk := needsDisk[name]; {
+	case cutsPower && s.Durability == memoryMode:
+		return "needs durable storage: it cuts the power"
+	case cutsPower && !s.supportsFS():
+		return untested
+	case cutsPower && s.Real:
+		return "cuts the power at exact moments, so it runs only in virtual time"
 	case disk && s.Durability == memoryMode:
 		return "needs durable storage: " + why
 	case needsMemory[name] && s.Durability != memoryMode:
 		return "is about what memory mode loses"
 	}
 	return ""
+}
+
+const untested = "DURABILITY IS UNTESTED: no case cuts the power, so an engine that never syncs would pass. " +
+	"Keep all files on engine.Config.FS, and declare that with engine.Driver.SupportsFS"
+
+func (s Start) supportsFS() bool { return s.Driver.SupportsFS != nil && s.Driver.SupportsFS(s.Options) }
+
+// warnIfUntested writes to the standard error, because the reason for a skip is shown only with -v.
+func warnIfUntested(t *testing.T, s Start) {
+	if s.Durability != memoryMode && !s.supportsFS() {
+		fmt.Fprintf(os.Stderr, "WARNING: %s: %s\n", t.Name(), untested)
+	}
 }
 
 // checkNames fails if a table above names an unknown case.

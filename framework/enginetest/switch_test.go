@@ -31,6 +31,7 @@ var sealAt = map[string]int64{
 var switchedFirst = map[string]string{
 	"ResultTooLarge":                "is never without a fault",
 	"MinorityCommitsNothing":        "is never without a fault",
+	"EngineCommitsWithAMajority":    "is never without a fault",
 	"EngineReadIndexRefused":        "is never without a fault",
 	"CommandKillsEveryMachine":      "expects all machines to halt, but one that lacks a state waits for the leader's",
 	"EngineCloseInFlight":           "expects a replica to keep its snapshot, but one that misses the seal loses it",
