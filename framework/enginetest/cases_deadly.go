@@ -22,7 +22,9 @@ func caseDeadly(c *cluster) {
 	c.write(put(1))
 	l := c.leader()
 	done := make(chan error, 2)
-	l.g.ProposeAsync(context.Background(), []service.Command{{Data: crashCommand}, {Data: put(2)}},
+	ctx, cancel := context.WithTimeout(context.Background(), 10*within)
+	defer cancel()
+	l.g.ProposeAsync(ctx, []service.Command{{Data: crashCommand}, {Data: put(2)}},
 		func(_ int, _ service.Receipt, err error) { done <- err })
 	for range 2 {
 		if err := <-done; engine.HappenedOf(err) != engine.Maybe {

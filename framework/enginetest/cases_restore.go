@@ -157,7 +157,12 @@ func (r *restoring) allKnow(p engine.Position) bool {
 // commit proposes the restore and does not wait for the result.
 func (r *restoring) commit(hash [32]byte) {
 	g := r.leader.g
-	go func() { _, err := g.RestoreStaged(context.Background(), hash, false); r.result <- err }()
+	go func() {
+		ctx, cancel := context.WithTimeout(context.Background(), 10*within)
+		defer cancel()
+		_, err := g.RestoreStaged(ctx, hash, false)
+		r.result <- err
+	}()
 }
 
 // duringRestore waits until every machine has read half of the backup.

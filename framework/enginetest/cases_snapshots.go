@@ -48,7 +48,10 @@ func caseCatchUpBySnapshot(c *cluster) {
 	f := c.follower()
 	f.crash()
 	c.fill(12_000) // more entries than an engine keeps for slow followers
-	for c.compacted() < 100 {
+	for filled := 12_000; c.compacted() < 100; filled += 2000 {
+		if filled > 300_000 {
+			c.t.Fatalf("the log still begins before position 100, after %d commands and many snapshots: set Start.Options so that the engine keeps less, or skip this case", filled)
+		}
 		c.fill(2000)
 		for _, n := range c.live() {
 			c.awaitCaughtUp(n)

@@ -32,14 +32,14 @@ func (l *ledger) removeVersion(name string) {
 // upgrade asks the leader to upgrade the machine to the named version. It repeats the request until
 // the group has either switched to that version or refused it.
 func (c *cluster) upgrade(name string) error {
-	for {
+	for end := time.Now().Add(10 * within); ; {
 		ctx, cancel := context.WithTimeout(context.Background(), within)
 		_, err := c.leader().g.CommitUpgrade(ctx, name, 0)
 		cancel()
 		if err == nil || errors.Is(err, engine.ErrNotUpgraded) {
 			return err
 		}
-		if engine.HappenedOf(err) == engine.Yes {
+		if engine.HappenedOf(err) == engine.Yes || time.Now().After(end) {
 			c.t.Fatal(err)
 		}
 		c.sleep(10 * time.Millisecond)

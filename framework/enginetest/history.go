@@ -221,7 +221,10 @@ func (c *cluster) write(data []byte) service.Receipt {
 // fill executes n small commands, up to 1000 in flight.
 func (c *cluster) fill(n int) {
 	c.t.Helper()
-	for n > 0 {
+	for end := time.Now().Add(within); n > 0; {
+		if time.Now().After(end) {
+			c.t.Fatalf("not within %s: a command\n%s", within, c.describe())
+		}
 		l := c.leader()
 		cs := make([]service.Command, min(n, 1000))
 		for i := range cs {
@@ -230,7 +233,8 @@ func (c *cluster) fill(n int) {
 		var wg sync.WaitGroup
 		var done atomic.Int64
 		wg.Add(len(cs))
-		l.g.ProposeAsync(context.Background(), cs, func(i int, r service.Receipt, err error) {
+		ctx, cancel := context.WithTimeout(context.Background(), within)
+		l.g.ProposeAsync(ctx, cs, func(i int, r service.Receipt, err error) {
 			if err == nil {
 				done.Add(1)
 				c.acknowledge(r.Token.Number, cs[i].Data)
@@ -238,7 +242,10 @@ func (c *cluster) fill(n int) {
 			wg.Done()
 		})
 		wg.Wait()
-		n -= int(done.Load())
+		cancel()
+		if done.Load() > 0 {
+			n, end = n-int(done.Load()), time.Now().Add(within)
+		}
 	}
 }
 

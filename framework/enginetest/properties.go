@@ -95,7 +95,7 @@ func (c *cluster) committed(n *node) []engine.Entry {
 	for {
 		entries, through, err := n.g.Entries(from, 1<<20)
 		var gone *engine.CompactedError
-		if errors.As(err, &gone) {
+		if errors.As(err, &gone) && gone.Oldest > from {
 			from = gone.Oldest
 			continue
 		}
