@@ -117,7 +117,7 @@ func (n *Node) createAgain(ctx context.Context, old *catalogue.State, g *catalog
 	if v.State.CheckZones(strings.Split(at.Zone, ",")) != nil {
 		at.Zone = ""
 	}
-	if at == (service.LeaderPlace{}) || v.State.FeatureLevel() < level.LeaderPlaces {
+	if at == (service.LeaderPlace{}) || v.State.FeatureLevel() < level.LeaderPlaces || catalogue.RestrictionsOf(v.State, spec.Engine).NoTransfer {
 		return nil
 	}
 	return n.PlaceLeader(ctx, g.Name, at)

@@ -91,6 +91,9 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 		add("%s", engine.AsError(err).Message)
 	}
 	g := cmp.Or(v.ByID[s.ID], &catalogue.Group{GroupInfo: s.GroupInfo})
+	if err := checkPartialEngine(v, to.Engine, n.cfg.Engines[to.Engine], g); err != nil {
+		add("%s", err)
+	}
 	switch busy := operation.Blocker(operation.EngineSwitch, g, s); {
 	case busy == operation.EngineSwitch:
 		add("a switch to %s is under way", g.Switch.Settings.Engine)

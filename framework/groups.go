@@ -148,6 +148,9 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 	if err := v.NeedsLevel("a limit for idempotency keys", level.IdempotencyKeys); err != nil && (spec.Limits.Keys != 0 || spec.Limits.KeySeconds != 0) {
 		return err
 	}
+	if err := checkPartialEngine(v, spec.Engine, n.cfg.Engines[spec.Engine], nil); err != nil {
+		return err
+	}
 	if check == nil {
 		return nil
 	}
@@ -159,6 +162,15 @@ func (n *Node) checkLevelOf(spec service.GroupSpec) error {
 		return engine.ErrUnsupported.Because("group %q: %s", spec.Name, err) // after this error, Ensure tries again
 	}
 	return nil
+}
+
+// checkPartialEngine refuses a partial engine while the catalogue cannot know what that lacks, and for a group that
+// needs it. The group is nil if it is new.
+func checkPartialEngine(v *view.View, name string, d engine.Driver, g *catalogue.Group) error {
+	if err := v.NeedsLevel(fmt.Sprintf("the partial engine %q", name), level.PartialEngines); err != nil && catalogue.DeclaredBy(d).IsPartial() {
+		return err
+	}
+	return catalogue.CheckSettled(v.State, name, g)
 }
 
 // CommandBytes is a group's limits.command_bytes, 0 if this node does not know the group.

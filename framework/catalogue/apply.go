@@ -230,6 +230,9 @@ func (s *State) register(c Command) error {
 	n := *c.Node
 	n.Former, n.Draining, n.Site = "", false, s.siteOfZone(n.Zone)
 	n.SmallSystem = n.SmallSystem && s.FeatureLevel() >= level.Rebalancing
+	if s.FeatureLevel() < level.PartialEngines && n.Compiled != nil {
+		n.Compiled.Partial = nil // as on the replicas of earlier releases
+	}
 	if s.FeatureLevel() < level.Compiled || n.Compiled != nil && !n.Compiled.fits() {
 		n.Compiled = nil
 	}
@@ -322,6 +325,9 @@ func (s *State) create(c Command) (any, error) {
 	}
 	if len(s.Groups) >= GroupsMax {
 		return nil, engine.ErrTooLarge.Because("the cluster has %d groups already, the most it takes", GroupsMax)
+	}
+	if err := CheckSettled(s, spec.Engine, nil); err != nil {
+		return nil, err
 	}
 	candidates, err := s.holders(spec, c.Nodes)
 	if err != nil {

@@ -2,6 +2,7 @@ package catalogue
 
 import (
 	"fmt"
+	"maps"
 	"slices"
 	"strings"
 	"unicode/utf8"
@@ -19,6 +20,8 @@ type Compiled struct {
 	Engines []string `json:"engines,omitempty"`
 	// Builtins is sorted, and has the NAME of each builtin:NAME. A node that names none may get a group with any machine.
 	Builtins []string `json:"builtins,omitempty"`
+	// Partial has those of Engines that have restrictions, from level.PartialEngines on.
+	Partial map[string]Restrictions `json:"partial,omitempty"`
 }
 
 // NewCompiled returns nil for names that the catalogue cannot store.
@@ -31,6 +34,11 @@ func NewCompiled(engines, builtins []string) *Compiled {
 }
 
 func (c *Compiled) fits() bool {
+	for name := range c.Partial {
+		if !slices.Contains(c.Engines, name) {
+			return false
+		}
+	}
 	all := strings.Join(slices.Concat(c.Engines, c.Builtins), " ")
 	return len(all) <= CompiledBytesMax && utf8.ValidString(all)
 }
@@ -40,7 +48,7 @@ func (c *Compiled) Equal(other *Compiled) bool {
 	if c == nil || other == nil {
 		return c == other
 	}
-	return slices.Equal(c.Engines, other.Engines) && slices.Equal(c.Builtins, other.Builtins)
+	return slices.Equal(c.Engines, other.Engines) && slices.Equal(c.Builtins, other.Builtins) && maps.Equal(c.Partial, other.Partial)
 }
 
 // Lacks returns what a replica of a group needs and the program does not have, such as `engine "paxos"`, or "". Plugins

@@ -16,6 +16,11 @@ func (s *State) drain(c Command) error {
 	if n == nil {
 		return engine.ErrNoSuchNode
 	}
+	if !c.Cancel && !n.Draining {
+		if err := checkNoFixedMembers(s, s.GroupsOn(n.ID)); err != nil {
+			return err
+		}
+	}
 	n.Draining = !c.Cancel
 	return nil
 }

@@ -101,6 +101,8 @@ func (s *State) beginMove(g *Group, m Move, placed []engine.NodeID) error {
 		return engine.ErrChangeInProgress.Because("another change of group %q came first", g.Name)
 	case g.Switch != nil:
 		return g.checkNoSwitch()
+	case g.HasFixedMembers(s):
+		return g.CheckMembersCanChange(s)
 	case g.Survivors != nil:
 		return engine.ErrChangeInProgress.Because("group %q is being taken over", g.Name)
 	case m.From == "" && m.To == "":

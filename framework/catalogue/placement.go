@@ -109,6 +109,9 @@ func (s *State) prefer(g *Group, c Command) error {
 	if c.Target != "" && s.Node(c.Target) == nil {
 		return engine.ErrNoSuchNode
 	}
+	if (c.Target != "" || c.Zone != "") && RestrictionsOf(s, g.Engine).NoTransfer {
+		return engine.ErrUnsupported.Because("engine %q cannot transfer the leadership of group %q, so its leader cannot be placed", g.Engine, g.Name)
+	}
 	g.LeaderNode, g.LeaderZone = c.Target, c.Zone
 	return nil
 }

@@ -165,6 +165,9 @@ func (s *State) checkStandby(zones []string, up []engine.NodeID, keepTied bool) 
 	if err := s.CheckZones(zones); err != nil {
 		return err
 	}
+	if err := CheckStandbyIsPossible(s); err != nil {
+		return err
+	}
 	var places []engine.NodeID
 	for _, n := range s.Nodes {
 		switch {

@@ -72,6 +72,9 @@ func (s *State) prepareSwitch(g *Group, w service.Switch, placed []engine.NodeID
 	if err := spec.Validate(); err != nil {
 		return err
 	}
+	if err := CheckSettled(s, spec.Engine, g); err != nil {
+		return err
+	}
 	g.ErasAt = max(s.Number, g.ErasAt+1)
 	w.To, w.Decided = service.Era{Number: w.To.Number, ID: g.ErasAt, Level: s.FeatureLevel(), Terms: w.To.Terms}, false
 	g.Switch, g.CalledOff = &w, ""

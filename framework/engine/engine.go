@@ -108,12 +108,12 @@ type Engine interface {
 	// Change makes one membership change and returns when it is committed. It is refused if
 	// the current Membership.ID differs from the parameter "basedOn"; 0 accepts any ID.
 	// ErrNotLeader, ErrMembershipChanged and ErrChangeInProgress mean that nothing
-	// happened. ErrMaybe means that the change may still take effect.
+	// happened. ErrMaybe means that the change may still take effect. See also Features.FixedMembers.
 	Change(ctx context.Context, change Change, basedOn uint64) error
 
 	// Transfer hands leadership over to the given node. For "" the engine chooses the
 	// node. Transfer returns when another replica leads, or when the transfer has failed.
-	// After a failure the old leader may still lead.
+	// After a failure the old leader may still lead. See also Features.NoTransfer.
 	Transfer(ctx context.Context, to NodeID) error
 
 	// Status is cheap and never blocks.
@@ -345,7 +345,7 @@ const WarningNoRoomForSnapshot = WarningDiskFull + ": it has no room for the sna
 const WarningNoQuorum = "out of contact with a quorum"
 
 // Features lists optional functions. For a function that the engine lacks, the framework
-// returns ErrUnsupported.
+// returns ErrUnsupported. Driver.Features and Engine.Features must agree.
 type Features struct {
 	// MemoryMode: the engine supports durability "memory".
 	MemoryMode bool
@@ -362,7 +362,23 @@ type Features struct {
 	// CopiesData: the engine copies Proposal.Data, so the host may reuse that memory once
 	// the entry has been announced.
 	CopiesData bool
+
+	// A partial engine declares here what it cannot do. Nodes then refuse operations that need it,
+	// and packages enginetest and clustersim skip them. Snapshots are not optional.
+
+	// FixedMembers: a group keeps the members of Config.Bootstrap, which are all voters.
+	// Engine.Change is never called.
+	FixedMembers bool
+	// UntrimmedLog: the engine never discards an entry, so it need not send snapshots to other replicas.
+	// It still stores its own, and reports the newest to Host.Install when it starts.
+	UntrimmedLog bool
+	// NoTransfer: only an election changes the leader. Engine.Transfer is never called.
+	// It implies FixedMembers, because a leader hands over before it is removed.
+	NoTransfer bool
 }
+
+// HasFixedMembers reports whether FixedMembers is declared or implied.
+func (f Features) HasFixedMembers() bool { return f.FixedMembers || f.NoTransfer }
 
 // Config configures one replica of an engine.
 type Config struct {

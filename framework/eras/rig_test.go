@@ -32,6 +32,7 @@ type scripted struct {
 	calls     []string // of Snapshot, Change and Transfer
 	closed    bool
 	hangs     chan struct{} // if it is not nil, Entries, Change and Close wait for it
+	isPartial bool
 }
 
 func (e *scripted) set(change func()) {
@@ -129,8 +130,10 @@ func (e *scripted) Status() (s engine.Status) {
 	return s
 }
 
-func (e *scripted) Changed() <-chan struct{}  { return e.changed.Wait() }
-func (e *scripted) Features() engine.Features { return engine.Features{CopiesData: true} }
+func (e *scripted) Changed() <-chan struct{} { return e.changed.Wait() }
+func (e *scripted) Features() engine.Features {
+	return engine.Features{CopiesData: true, FixedMembers: e.isPartial, NoTransfer: e.isPartial}
+}
 
 func (e *scripted) Close(ctx context.Context) error {
 	err := e.wait(ctx)

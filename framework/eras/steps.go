@@ -81,16 +81,21 @@ func (l *Log) Warm(ctx context.Context) (begun bool) {
 	case next.Role != engine.RoleLeader:
 	case !r.next.hasBegun():
 		r.next.proposeOwn([]byte(beginData))
-	case leader != "" && leader != next.Leader:
+	case leader != "" && leader != next.Leader && !r.next.engine.Features().NoTransfer:
 		_ = r.next.engine.Transfer(ctx, leader) // the next call tries again
 	}
 	return next.Leader != "" && r.next.hasBegun()
 }
 
 // Yield hands over the leadership of the next era. A replica that cannot learn of the seal must not keep it.
+// An engine without transfer is closed instead, unless that would lose its log, and must then be prepared again.
 func (l *Log) Yield(ctx context.Context) {
-	if e := l.row.Load().next; e != nil && e.engine.Status().Role == engine.RoleLeader {
+	switch e := l.row.Load().next; {
+	case e == nil || e.engine.Status().Role != engine.RoleLeader:
+	case !e.engine.Features().NoTransfer:
 		_ = e.engine.Transfer(ctx, "") // the caller tries again
+	case !e.InMemory:
+		_ = l.Cancel(ctx) // likewise
 	}
 }
 

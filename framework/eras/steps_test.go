@@ -3,6 +3,7 @@ package eras
 import (
 	"context"
 	"errors"
+	"slices"
 	"testing"
 	"time"
 
@@ -82,6 +83,23 @@ func TestWarm(t *testing.T) {
 		r.equal(next.calls, []string{"transfer n1", "transfer "})
 		next.status = engine.Status{Role: engine.RoleCandidate} // the others have lost their memory
 		r.equal(r.Warm(r.t.Context()), false)
+	})
+}
+
+func TestPartialEngineIsNotAsked(t *testing.T) {
+	withRig(t, Era{}, func(r *rig) {
+		r.old.isPartial = true
+		r.is(r.Change(r.t.Context(), engine.Change{Op: engine.Remove, Node: "n2"}, 0), engine.ErrUnsupported)
+		r.is(r.Transfer(r.t.Context(), "n2"), engine.ErrUnsupported)
+		next := r.prepare(7)
+		next.isPartial = true
+		r.old.status.Leader, next.status.Leader, next.status.Role = "n1", "n2", engine.RoleLeader
+		next.announce("B")
+		r.equal(r.Warm(r.t.Context()), true)
+		r.Yield(r.t.Context())
+		r.equal(r.State().Next, uint64(0))
+		r.equal(slices.Contains(next.calls, "transfer n1") || slices.Contains(next.calls, "transfer "), false)
+		r.equal(len(r.old.calls), 0)
 	})
 }
 

@@ -29,6 +29,29 @@ func groupCommand(verb, group string, args ...string) string {
 	return strings.Join(append([]string{"diarchy group", verb, group}, args...), " ")
 }
 
+func (e *examination) hasFixedMembers() bool { return e.group.HasFixedMembers(e.state) }
+
+const fixedMembers = "the group's engine cannot change its members"
+
+// mentionRestore is for a replica that would have to be replaced, in a group with fixed members. A switch of engines is no
+// way out, because it needs every member.
+func (e *examination) mentionRestore(p *service.Problem) {
+	p.Text += "; " + fixedMembers + ", so if the replica is permanently lost, "
+	if e.System {
+		mention(p, "restore a backup into a new cluster: see '%s'", "diarchy backup --help")
+	} else {
+		mention(p, "run '%s', and restore that into a new group", e.command("snapshot save", "FILE"))
+	}
+}
+
+// mentionSwitch is for a problem that only other members would end, in a group with fixed members.
+func (e *examination) mentionSwitch(p *service.Problem) {
+	p.Text += "; " + fixedMembers
+	if !e.System {
+		mention(p, ", see '%s'", "diarchy group engine --help")
+	}
+}
+
 // The verbs of 'diarchy group', by what they need.
 var (
 	changeMembers = []string{"add-learner", "promote", "remove", "replace"}

@@ -234,7 +234,7 @@ func LacksVote(s *catalogue.State, g *catalogue.Group, gs *service.GroupStatus, 
 	switch {
 	case m != nil && m.To == node && (lost || m.InPlace()):
 		return "the replica is being replaced"
-	case lost && (!gs.Health.Serves || isVoter(Of(gs, node))):
+	case lost && (!gs.Health.Serves || isVoter(Of(gs, node)) || g.HasFixedMembers(s)):
 		return "a voter was lost with this node's earlier data directory; see '" + groupCommand("status", g.Name) + "'"
 	case lost:
 		return "this node has a new data directory, and no vote; run '" + groupCommand("replace", g.Name, name, name) +

@@ -104,6 +104,10 @@ func (e *examination) checkMember(r *service.ReplicaStatus) bool {
 		return e.add(service.Warning, name, r.Name, format, r.Name)
 	}
 	switch successor := e.state.Successor(r.Node); {
+	case !r.Reachable && successor != "" && e.hasFixedMembers():
+		e.mentionRestore(warn("gone", "replica %s is gone: its node's name now belongs to a node with a new data directory"))
+	case !r.Reachable && e.hasFixedMembers():
+		warn(unreachable, "replica %s cannot be reached")
 	case !member && known && r.Reachable:
 		advise(warn("not-a-member", "node %s has a replica that is not a member"), interrupted, remove)
 	case r.Reachable:
@@ -245,7 +249,7 @@ func (e *examination) lacks(id engine.NodeID) string {
 // adviseProgram is for a replica whose node's program lacks a part of the group: its "engine" or its "state machine".
 func (e *examination) adviseProgram(p *service.Problem, r *service.ReplicaStatus, part string) {
 	p.Text += "; start the node with a binary that has the " + part
-	if spare := e.spare(r.Node); spare != "" && len(e.Placed) > 1 {
+	if spare := e.spare(r.Node); spare != "" && len(e.Placed) > 1 && !e.hasFixedMembers() {
 		advise(p, ", or run '%s'", e.command("replace", r.Name, e.state.NameOf(spare)))
 	}
 }
@@ -272,6 +276,8 @@ func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 	}
 	switch replace := e.command("replace", r.Name, r.Name); {
 	case len(e.Placed) <= 1: // no other replica has the data, and a replacement would be empty
+	case e.hasFixedMembers():
+		e.mentionRestore(p)
 	case strings.Contains(r.Err, LostCommands):
 		mention(p, "; '%s' gives them up for a new copy from the others", replace)
 	case strings.Contains(r.Err, service.OldCopy):
@@ -323,6 +329,9 @@ func (e *examination) checkVoters() {
 	})
 	switch {
 	case e.group.Move != nil:
+	case e.hasFixedMembers():
+		p.Severity = service.Note // like a group that was created so small
+		e.mentionSwitch(p)
 	case learner >= 0 && !Stores(Of(e.GroupStatus, e.Membership.Members[learner].ID).Condition):
 		mention(p, "; '%s' gives it one more, once that learner keeps up", e.command("promote", name(e.Membership.Members[learner].ID)))
 	case learner >= 0:

@@ -6,6 +6,7 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -143,13 +144,19 @@ func (e *examination) causeOf(r *service.ReplicaStatus) *service.Problem {
 func (e *examination) addLeaderDown() {
 	const name, text = "leader-down", "the group's leader does not serve: "
 	leader := Of(e.GroupStatus, e.Leader)
-	if p := e.causeOf(leader); p != nil {
+	p := e.causeOf(leader)
+	switch {
+	case p != nil:
 		p.Covers = append(p.Covers, symptomOf(p))
 		p.Name, p.Severity, p.Text = name, service.Critical, text+p.Text
-	} else if leader.Condition.Works() {
+	case leader.Condition.Works():
 		e.add(service.Critical, name, leader.Name, text+"replica %s has stepped down, and its successor is not known yet", leader.Name)
-	} else {
-		e.add(service.Critical, name, leader.Name, text+"%s", Describe(leader))
+		return
+	default:
+		p = e.add(service.Critical, name, leader.Name, text+"%s", Describe(leader))
+	}
+	if HasLeader(e.GroupStatus) && e.Health.Voters > 1 && catalogue.RestrictionsOf(e.state, e.Engine).NoTransfer {
+		p.Text += ". The group's engine cannot transfer leadership: restart node " + leader.Name + " to force an election"
 	}
 }
 

@@ -57,6 +57,10 @@ func (e *examination) checkSites() {
 	if h == nil || !HasLeader(e.GroupStatus) {
 		return
 	}
+	if h.Replicas < h.Wanted && e.hasFixedMembers() { // its engine has declared that since the standby was set
+		e.mentionSwitch(e.add(service.Warning, standbyIncomplete, "", "the group lacks learners on the standby"))
+		return
+	}
 	const rebalance = "diarchy rebalance --dry-run"
 	switch {
 	case len(e.state.On(catalogue.Standby, e.group.Voters())) == 0:

@@ -93,6 +93,9 @@ func (e *examination) checkZones(voters, spare Spread) {
 func (e *examination) addMovable(name, format string, args ...any) {
 	p := e.add(service.Warning, name, "", format, args...)
 	switch busy := operation.Blocker(operation.Improvement, e.group, e.GroupStatus); {
+	case e.hasFixedMembers():
+		p.Severity = service.Note
+		e.mentionSwitch(p)
 	case e.state.FeatureLevel() < level.Rebalancing:
 		p.Severity = service.Note // a warning would hold up the upgrade that brings the remedy
 		mention(p, "; '%s' fixes that once the cluster's upgrade is finished", rebalanceCommand)

@@ -56,6 +56,8 @@ func (g Group) CheckSteady() error {
 // checkFree returns an error unless a move can begin.
 func (g Group) checkFree() error {
 	switch busy, err := operation.Blocker(operation.Move, g.Group, g.Status), g.CheckSteady(); {
+	case g.HasFixedMembers(g.State):
+		return g.CheckMembersCanChange(g.State)
 	case busy == operation.EngineSwitch:
 		return engine.ErrChangeInProgress.Because("group %q has to finish its switch to %s first: %s", g.Name, g.Switch.Settings, g.Status.SwitchProgress())
 	case err != nil || busy == operation.None:
@@ -178,6 +180,9 @@ func (g Group) Evacuate(from engine.NodeID, candidates []engine.NodeID, shrink b
 	if m := g.Move; m != nil && !m.InPlace() && g.isUnderWay(from, m.To) {
 		return m, nil
 	}
+	if err := g.CheckMembersCanChange(g.State); err != nil { // before the advice to start another node
+		return nil, err
+	}
 	to, dispensable := g.successor(from, candidates)
 	if to == "" && len(g.Placed) == 1 {
 		return nil, engine.ErrConflict.Because("node %s has the only replica of group %q, and no other node can take it%s: "+
@@ -260,7 +265,7 @@ func (g Group) Repair(lost, candidates []engine.NodeID) *catalogue.Move {
 // LessBusyLeader returns a fit voter on a node that leads at least two groups fewer than the leader's,
 // or "". If a difference of one were enough, leaderships would move to and fro.
 func (g Group) LessBusyLeader(leaderLeads int, leads func(engine.NodeID) int) engine.NodeID {
-	if operation.Blocker(operation.LeaderBalance, g.Group, g.Status) != operation.None {
+	if operation.Blocker(operation.LeaderBalance, g.Group, g.Status) != operation.None || catalogue.RestrictionsOf(g.State, g.Engine).NoTransfer {
 		return ""
 	}
 	for i := range g.Status.Replicas {

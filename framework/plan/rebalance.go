@@ -67,6 +67,9 @@ func Improvable(s *catalogue.State, takers Takers) (groups []*catalogue.Group) {
 		if now := health.Survives(len(voters), health.SpreadOf(s, voters)); !mayGrow && now.Zones == now.Nodes {
 			continue // the usual case, which need not look at all nodes
 		}
+		if g.HasFixedMembers(s) {
+			continue
+		}
 		unseen := Group{State: s, Group: g, Status: new(service.GroupStatus)}
 		if d.improveOnce(&layout{Group: unseen, voters: voters, learners: slices.Clone(g.Learners), takers: takers(g)}) {
 			groups = append(groups, g)
@@ -76,11 +79,13 @@ func Improvable(s *catalogue.State, takers Takers) (groups []*catalogue.Group) {
 }
 
 // Held says why the cluster chooses no move for a group now, or returns "". The result "passing" is false
-// if that is the operator's choice.
+// if that is the operator's choice, or due to the group's engine.
 func (g Group) Held() (why string, passing bool) {
 	h := &g.Status.Health
 	stays := func(id engine.NodeID) bool { return g.isMember(id) && g.State.Node(id) != nil && !g.isLeaving(id) }
 	switch busy := operation.Blocker(operation.Improvement, g.Group, g.Status); {
+	case g.HasFixedMembers(g.State):
+		return "its engine cannot change its members", false
 	case g.IsTied():
 		return "it is tied to its nodes", false
 	case busy != operation.None:

@@ -198,6 +198,25 @@ func (c *consensus) openOldestSnapshot() (engine.Position, io.ReadCloser, error)
 
 func (c *consensus) snapshotDropper() engine.SnapshotDropper { return c.log.SnapshotDropper() }
 
+// checkChange returns ErrUnsupported if the present engine has fixed members.
+func (c *consensus) checkChange() error {
+	if c.log.Features().HasFixedMembers() {
+		return eras.ErrFixedMembers
+	}
+	return nil
+}
+
+// checkTransfer returns ErrUnsupported if the present engine cannot transfer leadership.
+func (c *consensus) checkTransfer() error {
+	if c.log.Features().NoTransfer {
+		return eras.ErrNoTransfer
+	}
+	return nil
+}
+
+// trimsLog reports whether snapshots can make the present engine's log shorter.
+func (c *consensus) trimsLog() bool { return !c.log.Features().UntrimmedLog }
+
 func (c *consensus) change(ctx context.Context, change engine.Change, basedOn uint64) error {
 	if frozen := c.shared.cfg.MembersFrozen; frozen != nil && frozen() {
 		return eras.ErrFrozen
@@ -206,6 +225,9 @@ func (c *consensus) change(ctx context.Context, change engine.Change, basedOn ui
 }
 
 func (c *consensus) transfer(ctx context.Context, to engine.NodeID) error {
+	if err := c.checkTransfer(); err != nil { // before "leave" fails the commands in flight
+		return err
+	}
 	defer c.leave(ctx)()
 	return c.log.Transfer(ctx, to)
 }

@@ -133,9 +133,13 @@ func (f *formerBuild) cutIfNeeded(l *leader, node engine.NodeID) error {
 	return errors.New("the leader's snapshot makes no progress")
 }
 
+var errWholeLog = errors.New("the engine keeps its whole log")
+
 // cut returns errCutting if another try may succeed.
 func (f *formerBuild) cut(ctx context.Context, g *Group) error {
 	switch l := g.a.life(); {
+	case !g.consensus.trimsLog():
+		return errWholeLog
 	case l.Phase() == life.Starting || l.Phase() == life.Replaying:
 		return errCutting
 	case !l.IsSound() || g.a.snapshotsFail() || g.a.needsOldSnapshot():
@@ -160,7 +164,7 @@ func (f *formerBuild) cut(ctx context.Context, g *Group) error {
 		return err
 	}
 	if !health.NeedsSnapshot(0, g.consensus.status().First) {
-		return errors.New("the engine keeps its whole log")
+		return errWholeLog
 	}
 	g.a.queue.Do(func(a *applier) {
 		if a != nil {

@@ -19,7 +19,11 @@ import (
 //   - If force is true, none of these three rules applies.
 //   - If the leader itself is to be removed or demoted, Change transfers leadership and
 //     returns ErrNotLeader: the caller then asks the new leader.
+//   - If the engine has fixed members, the error is ErrUnsupported.
 func (g *Group) Change(ctx context.Context, c engine.Change, basedOn uint64, force bool) error {
+	if err := g.consensus.checkChange(); err != nil {
+		return err
+	}
 	s, l := g.leaderLoop.current()
 	if l == nil {
 		return NotLeader(s)

@@ -89,7 +89,7 @@ func (g *Group) finishBatch(ctx context.Context) {
 // transferBeforeClose hands leadership over, if there is another voter.
 func (g *Group) transferBeforeClose(ctx context.Context) {
 	s, l := g.leaderLoop.current()
-	if l == nil || s.Membership.Voters() < 2 {
+	if l == nil || s.Membership.Voters() < 2 || !g.CanTransfer() {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, max(closeTransfer, g.cfg.Election))

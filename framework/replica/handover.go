@@ -40,7 +40,7 @@ func (h *handOvers) consider(ctx context.Context, l *leader, s *engine.Status) {
 		}
 		return
 	}
-	if time.Now().Before(h.after) {
+	if time.Now().Before(h.after) || !l.group.CanTransfer() {
 		return
 	}
 	if _, ok := l.group.survey().betterLeader(accepts); !ok {
@@ -244,6 +244,9 @@ func (l *leader) awaitSuccessor(ctx context.Context, to engine.NodeID) (engine.N
 	return to, nil
 }
 
+// CanTransfer reports whether the group's present engine can hand leadership over.
+func (g *Group) CanTransfer() bool { return g.consensus.checkTransfer() == nil }
+
 // HandOver hands leadership to another node. The given reason appears in the log and in
 // the group's status.
 func (g *Group) HandOver(ctx context.Context, to engine.NodeID, why string) { g.handOver(ctx, to, why) }
@@ -278,6 +281,8 @@ func (g *Group) Transfer(ctx context.Context, to engine.NodeID) error {
 		return NotLeader(s)
 	case to == g.cfg.Self:
 		return nil
+	case !g.CanTransfer():
+		return g.consensus.checkTransfer()
 	case to == "":
 	case !ok:
 		return engine.ErrNoSuchNode.Because("node %s is no member of this group", g.cfg.NameOf(to))

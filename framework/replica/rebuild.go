@@ -37,6 +37,8 @@ func (g *Group) Rebuild(ctx context.Context, id engine.NodeID, take func(context
 		return g.renewAlone(ctx)
 	case id == g.cfg.Self && g.mayRenew():
 		return g.renew(ctx)
+	case id == g.cfg.Self && !g.CanTransfer():
+		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself, and %s", g.consensus.checkTransfer())
 	case id == g.cfg.Self:
 		return engine.ErrConflict.Because("the leader cannot be rebuilt from itself: hand leadership over first, see 'diarchy group transfer'")
 	case !member:

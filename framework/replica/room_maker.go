@@ -184,7 +184,7 @@ const entriesKeptMax = 128
 // openWayBack does nothing unless this replica leads, and has stuck peers. Its own disk has so many free bytes.
 func (r *roomMaker) openWayBack(ctx context.Context, free int64) {
 	s := r.consensus.status()
-	if s.Role != engine.RoleLeader || r.consensus.volatile() || r.snapshotsFail() {
+	if s.Role != engine.RoleLeader || r.consensus.volatile() || !r.consensus.trimsLog() || r.snapshotsFail() {
 		return
 	}
 	peers := r.cfg.stuckPeers(s.First)

@@ -50,9 +50,9 @@ func (g *Group) Shrink(ctx context.Context) (rep service.ShrinkReport, err error
 }
 
 // makeWayForRestart hands leadership over, so that clients do not wait for the next machine. It comes last, because
-// a group whose leader has a place would soon hand it back.
+// a group whose leader has a place would soon hand it back. If no other replica can take over, they do wait.
 func (g *Group) makeWayForRestart(ctx context.Context) error {
-	if s := g.consensus.status(); s.Role != engine.RoleLeader || s.Membership.Voters() < 2 {
+	if s := g.consensus.status(); s.Role != engine.RoleLeader || s.Membership.Voters() < 2 || !g.CanTransfer() {
 		return nil
 	}
 	if err := g.Transfer(ctx, ""); err != nil && g.consensus.status().Role == engine.RoleLeader {

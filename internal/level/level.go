@@ -143,6 +143,8 @@ const (
 
 	// RefusedDowngrades: every node passes on a request to refuse a lower version of a state machine, and every leader honors it.
 	RefusedDowngrades = 9
+	// PartialEngines: the catalogue has what each node's engines cannot do, and refuses to record that.
+	PartialEngines = 9
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -23,6 +23,9 @@ func logCutsOf(v *view.View) map[*catalogue.Group]logCut {
 	cuts := map[*catalogue.Group]logCut{}
 	for _, p := range v.State.Superseded() {
 		if g := v.ByName[p.Group]; g != nil && v.Crowded[p.Group] && p.Until > cuts[g].past {
+			if catalogue.RestrictionsOf(v.State, g.Engine).UntrimmedLog {
+				continue
+			}
 			cuts[g] = logCut{g.ID, p.Until}
 		}
 	}

@@ -303,5 +303,9 @@ func (r *recovery) printNextSteps(record Record) {
 			}
 		}
 	}
+	if r.c.Engines[record.Group.Engine].Features.HasFixedMembers() {
+		r.printf("Then start the node. Members left behind are refused, and engine %s cannot add new ones.", record.Group.Engine)
+		return
+	}
 	r.printf("Then start the node. Members left behind are refused; add new ones with 'diarchy group add-learner' and 'promote'.")
 }

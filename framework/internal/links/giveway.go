@@ -35,7 +35,9 @@ func (m *Monitor) withBetterLeaders(slow *replica.Group) leaders {
 	led := m.cfg.Led(true)
 	id := slow.Identity().ID
 	led[id] = cmp.Or(led[id], slow) // it may be between two terms
-	maps.DeleteFunc(led, func(_ engine.UUID, g *replica.Group) bool { return len(m.links.Successors(m.cfg.ID, voters(g))) == 0 })
+	maps.DeleteFunc(led, func(_ engine.UUID, g *replica.Group) bool {
+		return !g.CanTransfer() || len(m.links.Successors(m.cfg.ID, voters(g))) == 0
+	})
 	return led
 }
 

@@ -96,6 +96,11 @@ func (mv *Mover) changeIn(ctx context.Context, t router.Target, r service.Change
 	if err != nil {
 		return err
 	}
+	if v := mv.cfg.Views.Get(); v.ByID[t.Info.ID] != nil { // the leader would refuse too, but the group may have none
+		if err := v.ByID[t.Info.ID].CheckMembersCanChange(v.State); err != nil {
+			return err
+		}
+	}
 	c := engine.Change{Op: r.Op, Node: id}
 	switch r.Op {
 	case engine.AddLearner:

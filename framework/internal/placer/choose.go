@@ -94,7 +94,7 @@ func (want goals) concerns(s *catalogue.State, candidates []engine.NodeID, p pas
 		mayGain = append(mayGain, plan.Improvable(s, ready)...)
 	}
 	isDue := func(g *catalogue.Group) bool {
-		canHelp := want.attends(g, p) && (g.Move != nil || p.repairsLeft() > 0)
+		canHelp := want.attends(s, g, p) && (g.Move != nil || p.repairsLeft() > 0)
 		return canHelp || want.rebalance || slices.Contains(g.Placed, want.drain) || slices.Contains(mayGain, g)
 	}
 	all := s.AllGroups()
@@ -107,14 +107,14 @@ func (want goals) concerns(s *catalogue.State, candidates []engine.NodeID, p pas
 }
 
 // attends reports whether a group is due for a repair, or for help with its move.
-func (want goals) attends(g *catalogue.Group, p past) bool {
+func (want goals) attends(s *catalogue.State, g *catalogue.Group, p past) bool {
 	switch idle := p.running[g.ID] == nil; {
 	case p.rests[g.ID]:
 		return false
 	case g.Move != nil:
 		return want.finish && (idle || g.Move.Planned && len(want.lostOf(g.Voters())) > 0)
 	default:
-		return idle && len(want.lostOf(g.Placed)) > 0
+		return idle && len(want.lostOf(g.Placed)) > 0 && !g.HasFixedMembers(s)
 	}
 }
 
@@ -133,7 +133,7 @@ func (c *chooser) take(why cause, p plan.Proposal) {
 func (c *chooser) finishMoves() {
 	for _, g := range c.groups {
 		switch {
-		case g.Move == nil || !c.attends(g.Group, c.past) || !health.HasLeader(g.Status):
+		case g.Move == nil || !c.attends(c.state, g.Group, c.past) || !health.HasLeader(g.Status):
 		case c.delaysRepair(g):
 			c.take(yielding, plan.Proposal{Group: g, Move: *g.Move})
 		case c.running[g.ID] == nil:
@@ -171,7 +171,7 @@ func (p past) repairsLeft() int {
 func (c *chooser) replaceLost() {
 	left := c.repairsLeft()
 	for _, g := range c.byLastFailure() {
-		if g.Move != nil || !c.attends(g.Group, c.past) {
+		if g.Move != nil || !c.attends(c.state, g.Group, c.past) {
 			continue
 		}
 		switch m, err := c.repair(g, c.lostOf(g.Placed)); {

@@ -38,7 +38,8 @@ func (p *Placer) Drain(ctx context.Context, r service.DrainRequest) (rep service
 		return rep, p.markDraining(ctx, id, false)
 	}
 	rep, err = p.drainOne(ctx, id, r.Shrink)
-	if errors.Is(err, engine.ErrConflict) || errors.Is(err, engine.ErrWouldLoseQuorum) || errors.Is(err, engine.ErrTooLarge) {
+	if errors.Is(err, engine.ErrConflict) || errors.Is(err, engine.ErrWouldLoseQuorum) || errors.Is(err, engine.ErrTooLarge) ||
+		errors.Is(err, engine.ErrUnsupported) {
 		if undone := p.markDraining(ctx, id, v.Nodes[id].Draining); undone != nil {
 			return rep, engine.ErrMaybe.Because("%s; the node still counts as being drained: %s", err, undone)
 		}

@@ -75,10 +75,13 @@ func (f *facts) whyDrainWaits(g plan.Group, from engine.NodeID) string {
 }
 
 // CheckStandby returns ErrConflict if some zones cannot become the standby, because the other nodes cannot run a group whose
-// votes they would get. Half of a switch would leave a cluster that needs both sites.
+// votes they would get. Half of a switch would leave a cluster that needs both sites. It returns ErrUnsupported if a group has fixed members.
 func (p *Placer) CheckStandby(ctx context.Context, zones []string) error {
 	p.cfg.Renew(ctx)
 	v := p.cfg.Views.Get()
+	if err := catalogue.CheckStandbyIsPossible(v.State); err != nil && len(zones) > 0 { // before any advice that would be in vain
+		return err
+	}
 	losesVote := func(id engine.NodeID) bool {
 		n := v.Nodes[id]
 		return n != nil && n.Site == catalogue.Active && slices.Contains(zones, n.Zone)

@@ -133,7 +133,7 @@ func (p *Placer) round(ctx context.Context, r *request) {
 	t.decision = choose(t.facts, want)
 	for _, g := range t.groups { // what cannot be helped now is not asked about in every round
 		chosen := slices.ContainsFunc(t.choices, func(c *choice) bool { return c.Group.ID == g.ID })
-		if want.attends(g.Group, known) && !chosen && t.waits[g.ID] != othersFirst {
+		if want.attends(t.state, g.Group, known) && !chosen && t.waits[g.ID] != othersFirst {
 			p.memory.rest(g.ID, time.Now())
 		}
 	}

@@ -123,6 +123,9 @@ func (rg *Registrar) Register(ctx context.Context) {
 	if v.State.FeatureLevel() >= level.Compiled {
 		self.Compiled = catalogue.NewCompiled(slices.Collect(maps.Keys(rg.cfg.Engines)), rg.cfg.Builtins)
 	}
+	if self.Compiled != nil && v.State.FeatureLevel() >= level.PartialEngines {
+		self.Compiled.Partial = catalogue.PartialEngines(rg.cfg.Engines)
+	}
 	have := v.Nodes[rg.cfg.ID]
 	if have != nil && have.Name == self.Name && have.Version == self.Version &&
 		have.Zone == self.Zone && have.SmallSystem == self.SmallSystem && have.Compiled.Equal(self.Compiled) {
@@ -188,10 +191,16 @@ func (rg *Registrar) warnOfPredecessors(v *view.View) {
 			continue
 		}
 		for _, g := range v.State.Groups {
-			if slices.Contains(g.Placed, old.ID) {
-				rg.cfg.Log.Warn("this node's data directory is new, so the node cannot vote in its predecessor's place: replace the predecessor",
-					"group", g.Name, "predecessor", old.ID, "do", "diarchy group replace "+g.Name+" "+rg.cfg.Name+" "+rg.cfg.Name)
+			if !slices.Contains(g.Placed, old.ID) {
+				continue
 			}
+			const cannotVote = "this node's data directory is new, so the node cannot vote in its predecessor's place"
+			if err := g.CheckMembersCanChange(v.State); err != nil {
+				rg.cfg.Log.Warn(cannotVote, "group", g.Name, "predecessor", old.ID, "err", err)
+				continue
+			}
+			rg.cfg.Log.Warn(cannotVote+": replace the predecessor",
+				"group", g.Name, "predecessor", old.ID, "do", "diarchy group replace "+g.Name+" "+rg.cfg.Name+" "+rg.cfg.Name)
 		}
 	}
 }

@@ -103,6 +103,8 @@ func obstacleIn(g service.GroupSummary, n service.NodeHealth, sites map[string]s
 		return "no leader has reported on it"
 	case g.Switching:
 		return "it is switching its engine"
+	case hasReplica && g.FixedMembers:
+		return "its engine could not replace the replica: switch the group to another engine"
 	case hasReplica && len(g.Replicas) == 1:
 		return "it would lose its last copy: drain the node"
 	case slices.Contains(n.NeededBy, g.Name):
