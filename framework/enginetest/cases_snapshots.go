@@ -66,14 +66,19 @@ func caseCatchUpBySnapshot(c *cluster) {
 	// Make f the leader. This succeeds only if f has all committed entries.
 	ctx, cancel := context.WithTimeout(context.Background(), 30*time.Second)
 	defer cancel()
-	if c.s.Real {
+	switch {
+	case c.s.Driver.Features.NoTransfer:
+	case c.s.Real:
 		c.transferTo(f) // transferTo retries, because one transfer may time out on a busy computer
-	} else if err := c.leader().g.Transfer(ctx, f.id); err != nil {
-		c.t.Error(err)
+	default:
+		if err := c.leader().g.Transfer(ctx, f.id); err != nil {
+			c.t.Error(err)
+		}
 	}
 	c.write(put(1))
-	// A new member starts with nothing, so it needs a snapshot too.
-	c.addLearner()
+	if !c.s.Driver.Features.HasFixedMembers() {
+		c.addLearner() // a new member starts with nothing, so it needs a snapshot too
+	}
 	c.awaitCaughtUp()
 }
 

@@ -23,6 +23,9 @@
 // sync of a workload, or at every sync if ENGINETEST_ALL=1 is in the environment. In all other cases
 // the files are in real directories, and a crash loses nothing that was written.
 //
+// A partial engine declares in engine.Features what it cannot do. Run skips the cases that need that, and names
+// them on the standard error.
+//
 // A case that fails, panics or leaves goroutines behind does not stop the others. Only a panic in a
 // goroutine that the engine or a replica has started ends the process.
 //

@@ -157,9 +157,7 @@ func engineReadsSeeWrites(b *engineGroup) {
 		p := b.write(10, 10)
 		l := b.leader()
 		if i%2 == 1 {
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			_ = l.e.Transfer(ctx, "")
-			cancel()
+			b.depose(l)
 			l = b.leader()
 		}
 		ctx, cancel := context.WithTimeout(context.Background(), within)
@@ -173,6 +171,19 @@ func engineReadsSeeWrites(b *engineGroup) {
 		}
 		b.until("the host has received everything up to the read index", func() bool { return l.host.at() >= at })
 	}
+}
+
+// depose tries to move the leadership: by a transfer, or else by an election.
+func (b *engineGroup) depose(l *member) {
+	if b.s.Driver.Features.NoTransfer {
+		l.isolate()
+		b.leader(l)
+		l.heal()
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
+	defer cancel()
+	_ = l.e.Transfer(ctx, "")
 }
 
 // engineChanged: a watcher that reads Status after each signal of Changed ends up with
@@ -207,9 +218,7 @@ func engineChanged(b *engineGroup) {
 		l.heal()
 		b.sleep(300 * time.Millisecond)
 	}
-	n := b.add(nil)
-	n.start()
-	b.change(engine.AddLearner, n)
+	b.addLearnerIfPossible()
 	b.until("the watchers have the final status", func() bool {
 		mu.Lock()
 		defer mu.Unlock()
@@ -218,7 +227,7 @@ func engineChanged(b *engineGroup) {
 			if was.Role != s.Role || was.Term != s.Term || was.Leader != s.Leader || was.Membership.ID != s.Membership.ID {
 				return false
 			}
-			if s.Leader == "" || len(s.Membership.Members) != 4 {
+			if s.Leader == "" || len(s.Membership.Members) != len(b.nodes) {
 				return false
 			}
 		}
@@ -232,6 +241,11 @@ func engineStatus(b *engineGroup) {
 	b.awaitCaughtUp(p)
 	b.sleep(5 * time.Second)
 	l := b.leader()
+	for _, r := range restrictions {
+		if r.isDeclared(l.e.Features()) != r.isDeclared(b.s.Driver.Features) {
+			b.t.Errorf("Engine.Features and Driver.Features differ in %s", r.field)
+		}
+	}
 	for _, n := range b.live() {
 		b.until(string(n.id)+" reports its position", func() bool {
 			s := n.e.Status()

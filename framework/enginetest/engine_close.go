@@ -80,10 +80,14 @@ func (n *member) callEverything() (wait func()) {
 			return nil
 		})
 	}
-	again(func(ctx context.Context) error {
-		return e.Change(ctx, engine.Change{Op: engine.AddLearner, Node: "learner-1"}, 1<<60)
-	})
-	again(func(ctx context.Context) error { return e.Transfer(ctx, "nobody") })
+	if !b.s.Driver.Features.HasFixedMembers() {
+		again(func(ctx context.Context) error {
+			return e.Change(ctx, engine.Change{Op: engine.AddLearner, Node: "learner-1"}, 1<<60)
+		})
+	}
+	if !b.s.Driver.Features.NoTransfer {
+		again(func(ctx context.Context) error { return e.Transfer(ctx, "nobody") })
+	}
 	again(func(ctx context.Context) error {
 		at := h.at()
 		return e.Snapshot(ctx, at, state{at, 5000})
@@ -114,12 +118,14 @@ func (b *engineGroup) afterClose(e engine.Engine, h *host) {
 	_, readErr := e.ReadIndex(ctx)
 	_, _, entriesErr := e.Entries(1, 1)
 	_, _, openErr := e.OpenSnapshot()
-	for what, err := range map[string]error{
-		"ReadIndex": readErr, "Entries": entriesErr, "OpenSnapshot": openErr,
-		"Change":   e.Change(ctx, engine.Change{Op: engine.Remove, Node: h.id}, 0),
-		"Transfer": e.Transfer(ctx, ""),
-		"Snapshot": e.Snapshot(ctx, h.at()+1, state{}),
-	} {
+	errs := map[string]error{"ReadIndex": readErr, "Entries": entriesErr, "OpenSnapshot": openErr, "Snapshot": e.Snapshot(ctx, h.at()+1, state{})}
+	if !b.s.Driver.Features.HasFixedMembers() {
+		errs["Change"] = e.Change(ctx, engine.Change{Op: engine.Remove, Node: h.id}, 0)
+	}
+	if !b.s.Driver.Features.NoTransfer {
+		errs["Transfer"] = e.Transfer(ctx, "")
+	}
+	for what, err := range errs {
 		if !errors.Is(err, engine.ErrStopped) || engine.HappenedOf(err) != engine.No {
 			b.t.Errorf("%s after Close: %v, want ErrStopped", what, err)
 		}

@@ -1,7 +1,6 @@
 package enginetest
 
 import (
-	"context"
 	"errors"
 	"time"
 
@@ -51,18 +50,14 @@ func (n *member) askLocally(acked engine.Position) (await func() bool) {
 // acknowledged before, also after leadership has moved.
 func engineFollowerReads(b *engineGroup) {
 	b.needFollowerReads()
-	learner := b.add(nil)
-	learner.start()
-	b.change(engine.AddLearner, learner)
+	b.addLearnerIfPossible()
 	for i := range 4 {
 		for _, n := range b.nodes {
 			b.until(string(n.id)+" serves a read", func() bool { return n.askLocally(b.write(10))() })
 		}
 		if i%2 == 1 {
 			await := b.follower().askLocally(b.write(10))
-			ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
-			_ = b.leader().e.Transfer(ctx, "")
-			cancel()
+			b.depose(b.leader())
 			await()
 		}
 	}

@@ -158,6 +158,9 @@ func (b *engineGroup) disturb(rng *rand.Rand) {
 			n.heal()
 		}
 	case 3:
+		if b.s.Driver.Features.NoTransfer {
+			return
+		}
 		ctx, cancel := context.WithTimeout(context.Background(), 2*time.Second)
 		defer cancel()
 		_ = n.e.Transfer(ctx, "") // the transfer may fail: this case checks only the outcomes of proposals

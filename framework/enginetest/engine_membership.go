@@ -11,18 +11,31 @@ import (
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
-// engineTransferRefused: a transfer to a node that cannot lead is refused. The leader must
-// keep leading and commit all its proposals.
-func engineTransferRefused(b *engineGroup) {
+// addLearnerIfPossible returns nil if the engine has fixed members.
+func (b *engineGroup) addLearnerIfPossible() *member {
+	if b.s.Driver.Features.HasFixedMembers() {
+		return nil
+	}
 	n := b.add(nil)
 	n.start()
 	b.change(engine.AddLearner, n)
+	return n
+}
+
+// engineTransferRefused: a transfer to a node that cannot lead is refused. The leader must
+// keep leading and commit all its proposals.
+func engineTransferRefused(b *engineGroup) {
+	unable := map[string]engine.NodeID{"a stranger": "stranger"}
+	if n := b.addLearnerIfPossible(); n != nil {
+		unable["a learner"] = n.id
+	}
 	b.awaitCaughtUp(b.write(10))
 	l := b.leader()
+	unable["itself"] = l.id
 	term := l.e.Status().Term
 	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
-	for what, to := range map[string]engine.NodeID{"itself": l.id, "a stranger": "stranger", "a learner": n.id} {
+	for what, to := range unable {
 		refs := l.send(times(10, 20)...)
 		if err := l.e.Transfer(ctx, to); err == nil || engine.HappenedOf(err) != engine.No {
 			b.t.Errorf("a transfer to %s: %v", what, err)

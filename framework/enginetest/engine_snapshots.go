@@ -122,19 +122,20 @@ func engineInstall(b *engineGroup) {
 	f.start()
 	b.awaitCaughtUp(tail)
 	b.expectInstalled(f, tail)
-	n := b.add(nil)
-	n.start()
-	b.change(engine.AddLearner, n)
-	b.change(engine.Promote, n)
-	b.awaitCaughtUp(b.write(10))
-	b.expectInstalled(n, tail)
+	installed := []*member{f}
+	if n := b.addLearnerIfPossible(); n != nil {
+		b.change(engine.Promote, n)
+		b.awaitCaughtUp(b.write(10))
+		b.expectInstalled(n, tail)
+		installed = append(installed, n)
+	}
 	// The former follower and the new member can both lead.
-	for _, x := range []*member{f, n} {
+	for _, x := range installed {
 		b.until(string(x.id)+" leads", func() bool {
 			ctx, cancel := context.WithTimeout(context.Background(), within)
 			defer cancel()
 			l := b.leader()
-			return l == x || l.e.Transfer(ctx, x.id) == nil && b.leader() == x
+			return l == x || b.s.Driver.Features.NoTransfer || l.e.Transfer(ctx, x.id) == nil && b.leader() == x
 		})
 		b.awaitCaughtUp(b.write(times(10, 100)...))
 		x.checkEntries()

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"os"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -34,8 +35,33 @@ var needsDisk = map[string]string{
 // needsMemory lists the cases that test the loss of memory.
 var needsMemory = map[string]bool{"MemoryLost": true, "MemoryOfAMinorityLost": true}
 
-// skipReason returns the reason why a case cannot run in a mode, "" if it can.
+// A restriction is one of the things that a partial engine can declare. Its cases cannot run without what the engine
+// lacks. A case that needs that only for a part asks engine.Features itself.
+type restriction struct {
+	field      string
+	isDeclared func(engine.Features) bool
+	cases      []string
+}
+
+var restrictions = []restriction{
+	{"FixedMembers", engine.Features.HasFixedMembers, []string{
+		"Learner", "PromoteAndDemote", "RemoveFollower", "RemoveLeader", "Replace", "OneChangeAtATime", "ChangeThatWouldLoseTheQuorum",
+		"ReadDuringMembershipChange", "RemovedReplicaRestarts", "LearnersCountForNothing", "EngineChangeRefused", "EngineLearnerStays",
+	}},
+	{"UntrimmedLog", func(f engine.Features) bool { return f.UntrimmedLog }, []string{"CatchUpBySnapshot", "EngineCompacted", "EngineInstall"}},
+	{"NoTransfer", func(f engine.Features) bool { return f.NoTransfer }, []string{
+		"Transfer", "EngineTransferRefused", "EngineTransferUnderLoad", "EngineTransferFails",
+		"LeaderWithoutMachineHandsOver", "LeaderClockIsLate", // in these, the leader hands over by itself
+	}},
+}
+
+// skipReason returns the reason why a case cannot run in a mode or on a partial engine, "" if it can.
 func skipReason(s Start, name string) string {
+	for _, r := range restrictions {
+		if r.isDeclared(s.Driver.Features) && slices.Contains(r.cases, name) {
+			return "the engine declares Features." + r.field
+		}
+	}
 	cutsPower := slices.ContainsFunc(powerCases, func(c powerCase) bool { return c.name == name })
 	switch why, disk := needsDisk[name]; {
 	case cutsPower && s.Durability == memoryMode:
@@ -62,6 +88,11 @@ func warnIfUntested(t *testing.T, s Start) {
 	if s.Durability != memoryMode && !s.supportsFS() {
 		fmt.Fprintf(os.Stderr, "WARNING: %s: %s\n", t.Name(), untested)
 	}
+	for _, r := range restrictions {
+		if r.isDeclared(s.Driver.Features) {
+			fmt.Fprintf(os.Stderr, "NOTE: %s: the engine declares Features.%s, so these cases are skipped: %s\n", t.Name(), r.field, strings.Join(r.cases, ", "))
+		}
+	}
 }
 
 // checkNames fails if a table above names an unknown case.
@@ -76,6 +107,13 @@ func checkNames(t *testing.T) {
 	for name := range needsDisk {
 		if !known[name] {
 			t.Errorf("needsDisk names the unknown case %s", name)
+		}
+	}
+	for _, r := range restrictions {
+		for _, name := range r.cases {
+			if !known[name] {
+				t.Errorf("restrictions names the unknown case %s", name)
+			}
 		}
 	}
 	for name := range needsMemory {
