@@ -18,6 +18,9 @@ import (
 // suffers implements Contestant.Suffers for InProcess. Nodes in this process cannot be
 // killed or paused.
 func (p InProcess) suffers(fault string, _ Work) string {
+	if p.Driver.Features.NoTransfer && (fault == "transfer" || fault == "flap-leader") {
+		return "it cannot transfer leadership"
+	}
 	switch fault {
 	case "cut-leader", "cut-one-way", "slow-network", "transfer", "switch-engine",
 		"forget-connections", "lose-long-packets", "narrow-leader", "flap-leader":

@@ -6,12 +6,14 @@ import (
 	"fmt"
 	"path/filepath"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/partial"
 	"github.com/diarchy/diarchy/internal/testkit/program"
 	"github.com/diarchy/diarchy/raftengine"
 )
@@ -107,6 +109,19 @@ func TestLossOfSites_alone(t *testing.T) {
 		if s := west.Rounds[0].FirstWriteS; s < 0.4 {
 			t.Errorf("%s: a write %g s after the leader's site fell silent", e.Name, s)
 		}
+	}
+}
+
+// The nodes in this process run the group system on the engine too.
+func TestPartialEngine_long(t *testing.T) {
+	d := partial.Driver(raftengine.Driver(), partial.All, func(err error) { t.Error(err) })
+	x := compare.InProcess{Name: "partial", Driver: d, Options: partial.KeepLog()}.Contestant()
+	if why := x.Suffers("transfer", compare.Work{}); !strings.Contains(why, "cannot transfer") {
+		t.Errorf("the fault transfer: %q", why)
+	}
+	r := runChecked(t, compare.Config{Contestants: []compare.Contestant{x}, Faults: []string{"cut-leader"}})
+	if len(r.Faults) != 1 || r.Faults[0].Rounds[0].Verdict.Checked == 0 {
+		t.Errorf("%+v; %q", r.Faults, r.Problems)
 	}
 }
 
