@@ -455,6 +455,9 @@ type Config struct {
 	// LogSynced is called after each write that made log entries durable, with the time
 	// that the write took. It is quick, and may be nil.
 	LogSynced func(took time.Duration)
+	// Trace gets the steps of the protocol, for diagrams. It is quick, safe for concurrent use, and does
+	// not call the engine. It is nil in production, where tracing must cost nothing. An engine may ignore it.
+	Trace func(TraceEvent)
 	// Metrics may be nil.
 	Metrics prometheus.Registerer
 }
