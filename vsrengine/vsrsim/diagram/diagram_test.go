@@ -51,7 +51,7 @@ func TestPictures_extended(t *testing.T) {
 // The picture of a run shows its crash, its view change and its messages.
 func TestPictureShowsWhatHappened(t *testing.T) {
 	svg := draw(t, 3, "crash", Options{Title: "seed 3"})
-	for _, want := range []string{"seed 3", "replica 1", "view 1", "✕", "DoViewChange", "Prepare", primaryColor, changeColor} {
+	for _, want := range []string{"seed 3", ">r1<", "view 1", "crashes", "DoViewChange", "Prepare", "commits op"} {
 		if !strings.Contains(svg, want) {
 			t.Errorf("the picture does not show %q", want)
 		}
