@@ -48,14 +48,27 @@ func (e *replica) startRaft() error {
 	}
 	// raft calls the filter synchronously at each change of state, so no change is missed.
 	// The filter returns false, so raft queues nothing and never blocks on a full channel.
-	out.r.RegisterObserver(raft.NewObserver(nil, false, func(*raft.Observation) bool {
+	out.r.RegisterObserver(raft.NewObserver(nil, false, func(o *raft.Observation) bool {
+		if state, ok := o.Data.(raft.RaftState); ok && e.trace != nil {
+			traceState(e, o.Raft, state)
+		}
 		e.wake()
 		e.trans.logEnd.interrupt()
 		return false
 	}))
+	e.trace.State(out.r.State(), out.r.CurrentTerm())
 	e.raft.Store(out.r)
 	e.trans.idle.Steer(out.r)
 	return nil
+}
+
+// traceState reports raft's new state, and the silence that has made a candidate of a follower.
+func traceState(e *replica, r *raft.Raft, state raft.RaftState) {
+	heard := e.trans.idle.LeaderContact(r)
+	if silence := time.Since(heard); state == raft.Candidate && !heard.IsZero() && silence >= e.set.heartbeat {
+		e.trace.Note(fmt.Sprintf("gives up the leader after %d ms of silence", silence.Milliseconds()))
+	}
+	e.trace.State(state, r.CurrentTerm())
 }
 
 func (e *replica) raftConfig() *raft.Config {

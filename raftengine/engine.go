@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
+	"github.com/diarchy/diarchy/raftengine/internal/traced"
 	"github.com/hashicorp/raft"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -49,6 +50,7 @@ type replica struct {
 	reads    reads
 	reach    reach
 	wal      oldstore.Counters
+	trace    *traced.Tracer // nil unless the replica is traced
 
 	committed *commitNote
 	isFounder bool // this start has written the group's first entry
@@ -145,6 +147,10 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e.Lifecycle = enginekit.NewLifecycle("raft", c.Logger, e.end)
 	e.committed = newCommitNote(e.dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
+	e.trace = traced.New(c.Trace, func(l *raft.Log) []engine.Entry {
+		commands, _, _ := set.numbering.entries(l, nil) // the FSM reports an entry that cannot be read
+		return commands
+	})
 	e.reach.alarm = make(chan struct{}, 1)
 	e.Inbox = enginekit.NewInbox(c, set.entryBytes, func() { notify.Poke(e.feedWake) })
 	e.reads.waiting = enginekit.NewReads(func() { notify.Poke(e.readWake) })
@@ -195,6 +201,9 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if c.DiskFaults != nil && from.kind != storeJournal { // the journal's file system injects the faults itself
 		back = newDiskFaultBackend(back, from.kind, c.DiskFaults)
 	}
+	if _, memory := e.disk.(memoryBackend); !memory {
+		back = e.trace.WrapStore(back)
+	}
 	w := newStallWatch(e.set.stallAfter, e.onStorageHang)
 	if e.store, err = openStore(back, w, e.confs); err != nil {
 		return errors.Join(err, back.Close())
@@ -218,7 +227,7 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 		e.snaps.MakeRoom = l.MakeRoom
 		e.store.isInnerCommand = l.IsInnerCommand
 		if !e.set.stock {
-			e.store.setAll = l.SetAll
+			e.store.setAll = e.trace.WrapVote(l.SetAll)
 		}
 	}
 	return e.openHealer(c)

@@ -4,6 +4,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/hashicorp/raft"
 )
 
@@ -79,7 +80,7 @@ func (g *termGuard) change(term uint64) bool {
 func (t *transport) SetHeartbeatHandler(fast func(raft.RPC)) {
 	t.onStart()
 	answer := func(rpc raft.RPC) { t.answerHeartbeat(fast, rpc) }
-	t.idle.SetHandler(answer)
+	t.idle.SetHandler(t.trace.WrapHandler(answer, idle.AnswerBytes))
 	t.net.SetHeartbeatHandler(answer)
 }
 

@@ -89,6 +89,7 @@ func (h *committedFSM) announce(logs []*raft.Log) {
 	through := logs[len(logs)-1].Index
 	h.e.committed.advance(entryID{Term: logs[len(logs)-1].Term, Index: through})
 	h.through.Store(through)
+	h.e.trace.Committed(logs)
 	h.e.host.Announce(entries, n.through(through))
 	h.settled = h.e.pend.applied(logs, h.e.errOverwritten, h.settled[:0])
 	if n := len(h.settled); n > 0 {

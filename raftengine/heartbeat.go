@@ -4,16 +4,12 @@ import (
 	"errors"
 
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
+	"github.com/diarchy/diarchy/raftengine/internal/traced"
 	"github.com/hashicorp/raft"
 )
 
 // This file connects a replica with package idle, which carries its heartbeats. A group with option
 // stock uses none of it.
-
-// isHeartbeat uses the same rule as raft's own transport.
-func isHeartbeat(r *raft.AppendEntriesRequest) bool {
-	return r.Term != 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
-}
 
 // sendHeartbeat sends an AppendEntries request that is a heartbeat.
 func (t *transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
@@ -21,7 +17,11 @@ func (t *transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *
 		t.peers.noteContact(id, heard)
 		return nil
 	}
+	t.trace.Sent(id, req, idle.HeartbeatBytes)
 	round, run, err := t.idle.Send(id, to, req.Term, resp)
+	if err == nil {
+		t.trace.Received(id, traced.HeartbeatResponse{AppendEntriesResponse: resp})
+	}
 	if errors.Is(err, idle.ErrOwnConnection) {
 		round = t.peers.stamp()
 		err = t.net.AppendEntries(id, to, req, resp)
@@ -39,10 +39,16 @@ func (t *transport) sendHeartbeat(id raft.ServerID, to raft.ServerAddress, req *
 // probe sends a heartbeat for a round of reads, beside raft's own. It does not wait for the answer.
 // It calls "failed", which must not block, if the heartbeat cannot be sent or has no success.
 func (t *transport) probe(to raft.Server, term uint64, failed func()) {
+	if t.trace != nil && t.idle != nil {
+		t.trace.Sent(to.ID, &raft.AppendEntriesRequest{Term: term}, idle.HeartbeatBytes)
+	}
 	t.idle.Probe(to.Address, term, func(round uint64, ok bool) {
 		if !ok {
 			failed()
 			return
+		}
+		if t.trace != nil {
+			t.trace.Received(to.ID, traced.HeartbeatResponse{AppendEntriesResponse: &raft.AppendEntriesResponse{Term: term, Success: true}})
 		}
 		t.peers.answered(to.ID, &raft.AppendEntriesRequest{Term: term}, &raft.AppendEntriesResponse{Term: term, Success: true}, round)
 	})

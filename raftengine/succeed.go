@@ -30,7 +30,14 @@ func (e *replica) succeed(v idle.Vacancy) {
 	conf, _ := e.confs.latest()
 	order := successors(conf.conf, v.Leader, v.Spread)
 	place := slices.Index(order, e.id)
-	if place < 0 || !notify.Sleep(e.Context(), time.Duration(place)*v.Turn) {
+	if place < 0 {
+		return
+	}
+	e.trace.Note("finds the leader's port closed, and skips its timeout")
+	if place > 0 {
+		e.trace.Note("lets another voter campaign first")
+	}
+	if !notify.Sleep(e.Context(), time.Duration(place)*v.Turn) {
 		return
 	}
 	for e.maySucceed(v) && (e.hasLaterTerm(order[:place], v.Turn/2) || e.isElecting()) {

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/internal/base/system/neterr"
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/diarchy/diarchy/raftengine/internal/repair"
+	"github.com/diarchy/diarchy/raftengine/internal/traced"
 	"github.com/hashicorp/raft"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -45,7 +46,8 @@ import (
 // transport does not implement raft.WithClose, so raft does not close it. A restarted raft uses
 // the same transport, and the engine closes it at the end.
 type transport struct {
-	net          *raft.NetworkTransport
+	net          traced.Transport // a raft.NetworkTransport
+	trace        *traced.Tracer
 	admitted     chan raft.RPC // the requests that admit.go passes to raft
 	lostEnd      *repair.LostEnd
 	raft         *atomic.Pointer[raft.Raft]
@@ -99,7 +101,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		admitted: make(chan raft.RPC), lostEnd: &e.healer.LostEnd, stock: e.set.stock, raft: &e.raft, terms: e.store.terms, election: e.store.election,
 		withhold: c.Withhold, snapshotFits: c.SnapshotFits, layer: layer, peers: newPeers(func() { notify.Poke(e.readWake) }), logEnd: newLogEnd(),
 		log: log, ledTerm: e.ledTerm, confs: e.confs, durableIndex: e.store.durableIndex, closed: make(chan struct{}),
-		onStart: func() { e.store.scanning.Store(false) },
+		onStart: func() { e.store.scanning.Store(false) }, trace: e.trace,
 	}
 	t.gate = newGate(t.closed)
 	layer.awaitStorage = t.awaitStorage
@@ -107,10 +109,10 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		t.peers.noteDeadConn(id)
 		notify.Poke(e.reach.alarm)
 	}
-	t.net = raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
+	t.net = t.trace.Wrap(raft.NewNetworkTransportWithConfig(&raft.NetworkTransportConfig{
 		Stream: layer, MaxPool: pooledConnsMax, MaxRPCsInFlight: inFlightMax + 2, Timeout: transportTimeout,
 		Logger: hlog.New(log, "raft-net", slog.LevelWarn),
-	})
+	}))
 	if !t.stock {
 		t.idle = idle.Join(idleReplica{e, t}, c.Group, c.Streams, e.set.heartbeat, log)
 		t.election.holdTimer = t.idle.HoldElectionTimer
@@ -160,7 +162,7 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	if err := t.maySend(); err != nil {
 		return err
 	}
-	if isHeartbeat(req) && !t.stock {
+	if traced.IsHeartbeat(req) && !t.stock {
 		return t.sendHeartbeat(id, to, req, resp)
 	}
 	confine(req, t.durableIndex())

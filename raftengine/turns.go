@@ -29,6 +29,7 @@ func (t *transport) askInTurn(req *raft.RequestPreVoteRequest, resp *raft.Reques
 	if place < 0 {
 		return ask()
 	}
+	t.trace.Note("waits for its turn, so that votes do not split")
 	// Even the first waits a little, since the others may have heard the leader a moment later.
 	turn := timeout.At.Add(timeout.Turn/4 + time.Duration(place)*timeout.Turn)
 	for {

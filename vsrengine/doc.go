@@ -15,7 +15,7 @@
 //     node. One lane is for control messages, and the other is for bulk data.
 //   - hello.go: which peers are trusted
 //   - clock.go, rest.go, wakequeue.go: ticks, and idle groups that need none
-//   - snapshot.go, membership.go, recover.go
+//   - snapshot.go, membership.go, recover.go, trace.go
 //
 // # Words
 //

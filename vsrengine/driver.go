@@ -160,6 +160,9 @@ const checkEvery = 5
 func (e *replica) checkPeriodically() {
 	if gone := e.conf.Gone; gone != nil && e.where.Primary != 0 && e.where.Primary != e.id {
 		if node, ok := e.nodes[e.where.Primary]; ok && gone(node) {
+			if e.trace != nil {
+				e.trace.onDoubt("learns from gossip that the primary has failed", e.primaryContact)
+			}
 			e.core.Doubt(e.where.Primary)
 		}
 	}
@@ -202,6 +205,9 @@ func (e *replica) handleOutput() {
 		out := e.core.Take()
 		if out.IsEmpty() {
 			return
+		}
+		if e.trace != nil {
+			e.trace.onOutput(out, e.silence())
 		}
 		if len(out.Persist) > 0 {
 			e.persist(out.Persist)

@@ -41,6 +41,7 @@ type replica struct {
 	chunkSize   func(offset uint64) uint64
 	unregister  func() // removes the metrics
 	counts      counts
+	trace       *tracer // nil unless the replica is traced
 
 	wakeUp    chan struct{}                           // buffered: holds one signal
 	due       atomic.Uint64                           // the tick of the hub's clock at which the hub must wake the loop
@@ -183,7 +184,7 @@ func start(c engine.Config, all *enginekit.Hubs[*hub], s seams) (*replica, error
 func newEngine(c *engine.Config, set settings) *replica {
 	e := &replica{
 		conf: *c, set: set, id: replicaID(c.Self), seed: vsr.Seed(c.Cluster, c.Group.ID), host: c.Host, log: c.Logger,
-		wakeUp: make(chan struct{}, 1), begun: time.Now(),
+		wakeUp: make(chan struct{}, 1), begun: time.Now(), trace: newTracer(c, &set),
 		peers: map[vsr.ID]*peer{}, nodes: map[vsr.ID]engine.NodeID{}, links: map[vsr.ID]*link{},
 		superseded: engine.ErrNotLeader.Because("another leader's entry took the proposal's place: it did not happen"),
 		maybe:      engine.ErrMaybe.Because("leadership was lost while the proposal was on its way: it may have happened"),
@@ -216,6 +217,9 @@ func (e *replica) open(s seams) error {
 		return err
 	}
 	c.Durable, c.Failed = e.onDurable, e.onStorageFailed
+	if e.trace != nil {
+		c.Durable = func(t vsr.Ticket) { e.trace.onDurable(t); e.onDurable(t) }
+	}
 	c.SealFailed = func(vsr.Ticket) { e.mail.mu.Lock(); e.mail.sealFailed = true; e.mail.mu.Unlock() }
 	c.Damaged = func(op vsr.Op, sum vsr.Checksum) { e.enqueue(func() { e.onDamage(op, sum) }) }
 	c.SnapshotLost = func(op vsr.Op) { e.enqueue(func() { e.onSnapshotLost(op) }) }

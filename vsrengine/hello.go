@@ -202,6 +202,9 @@ func (e *replica) onDisconnect(from engine.NodeID, doubt bool) {
 	e.enqueueNews(func() {
 		id := replicaID(from)
 		e.core.StopRestingWith(id)
+		if doubt && e.trace != nil && id == e.where.Primary {
+			e.trace.onDoubt("sees the primary's connection close", e.primaryContact)
+		}
 		if doubt {
 			e.core.Doubt(id)
 		}

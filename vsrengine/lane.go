@@ -308,8 +308,11 @@ func (l *lane) pack(p *outgoing) error {
 			return net.ErrClosed
 		}
 	}
+	before := l.enc.Len()
 	if err := l.enc.Add(p.e.conf.Group.ID, &p.msg); err != nil {
 		p.e.log.Error("a message cannot be encoded; it is not sent", "kind", p.msg.Kind, "err", err)
+	} else if p.e.trace != nil {
+		p.e.trace.onSent(l.to, &p.msg, l.enc.Len()-before)
 	}
 	return nil
 }

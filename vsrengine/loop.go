@@ -82,6 +82,9 @@ func (e *replica) onTicks(now uint64) int {
 // receive is called by the hub's readers with messages for this group. The caller must make the loop
 // run afterwards.
 func (e *replica) receive(from engine.NodeID, items []wire.Item) {
+	if e.trace != nil {
+		e.trace.onReceived(from, items)
+	}
 	dropped := 0
 	e.mail.mu.Lock()
 	for i := range items {

@@ -103,6 +103,9 @@ func (e *replica) refreshStatus() {
 		s.Forgot = errors.As(cause, &forgotError{})
 		s.Warning = ""
 	}
+	if e.trace != nil {
+		e.trace.onStatus(&s)
+	}
 	if s.Role == engine.RoleLeader {
 		e.setRefusal(nil) // first, because a caller may propose as soon as it sees the role
 	}

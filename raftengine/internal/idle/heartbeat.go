@@ -29,6 +29,12 @@ const (
 	heartbeatsMax       = 1 << 12 // in one frame
 )
 
+// The sizes of a heartbeat and of its answer, each in a frame of its own.
+const (
+	HeartbeatBytes = heartbeatFrameBytes + heartbeatBytes
+	AnswerBytes    = heartbeatFrameBytes + answerBytes
+)
+
 // heartbeat is an AppendEntries without content. The connection tells who sent it.
 type heartbeat struct {
 	number      uint32
