@@ -147,8 +147,8 @@ test-released: ## the programs of all releases, and the nodes of the newest; mak
 	@$(call marked,releases,-long -short)
 
 SIMULATED = -count=1 -v -run '^TestShipped$$'
-test-simulated: ## whole clusters in simulated time, always the same 34 seeds
-	@CLUSTERSIM='$(strip seeds=1-34 $(CLUSTERSIM))' $(call gate,$(filter ./clustersim,$(PACKAGES)),$(SIMULATED))
+test-simulated: ## whole clusters in simulated time, always the same 34 seeds; three of them must repeat exactly
+	@CLUSTERSIM='$(strip seeds=1-34 verify=3 $(CLUSTERSIM))' $(call gate,$(filter ./clustersim,$(PACKAGES)),$(SIMULATED))
 
 simulate: ## new seeds for ten minutes, from where it last stopped; CLUSTERSIM='time=2h workers=4' changes that
 	CLUSTERSIM='time=10m "dir=$(CURDIR)/bin/simulate" $(CLUSTERSIM)' $(GO) test -vet=off $(SIMULATED) ./clustersim -timeout 0

@@ -23,13 +23,17 @@ import (
 )
 
 // Test runs simulated clusters whose groups use the given engines, and fails t if a check fails.
-// A failure leaves a file that explains it. By default Test makes four runs of about a second
+// A failure leaves a file that explains it. By default Test makes four runs of a few seconds
 // each. The environment variable CLUSTERSIM asks for others, as in CLUSTERSIM=time=5m;
 // CLUSTERSIM=help lists its options.
 //
 // Each run has a process of its own. For that, Test builds the tests of the calling package once
-// more with the go command, without cgo and the race detector. The process runs the calling test
-// function up to this call, so what comes before it must be quick and the same each time.
+// more with the go command, with -trimpath, and without cgo and the race detector. The process runs
+// the calling test function up to this call, so what comes before it must be quick and the same each time.
+//
+// A run replays exactly, because that build has an overlay of Go's runtime which takes all chance from
+// the seed. The first such build takes a few minutes. If the overlay does not fit the installed Go,
+// Test logs a warning and uses the unchanged runtime, as it does with CLUSTERSIM=exact=off.
 func Test(t *testing.T, engines ...Engine) {
 	t.Helper()
 	if len(engines) == 0 {

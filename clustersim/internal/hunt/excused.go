@@ -72,8 +72,8 @@ func (o outcome) unsafeMark() string {
 	return mark.Unsafe
 }
 
-// triesAgain reports whether a run's seed gets a second run, which decides whether its failure
-// counts. Whoever repeats a plan on purpose is looking for the failure, so it counts at once.
+// triesAgain reports whether a run's seed gets a second run, with another schedule, which decides
+// whether its failure counts. Whoever repeats a plan on purpose is looking for the failure, so it counts at once.
 func (h *hunt) triesAgain(o outcome) bool {
 	return o.isExcused() && !h.knownFail && h.file == "" && h.repeat == 1
 }

@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/trace"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 )
 
@@ -65,14 +66,17 @@ func hunted(dir, text string, fails func(plan.Plan) string) (*recorder, error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		r.plans = append(r.plans, p)
-		output := "S\t0\trun\tthe faults begin\nC\t0\t2\tcommon path\nP\t60000000\t\t\n"
+		output := fmt.Sprintf("L\t0\tn1\t%v\n", p) + "S\t0\trun\tthe faults begin\nC\t0\t2\tcommon path\nP\t60000000\t\t\n"
 		if check := fails(p); check == "error" {
 			return outcome{}, errors.New("no more processes")
 		} else if check != "" {
 			output += "F\t60000000\t" + check + "\tit does not\n"
 		}
-		return judge(p, output, "", nil), nil
+		o := judge(p, output, "", nil)
+		o.digest = trace.Digest(o.lines)
+		return o, nil
 	}
+	h.runAgain, h.origin = h.run, origin{"abc", "go1.26.1", "linux/amd64"}
 	h.all()
 	return r, nil
 }
@@ -234,6 +238,8 @@ func TestWrongOptionsNameTheNextStep(t *testing.T) {
 		"file=x seeds=1":     "leave out seeds",
 		"file=missing":       "a relative path begins at",
 		"file=hunt_test.go":  "it has no plan",
+		"exact=1":            "must be on or off",
+		"exact=off verify=1": "only exact runs can be verified",
 		"keep=1":             "must be failures or all",
 		"kinds=power,x":      "choose from power-cut, cut-link, rare",
 		`dir="a b" shrink=0`: "in double quotes",

@@ -1,6 +1,7 @@
 package hunt
 
 import (
+	"cmp"
 	"encoding/csv"
 	"errors"
 	"fmt"
@@ -20,8 +21,11 @@ const variable = "CLUSTERSIM"
 const usage = variable + ` takes these options, with spaces between them:
   seeds=7  seeds=1-50  run these seeds (default 1-4); seeds=1000- has no end, and needs time
   time=10m             run one seed after the other for so long
-  file=PATH            run the plan in a failure's file
-  repeat=10            run each plan so many times
+  file=PATH            replay the run in a failure's file
+  repeat=10            run each plan so many times, each time with another schedule
+  exact=on             fail if runs cannot replay exactly (default: warn)
+  exact=off            use Go's unchanged runtime, which preempts goroutines; runs do not replay
+  verify=3             run the first 3 seeds twice, and fail if a digest differs; implies exact=on
   kinds=a,b            draw only these kinds of steps, written as in power-cut
   without=a,b          draw all kinds but these
   shrink=30s           the time for shortening a failure's steps (default 1m); 0 turns it off
@@ -41,7 +45,18 @@ type options struct {
 	kinds, without  []string
 	keep            string
 	knownFail       bool
+	exact           exactness
+	verify          int
 }
+
+// exactness says whether the workers are built with the overlay of package replay.
+type exactness string
+
+const (
+	exactIfPossible exactness = ""
+	exactOn         exactness = "on"
+	exactOff        exactness = "off"
+)
 
 func parseOptions(text string) (options, error) {
 	o := options{first: 1, last: 4, shrink: time.Minute, repeat: 1, workers: runtime.GOMAXPROCS(0)}
@@ -62,7 +77,12 @@ func parseOptions(text string) (options, error) {
 		}
 		given[name] = true
 	}
+	if o.verify > 0 {
+		o.exact = cmp.Or(o.exact, exactOn)
+	}
 	switch {
+	case o.verify > 0 && o.exact == exactOff:
+		return o, errors.New("only exact runs can be verified: leave out exact=off, or add verify=0")
 	case given["file"] && (given["seeds"] || given["time"] || given["kinds"] || given["without"]):
 		return o, errors.New("a file has its own plan: leave out seeds, time, kinds and without")
 	case o.last == math.MaxUint64 && !given["time"]:
@@ -88,15 +108,19 @@ func (o *options) set(name, value string) (err error) {
 	case "dir":
 		o.dir = value
 	case "repeat":
-		o.repeat, err = parseCount(value)
+		o.repeat, err = parseCount(value, 1)
 	case "workers":
-		o.workers, err = parseCount(value)
+		o.workers, err = parseCount(value, 1)
 	case "kinds":
 		o.kinds = strings.Split(value, ",")
 	case "without":
 		o.without = strings.Split(value, ",")
 	case "keep":
 		o.keep, err = value, oneOf(value, "failures", "all")
+	case "exact":
+		o.exact, err = exactness(value), oneOf(value, string(exactOn), string(exactOff))
+	case "verify":
+		o.verify, err = parseCount(value, 0)
 	case "known":
 		o.knownFail, err = true, oneOf(value, "fail")
 	default:
@@ -131,10 +155,10 @@ func parseDuration(text string, least time.Duration) (time.Duration, error) {
 	return d, nil
 }
 
-func parseCount(text string) (int, error) {
+func parseCount(text string, least int) (int, error) {
 	n, err := strconv.Atoi(text)
-	if err != nil || n < 1 {
-		return 0, errors.New("give a number from 1")
+	if err != nil || n < least {
+		return 0, fmt.Errorf("give a number from %d", least)
 	}
 	return n, nil
 }

@@ -14,20 +14,27 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/trace"
 )
 
 // runner starts the workers of one call of this package.
 type runner struct {
-	program, pattern, call string
+	program
+	pattern, call string
+	// gcPercent is the workers' GOGC.
+	gcPercent int
 }
 
-func newRunner(t *testing.T, call string) runner {
+// A worker collects garbage seldom, which saves time. The run that verifies a digest collects at other moments.
+const usualGCPercent, otherGCPercent = 400, 150
+
+func newRunner(t *testing.T, call string, exact exactness) runner {
 	t.Helper()
-	path, err := program(t)
+	p, err := workerProgram(t, exact)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return runner{path, pattern(t.Name()), call}
+	return runner{p, pattern(t.Name()), call, usualGCPercent}
 }
 
 // pattern returns the value of -run for one test or subtest.
@@ -46,10 +53,10 @@ func (r runner) run(p plan.Plan) (outcome, error) {
 	}
 	defer out.Close()
 
-	cmd := exec.Command(r.program, "-test.run="+r.pattern)
+	cmd := exec.Command(r.path, "-test.run="+r.pattern)
 	cmd.Dir, cmd.Stdout, cmd.Stderr = packageDir, out, out
-	cmd.Env = append(cmd.Environ(), workerVariable+"="+r.call, "GOMAXPROCS=1", "GOGC=400", "GOMEMLIMIT=1GiB", "GOTRACEBACK=single",
-		"GODEBUG=gcshrinkstackoff=1,"+os.Getenv("GODEBUG")) // stacks that shrink would be copied again and again
+	cmd.Env = append(cmd.Environ(), workerVariable+"="+r.call, "GOMAXPROCS=1", fmt.Sprint("GOGC=", r.gcPercent), "GOMEMLIMIT=1GiB",
+		"GOTRACEBACK=single", "GODEBUG=gcshrinkstackoff=1,"+os.Getenv("GODEBUG")) // stacks that shrink would be copied again and again
 	in, err := cmd.StdinPipe()
 	if err == nil {
 		err = cmd.Start()
@@ -65,7 +72,11 @@ func (r runner) run(p plan.Plan) (outcome, error) {
 	output, err := io.ReadAll(io.NewSectionReader(out, 0, 2*mostOutput))
 	_, rest, _ := strings.Cut(string(output), stoppedPrefix)
 	stopped, _, _ := strings.Cut(rest, "\n")
-	return judge(p, string(output), stopped, exit), err
+	o := judge(p, string(output), stopped, exit)
+	if r.isExact {
+		o.digest = trace.Digest(o.lines)
+	}
+	return o, err
 }
 
 var errInterrupted = errors.New("it was interrupted")

@@ -23,7 +23,8 @@ func (r rate) String() string {
 	return fmt.Sprintf("failed this check again in %d of %d runs", r.failed, r.runs)
 }
 
-// shrunk is a failure with as few steps as were found to cause it.
+// shrunk is a failure with as few steps as were found to cause it. Its plan is always the one
+// that was run, so that it replays.
 type shrunk struct {
 	outcome
 	// drawn is the number of steps at first. before is the rate with those that had begun at the
@@ -34,19 +35,22 @@ type shrunk struct {
 	cutShort bool
 }
 
-// shrinker looks for fewer steps that fail the same check. Two runs of a plan differ, so one run
-// that passes proves little: a step is kept only after several have passed without it.
+// shrinker looks for fewer steps that fail the same check. Any change of the steps changes the
+// order of goroutines too, so one run that passes proves little: a step is kept only after several
+// schedules have passed without it.
 type shrinker struct {
 	// run reports false if the budget is used up.
 	run func(plan.Plan) (outcome, bool)
+	// schedule is that of the latest run. Each run gets a new one.
+	schedule uint64
 	shrunk
 }
 
 func shrink(failure outcome, run func(plan.Plan) (outcome, bool)) shrunk {
-	s := shrinker{run, shrunk{outcome: failure, drawn: len(failure.plan.Steps)}}
-	s.plan.Steps = failure.begun()
-	s.begun = len(s.plan.Steps)
-	if s.before = s.try(s.plan.Steps, mostTries, enoughFailures); s.before.failed == 0 {
+	s := shrinker{run, failure.plan.Schedule, shrunk{outcome: failure, drawn: len(failure.plan.Steps)}}
+	begun := failure.begun()
+	s.begun = len(begun)
+	if s.before = s.try(begun, mostTries, enoughFailures); s.before.failed == 0 {
 		return s.shrunk
 	}
 	// If the missing steps do not matter, one of so many runs fails in about 9 of 10 cases.
@@ -68,6 +72,8 @@ func (s *shrinker) try(steps []plan.Step, tries, enough int) (r rate) {
 	p := s.plan
 	p.Steps = steps
 	for ; r.runs < tries && r.failed < enough; r.runs++ {
+		s.schedule++
+		p.Schedule = s.schedule
 		o, ok := s.run(p)
 		if !ok {
 			s.cutShort = true
@@ -84,7 +90,9 @@ func (s *shrinker) try(steps []plan.Step, tries, enough int) (r rate) {
 // account says how the steps were found.
 func (s shrunk) account() string {
 	text := fmt.Sprintf("Of the plan's %d steps, %d had begun at the first failure. They %v.", s.drawn, s.begun, s.before)
-	if n := len(s.plan.Steps); n == 0 && s.begun > 0 {
+	if n := len(s.plan.Steps); n > s.begun {
+		text += "\nAll are below, because an exact replay needs them."
+	} else if n == 0 && s.begun > 0 {
 		text += fmt.Sprintf("\nThe run in this file needed none of them. Runs without steps %v.", s.after)
 	} else if n < s.begun {
 		text += fmt.Sprintf("\nThe %d below were enough for the run in this file, and %v.", n, s.after)

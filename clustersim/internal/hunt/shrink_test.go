@@ -66,7 +66,7 @@ func TestShrinkCopesWithRunsThatFailByChance(t *testing.T) {
 
 func TestShrinkSaysWhatItDoesNotKnow(t *testing.T) {
 	s := shrink(failedAt(3500*time.Millisecond, 20), failsWith("z", 1, nil))
-	if kindsOf(s.plan) != "abc" || !strings.Contains(s.account(), "20 steps, 3 had begun") || !strings.Contains(s.account(), "in 0 of 12 runs") {
+	if len(s.plan.Steps) != 20 || !strings.Contains(s.account(), "20 steps, 3 had begun") || !strings.Contains(s.account(), "in 0 of 12 runs") {
 		t.Errorf("a failure that never comes again keeps %q: %s", kindsOf(s.plan), s.account())
 	}
 

@@ -53,7 +53,7 @@ func TestAWorkerThatStandsStillIsStopped(t *testing.T) {
 	defer func(usual time.Duration) { silentCPUMax = usual }(silentCPUMax)
 	silentCPUMax = time.Millisecond // the worker runs this line too
 	call, _ := enter(t, running(t, spin))
-	if o, err := newRunner(t, call).run(plan.Plan{}); err != nil || o.check != checkProgress || !strings.Contains(o.printed, "hunt.watch") {
+	if o, err := newRunner(t, call, exactOff).run(plan.Plan{}); err != nil || o.check != checkProgress || !strings.Contains(o.printed, "hunt.watch") {
 		t.Errorf("%q, %v", o.check, err)
 	}
 }
@@ -65,7 +65,7 @@ func TestAnInterruptedWorkerHasNotFailed(t *testing.T) {
 		_ = self.Signal(syscall.SIGTERM)
 		spin(w)
 	}))
-	if o, err := newRunner(t, call).run(plan.Plan{}); !errors.Is(err, errInterrupted) {
+	if o, err := newRunner(t, call, exactOff).run(plan.Plan{}); !errors.Is(err, errInterrupted) {
 		t.Errorf("%q, %v", o.check, err)
 	}
 }
@@ -73,8 +73,8 @@ func TestAnInterruptedWorkerHasNotFailed(t *testing.T) {
 // The system closes a worker's input however its parent ends.
 func TestAWorkerEndsWithItsInput(t *testing.T) {
 	call, _ := enter(t, running(t, spin))
-	r := newRunner(t, call)
-	cmd := exec.CommandContext(t.Context(), r.program, "-test.run="+r.pattern)
+	r := newRunner(t, call, exactOff)
+	cmd := exec.CommandContext(t.Context(), r.path, "-test.run="+r.pattern)
 	cmd.Env, cmd.Stdin = append(cmd.Environ(), workerVariable+"="+call), strings.NewReader("{}")
 	out, err := cmd.CombinedOutput()
 	if exit, ok := errors.AsType[*exec.ExitError](err); !ok || exit.ExitCode() != 1 || len(out) > 0 {

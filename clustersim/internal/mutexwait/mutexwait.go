@@ -5,7 +5,7 @@
 // bubble. So a simulated disk could never be slow for code that syncs a file under a lock, which
 // is correct and common, in other people's engines too. The process of a simulated run has nothing
 // outside its bubble. There this package sets three entries in the runtime's table of the waits
-// that count as idle. It changes nothing else: scheduling is as in any program.
+// that count as idle. It changes nothing else, and works with or without the overlay of package replay.
 //
 // The table is not public. Only a program that is built with [BuildFlags] refers to it, so if a
 // release of Go changes the table, only simulated runs fail.
