@@ -14,9 +14,11 @@ package clustersim
 import (
 	"io"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/clustersim/internal/hunt"
+	"github.com/diarchy/diarchy/clustersim/internal/partial"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/run"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
@@ -50,6 +52,9 @@ func Test(t *testing.T, engines ...Engine) {
 				t.Fatalf("engine %q: no kind of step is called %q", e.Name, kind)
 			}
 		}
+		for _, r := range partial.DeclaredBy(e.Driver) {
+			t.Logf("engine %s declares Features.%s, so no run has these steps: %s", e.Name, r.Field, strings.Join(r.Without, "; "))
+		}
 	}
 	hunt.Test(t, simulator(engines))
 }
@@ -57,11 +62,15 @@ func Test(t *testing.T, engines ...Engine) {
 // simulator puts the parts together. Only tests plant faults.
 func simulator(engines []Engine, planted ...world.Kind) hunt.Simulator {
 	drivers, drawn := split(engines)
+	counters := run.Counters()
+	if slices.ContainsFunc(drawn, func(e plan.Engine) bool { return e.Partial }) {
+		planted, counters = append(partial.Kinds(), planted...), append(counters, partial.Refusal)
+	}
 	kinds := slices.DeleteFunc(run.Kinds(planted...), func(k plan.Kind) bool {
-		return slices.ContainsFunc(engines, func(e Engine) bool { return slices.Contains(e.Without, k.Name) })
+		return slices.ContainsFunc(engines, func(e Engine) bool { return excludes(e, k.Name) })
 	})
 	return hunt.Simulator{
-		Engines: drawn, Kinds: kinds, Counters: run.Counters(),
+		Engines: drawn, Kinds: kinds, Counters: counters,
 		Run: func(p plan.Plan, out io.Writer) { run.Run(p, drivers, drawn, out, planted...) },
 	}
 }

@@ -2,7 +2,9 @@ package clustersim
 
 import (
 	"math/rand/v2"
+	"slices"
 
+	"github.com/diarchy/diarchy/clustersim/internal/partial"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine"
@@ -18,8 +20,14 @@ type Engine struct {
 	// Options draws the options of a group. Small limits make rare paths common. It may be nil.
 	Options func(*rand.Rand) map[string]string
 	// Without names the kinds of steps that the engine is not made for, as a failure's file lists them. No run
-	// of the test has them.
+	// of the test has them. Those that need what Driver.Features says the engine lacks are left out anyway.
 	Without []string
+}
+
+// excludes reports whether no run may have a kind of step.
+func excludes(e Engine, kind string) bool {
+	needs := func(r partial.Restriction) bool { return slices.Contains(r.Without, kind) }
+	return slices.Contains(e.Without, kind) || slices.ContainsFunc(partial.DeclaredBy(e.Driver), needs)
 }
 
 // Shipped returns the engines of the program diarchy.
@@ -52,7 +60,7 @@ func split(engines []Engine) (map[string]engine.Driver, []plan.Engine) {
 	var drawn []plan.Engine
 	for _, e := range engines {
 		drivers[e.Name] = e.Driver
-		drawn = append(drawn, plan.Engine{Name: e.Name, Options: e.Options})
+		drawn = append(drawn, plan.Engine{Name: e.Name, Options: e.Options, Partial: len(partial.DeclaredBy(e.Driver)) > 0})
 	}
 	return drivers, drawn
 }

@@ -10,9 +10,11 @@ import (
 	"strings"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/trace"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
 )
@@ -164,13 +166,16 @@ var (
 	addIt     = regexp.MustCompile(`'diarchy group add-learner (\S+) (\S+)'`)
 	promoteIt = regexp.MustCompile(`'diarchy group promote (\S+) (\S+)'`)
 	drainIt   = regexp.MustCompile(`'diarchy node drain (\S+)'`)
+	restartIt = regexp.MustCompile(`restart node (\S+) to force an election`)
 	rebuildIt = regexp.MustCompile(`replica (\S+) is (?:quarantined|down): .*'diarchy group rebuild[' ]`)
 )
 
 // advice returns the commands that a group's problems name.
 func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
 	for _, p := range s.GetProblems() {
-		if words := replaceIt.FindStringSubmatch(p); words != nil {
+		if words := restartIt.FindStringSubmatch(p); words != nil {
+			all = append(all, restartForElection(o.w, words[1]))
+		} else if words := replaceIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.replace(words[1], words[2], words[3]))
 		} else if words := removeIt.FindStringSubmatch(p); words != nil {
 			all = append(all, o.change(words[1], pb.ChangeOp_CHANGE_OP_REMOVE, words[2]))
@@ -187,6 +192,20 @@ func (o *Operator) advice(s *pb.GroupStatusResponse) (all []command) {
 		}
 	}
 	return all
+}
+
+// restartForElection keeps a node down for long enough that the others elect a leader, if they can.
+func restartForElection(w *world.World, node string) command {
+	return commandf(func(ctx context.Context, _ *client.Client) error {
+		c := w.Computer(node)
+		if c == nil {
+			return nil
+		}
+		defer c.Hold()()
+		c.Stop()
+		world.Sleep(ctx, settling)
+		return nil
+	}, "agent (a restart of %s)", node)
 }
 
 // followAdvice runs the commands that the problems have named for a while.

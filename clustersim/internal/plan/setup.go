@@ -3,6 +3,7 @@ package plan
 import (
 	"fmt"
 	"math/rand/v2"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/replica"
@@ -57,6 +58,8 @@ type Engine struct {
 	Name string
 	// Options draws the options of a group; it may be nil.
 	Options func(*rand.Rand) map[string]string
+	// Partial engines need level.PartialEngines, so the cluster forms at the newest level.
+	Partial bool
 }
 
 // earliestLevel is the lowest Setup.Level. Below it raft's log needs real files.
@@ -95,6 +98,9 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 	s.Tokens = r.IntN(2) == 0
 	if s.Level != 0 {
 		s.Level = Between(r, earliestLevel, level.Max-1)
+	}
+	if slices.ContainsFunc(engines, func(e Engine) bool { return e.Partial }) {
+		s.Level = 0
 	}
 	s.PluginDelay = OneOf(r, 0, Spread(r, 10*time.Microsecond, time.Millisecond))
 	return s

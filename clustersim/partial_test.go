@@ -1,0 +1,63 @@
+package clustersim
+
+import (
+	"context"
+	"math/rand/v2"
+	"slices"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/clustersim/internal/hunt"
+	"github.com/diarchy/diarchy/clustersim/internal/partial"
+	"github.com/diarchy/diarchy/clustersim/internal/plan"
+	"github.com/diarchy/diarchy/clustersim/internal/run"
+	"github.com/diarchy/diarchy/clustersim/internal/world"
+	"github.com/diarchy/diarchy/framework/engine"
+	restricted "github.com/diarchy/diarchy/internal/testkit/partial"
+	"github.com/diarchy/diarchy/raftengine"
+)
+
+// partialEngine ends the run's process if it is asked for what it lacks.
+func partialEngine(lacks engine.Features) Engine {
+	e := Engine{Name: "partial", Driver: restricted.Driver(raftengine.Driver(), lacks, func(err error) { panic(err) }), Options: raftOptions}
+	if lacks.UntrimmedLog {
+		e.Options = func(*rand.Rand) map[string]string { return restricted.KeepLog() }
+	}
+	return e
+}
+
+func TestPartialEngine_long(t *testing.T) {
+	skipUnderRace(t)
+	Test(t, partialEngine(restricted.All))
+}
+
+// Groups switch to the partial engine and back, between moves.
+func TestPartialEngineBesideAWholeOne_long(t *testing.T) {
+	skipUnderRace(t)
+	Test(t, partialEngine(restricted.All), Shipped()[1])
+}
+
+func TestStepsThatAPartialEngineLacksExist(t *testing.T) {
+	for _, r := range partial.DeclaredBy(partialEngine(restricted.All).Driver) {
+		for _, name := range r.Without {
+			if !slices.ContainsFunc(run.Kinds(), func(k plan.Kind) bool { return k.Name == name }) {
+				t.Errorf("%s: no kind of step is called %q", r.Field, name)
+			}
+		}
+	}
+}
+
+// The planted fault lets the nodes run a whole engine, which the simulator takes for a partial one.
+func TestUnrefusedCommandIsFound_extended(t *testing.T) {
+	skipUnderRace(t)
+	whole := world.Kind{Kind: plan.Kind{Name: "a whole engine"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+		d := w.Drivers["partial"]
+		d.New = raftengine.New
+		w.Drivers["partial"] = d
+	}}
+	steps := []plan.Step{{Kind: whole.Name, At: plan.BeforeStart}}
+	for i := range 8 {
+		steps = append(steps, plan.Step{Kind: partial.AskKind, At: time.Duration(i) * 300 * time.Millisecond, For: 2 * time.Second, Seed: uint64(i)})
+	}
+	hunt.Expect(t, simulator([]Engine{partialEngine(engine.Features{NoTransfer: true})}, whole), smallPlan("partial", steps...), partial.Refused)
+}
