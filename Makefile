@@ -13,11 +13,13 @@ check: lint generated test ## everything that must be green before a commit
 help: ## this list
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / {printf "%-14s %s\n", $$1, $$2}' Makefile
 
+# These tools spend much of their time collecting garbage, unless they may use more memory.
+FEWER_COLLECTIONS = GOGC=400 GOMEMLIMIT=6GiB
 lint: ## format, vet, staticcheck, shellcheck
 	@out=$$(gofmt -l $(OWN)); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
-	$(GO) vet ./...
+	$(FEWER_COLLECTIONS) $(GO) vet ./...
 	$(GO) vet -tags diarchy_simulation ./clustersim/internal/mutexwait
-	$(TOOL) staticcheck ./...
+	$(FEWER_COLLECTIONS) $(TOOL) staticcheck ./...
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
@@ -67,7 +69,7 @@ gate = $(GO) run ./internal/testkit/gate $(1) -- -vet=off -timeout 60m $(2)
 # $(call race,PACKAGES,FLAGS): the race detector cannot do without cgo, but the programs that tests
 # build can. With -exec, 'go test' caches no results. A program under the race detector waits for a
 # second before it ends, unless told not to.
-race = $(if $(shell command -v gcc),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(call gate,$(1),-race -exec 'env CGO_ENABLED=0' $(2)),\
+race = $(if $(shell command -v gcc),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(call gate,$(1),-race $(FAST_COMPILER) -exec 'env CGO_ENABLED=0' $(2)),\
   $(error the race detector needs gcc))
 
 # Tests say themselves when they run. ONLY='./server ./framework/...' picks packages.
