@@ -213,6 +213,25 @@ func TestExportBeginsAfterARestoreWhoseBackupIsGone(t *testing.T) {
 	})
 }
 
+func TestARestartKeepsTheBackupsThatAnExportNeeds(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, func(r *rig) { r.engine.KeepLog = true })
+		const restores = 4 // more than are kept in any case
+		for range restores {
+			r.mustAdd(1, service.Session{})
+			r.restoreOwnBackup()
+		}
+		r.takeSnapshot()
+		r.restart()
+		r.mustAdd(1, service.Session{})
+		r.takeSnapshot()
+		file, rep := r.export()
+		if _, sum := r.playedSum(file); sum != restores+1 || rep.Export.AfterNumber != 0 {
+			t.Errorf("the sum is %d: %+v; expected it to begin with the group", sum, rep.Export)
+		}
+	})
+}
+
 func TestPlaybackAcrossARecovery(t *testing.T) {
 	r := newRig(t, func(r *rig) { r.cfg.CreatedLevel = level.Max })
 	r.mustAdd(1, service.Session{})

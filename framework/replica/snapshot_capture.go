@@ -100,7 +100,7 @@ func (s *shared) storeSnapshot(ctx context.Context, w *statefile.PayloadWriter, 
 		return service.SnapshotReport{}, err
 	}
 	s.metrics.snapshots.Inc()
-	s.staged.Prune(at, s.source.status().First)
+	s.staged.Prune(at, s.source.status().First, s.source.scan)
 	rep := s.snapshotReport(&w.Info, at)
 	if rep.Bytes = s.snapshotBytes.Load(); rep.Bytes > 0 { // 0 if the engine had this snapshot already
 		s.retention.dropEvents()

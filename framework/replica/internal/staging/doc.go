@@ -6,7 +6,7 @@
 //
 // Invariants:
 //   - A payload has its name only once it is whole, tested and durable.
-//   - Prune keeps every payload that a replay may still need.
+//   - Prune keeps every payload that a replay or an export may still need.
 //   - The budget is asked before every write. Downloads give way to everything else.
 //
 // Read store.go first, then budget.go. file.go has the temporary file that connects them.

@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -27,6 +28,8 @@ type Store struct {
 	mu     sync.Mutex
 	used   map[[32]byte]engine.Position // position of the newest restore entry with this payload
 	tried  map[[32]byte]Trial           // the last trial of this payload
+	// hasScannedLog is set once used also has the restores from before this process's first snapshot.
+	hasScannedLog atomic.Bool
 }
 
 const (
@@ -163,7 +166,7 @@ func (s *Store) PutPayload(ctx context.Context, r io.Reader, want [32]byte, try 
 // NoteUse records that the log has a restore of this payload at a position.
 func (s *Store) NoteUse(hash [32]byte, at engine.Position) {
 	s.mu.Lock()
-	s.used[hash] = at
+	s.used[hash] = max(s.used[hash], at)
 	s.mu.Unlock()
 }
 
@@ -205,14 +208,43 @@ func (s *Store) Discard(hash [32]byte) {
 // replica that was down may still fetch them from this replica.
 const stagedKept = 2
 
-// Prune removes old payloads. It keeps the newest payloads (stagedKept), and the payload
-// of each restore that a replica may still replay.
-func (s *Store) Prune(snapshot, first engine.Position) {
+// A LogScan passes the committed entries from a position on to a function, until that returns false.
+type LogScan func(from engine.Position, visit func(*engine.Entry) bool) (next engine.Position, err error)
+
+// Prune removes old payloads. It keeps the newest payloads (stagedKept), and the payload of each restore
+// that a replica may still replay, or an export include. The log begins at "first".
+func (s *Store) Prune(snapshot, first engine.Position, scan LogScan) {
+	if !s.hasScannedLog.Load() && len(s.olderPayloads()) > 0 {
+		s.noteUsesInLog(snapshot, first, scan)
+	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	for _, hash := range s.olderPayloads() {
+		if s.used[hash] <= snapshot && s.used[hash] < first {
+			s.Remove(hash)
+			delete(s.used, hash)
+			delete(s.tried, hash)
+		}
+	}
+}
+
+// noteUsesInLog finds the restores before the snapshot, which a replica does not replay when it starts.
+// If the log cannot be read, neither can an export read it, so nothing more must be kept.
+func (s *Store) noteUsesInLog(snapshot, first engine.Position, scan LogScan) {
+	_, err := scan(max(first, 1), func(e *engine.Entry) bool {
+		if hash, restores := codec.RestoredBy(e); restores {
+			s.NoteUse(hash, e.Position)
+		}
+		return e.Position < snapshot
+	})
+	s.hasScannedLog.Store(err == nil)
+}
+
+// olderPayloads returns all payloads but the newest (stagedKept).
+func (s *Store) olderPayloads() (hashes [][32]byte) {
 	files, err := s.fs.List(s.dir)
 	if err != nil {
-		return // harmless: old payloads stay on disk until the next call
+		return nil // harmless: old payloads stay on disk until the next call
 	}
 	age := func(e fs.DirEntry) int64 {
 		if i, err := e.Info(); err == nil {
@@ -221,21 +253,16 @@ func (s *Store) Prune(snapshot, first engine.Position) {
 		return 0
 	}
 	slices.SortFunc(files, func(a, b fs.DirEntry) int { return cmp.Compare(age(b), age(a)) })
-	kept := 0
 	for _, f := range files {
 		var hash [32]byte
 		if len(f.Name()) != 2*len(hash) {
 			continue // this payload is still being written
 		}
-		if _, err := hex.Decode(hash[:], []byte(f.Name())); err != nil {
-			continue
-		}
-		if kept++; kept > stagedKept && s.used[hash] <= snapshot && s.used[hash] < first {
-			_ = s.fs.Remove(filepath.Join(s.dir, f.Name()))
-			delete(s.used, hash)
-			delete(s.tried, hash)
+		if _, err := hex.Decode(hash[:], []byte(f.Name())); err == nil {
+			hashes = append(hashes, hash)
 		}
 	}
+	return hashes[min(stagedKept, len(hashes)):]
 }
 
 // source keeps its first error, so that a broken connection is not reported as damaged input.
