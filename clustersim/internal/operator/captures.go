@@ -53,6 +53,11 @@ func (o *Operator) Capture() {
 		return
 	}
 	s := plan.OneOf(r, all...)
+	// A leader whose snapshot is nearly due relies on a follower's capture of a few entries ago, which was still quick.
+	// After this snapshot, the next is a whole interval away. If it fails, so does the one below.
+	first, cancel := context.WithTimeout(context.Background(), commandTime)
+	_ = snapshotLeader(first, o.w, s)
+	cancel()
 	o.w.Say("fault", "the captures of %s take %v", nameOf(s), longCapture)
 	end, shorten := o.w.Steps.Begin(), o.w.Ledger.LengthenCaptures(nameOf(s), longCapture)
 	o.writeWhile(cl, s, func(ctx context.Context) error {
@@ -60,10 +65,8 @@ func (o *Operator) Capture() {
 		if err := write(ctx, cl, s.GetInfo(), longCapture/2); err != nil {
 			return err
 		}
-		if _, node := o.w.Computer(leaderOf(s).GetName()).Running(); node != nil {
-			if _, err := node.TakeSnapshot(ctx, nameOf(s)); err != nil {
-				return err
-			}
+		if err := snapshotLeader(ctx, o.w, s); err != nil {
+			return err
 		}
 		_, err := cl.Group(nameOf(s)).SaveSnapshot(ctx, io.Discard)
 		return err
@@ -73,6 +76,16 @@ func (o *Operator) Capture() {
 	end()
 	o.Mend()
 	o.w.Count(CapturesTried)
+}
+
+// snapshotLeader has a group's leader take a snapshot, unless its node is down.
+func snapshotLeader(ctx context.Context, w *world.World, s *pb.GroupStatusResponse) error {
+	_, node := w.Computer(leaderOf(s).GetName()).Running()
+	if node == nil {
+		return nil
+	}
+	_, err := node.TakeSnapshot(ctx, nameOf(s))
+	return err
 }
 
 // writeWhile writes to a group until a task has ended.

@@ -93,8 +93,12 @@ func (o *Operator) signUp(ctx context.Context, r *rand.Rand) {
 	if o.finish(ctx, r, deploy(nameOf(s), bundle, machine)) != nil {
 		return
 	}
+	spec := &pb.GroupSpec{Name: name, Replicas: 3}
+	if nameOf(s) == inMemory { // crashes may lose such a group, and the operator renews only that one
+		spec.Durability = "disk"
+	}
 	create := commandf(func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.CreateGroupFrom(ctx, nameOf(s), &pb.GroupSpec{Name: name, Replicas: 3})
+		_, err := cl.CreateGroupFrom(ctx, nameOf(s), spec)
 		return err
 	}, "group create %s --from %s --replicas 3", name, nameOf(s))
 	o.w.Ledger.Expect(ledger.Create, name)

@@ -180,7 +180,9 @@ func (t *throwing) checkReplica(c *world.Computer) {
 		got, _ := t.read(ctx, there.Group(world.BrittleGroup), client.Stale)
 		s, _ := c.Replica(world.BrittleGroup)
 		if err == nil && slices.Equal(got, want) && s.Machine.State == "running" && s.Machine.Backlog == 0 {
-			if !t.disturbed && (s.Machine.Restarts > len(s.Skipped) || uint64(s.Term) != t.before.GetTerm()) {
+			// A cluster that balances its leaders may move that of a new group at any time.
+			lostLeader := uint64(s.Term) != t.before.GetTerm() && !t.w.Plan.Setup.BalanceLeaders
+			if !t.disturbed && (s.Machine.Restarts > len(s.Skipped) || lostLeader) {
 				t.w.Fail(SkipGoesOn, "%d skips have cost %s %d restarts, and the terms %d to %d", len(s.Skipped), c.Name, s.Machine.Restarts, t.before.GetTerm(), s.Term)
 			}
 			return
