@@ -9,9 +9,10 @@ import (
 
 // Why a check is not one of safety.
 const (
-	slow       = "slow to come back"
-	advice     = "wrong advice"
-	accounting = "the simulator's own accounting"
+	slow   = "slow to come back"
+	advice = "wrong advice"
+	// defect has no excuse in an exact run, since no unlucky order of events explains it.
+	defect = "a leak, a hang or a short history"
 )
 
 // excuses has the checks that are not about safety. All others are, also new and renamed ones.
@@ -33,7 +34,7 @@ var excuses = map[string]string{
 	"a node that keeps failing is offered no leadership":              slow,
 	"groups on throttled disks replace their leader":                  slow,
 	"a restart repeats little work":                                   slow,
-	"early snapshots leave the history":                               accounting,
+	"early snapshots leave the history":                               defect,
 	"a healthy group can switch":                                      slow,
 	"a replica catches up over a link that is faster than the writes": slow,
 	"a follower stops at the reserve of its disk":                     slow,
@@ -56,10 +57,10 @@ var excuses = map[string]string{
 	`"can terminate" is true`:                           advice,
 	`"can terminate" knows of a replica that is behind`: advice,
 
-	"goroutines are bounded":  accounting,
-	"connections are bounded": accounting,
-	"files are bounded":       accounting,
-	checkProgress:             accounting,
+	"goroutines are bounded":  defect,
+	"connections are bounded": defect,
+	"files are bounded":       defect,
+	checkProgress:             defect,
 }
 
 func (o outcome) isExcused() bool { return excuses[o.check] != "" }
@@ -72,13 +73,19 @@ func (o outcome) unsafeMark() string {
 	return mark.Unsafe
 }
 
+// deservesSecondRun reports whether a failure may be bad luck with the schedule. Only a run that
+// cannot be replayed, and so perhaps not explained, gets that benefit for a defect.
+func (o outcome) deservesSecondRun() bool {
+	return o.isExcused() && (excuses[o.check] != defect || o.digest == "")
+}
+
 // triesAgain reports whether a run's seed gets a second run, with another schedule, which decides
 // whether its failure counts. Whoever repeats a plan on purpose is looking for the failure, so it counts at once.
 func (h *hunt) triesAgain(o outcome) bool {
-	return o.isExcused() && !h.knownFail && h.file == "" && h.repeat == 1
+	return o.deservesSecondRun() && !h.knownFail && h.file == "" && h.repeat == 1
 }
 
-// excuse shows a failure that has not come again. It cannot be shortened.
+// excuse shows a failure that has not come again. It is not shortened, but its file replays it.
 func (h *hunt) excuse(o outcome) {
 	path, summary := h.write(fmt.Sprintf("seed-%d-excused", o.plan.Seed), o, "All steps of the plan:")
 	h.change(func() { h.excused = append(h.excused, o.plan.Seed) })

@@ -173,9 +173,10 @@ func TestWhichFailuresCount(t *testing.T) {
 		"excused, once":          {"", map[uint64][]string{2: {back}}, 5, "", mark.Excused + "seed 2"},
 		"the seed fails again":   {"", map[uint64][]string{2: {back, back}}, 5, mark.Repeated, "failures of safety: 0; of excused checks: 2"},
 		"safety in the second":   {"", map[uint64][]string{2: {back, lost}}, 5, mark.Unsafe, "failures of safety: 1; of excused checks: 1"},
-		"two seeds":              {"", map[uint64][]string{2: {back}, 3: {checkProgress}}, 6, mark.Repeated, "1 slow to come back: it comes back"},
+		"two seeds":              {"", map[uint64][]string{2: {back}, 3: {"the cluster forms"}}, 6, mark.Repeated, "1 slow to come back: it comes back"},
 		"two seeds, with a time": {"time=30m", map[uint64][]string{2: {back}, 3: {back}}, 6, "", mark.Excused + "seed 3"},
 		"again, with a time":     {"time=30m", map[uint64][]string{2: {back, back}}, 5, mark.Repeated, ""},
+		"a leak":                 {"", map[uint64][]string{2: {"files are bounded"}}, 4, "seed 2 fails", "failures of safety: 0"},
 		"known=fail":             {"known=fail", map[uint64][]string{2: {back}}, 4, "seed 2 fails", ""},
 		"repeated on purpose":    {"repeat=2", map[uint64][]string{2: {back}}, 8, "seed 2 fails", ""},
 	} {
