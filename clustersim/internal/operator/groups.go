@@ -71,6 +71,11 @@ func (o *Operator) createNamed(ctx context.Context, r *rand.Rand, name string) {
 	if g.Replicas < 3 && !o.w.Spend(world.FewerVoters) {
 		g.Replicas = 3
 	}
+	for _, planned := range o.w.Plan.Setup.Groups {
+		if planned.Name == name && o.w.Plan.Setup.Tokens {
+			g.Sessions = planned.Sessions // by this, the clients leave room in the table for the check of owners
+		}
+	}
 	o.w.Ledger.Expect(ledger.Create, name)
 	var quota int64
 	if o.w.Plan.Setup.FormsWith(level.Quotas) && r.IntN(3) == 0 {
