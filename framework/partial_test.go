@@ -210,3 +210,24 @@ func TestPartialEngineNeedsItsLevelAndNoStandby(t *testing.T) {
 		expect("standby needs a learner of every group")
 	})
 }
+
+// A leader with a narrow link refuses commands until it has handed over, which this one never could.
+func TestLeaderOfAPartialEngineDoesNotGiveWay_extended(t *testing.T) {
+	withPartialEngine(t, "aaa", func(c *NodeConfig) { c.Tick, c.CallTimeout = 0, 0 }, func(p partialRig) {
+		r := &linkRig{rig: p.rig, nodes: p.form(3)}
+		_, err := r.nodes[0].CreateGroup(r.ctx(time.Minute), partialSpec("notes"))
+		r.must(err)
+		r.propose(r.nodes[0], "notes", "one")
+		leader := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return r.leads(i, "notes") })
+		r.narrow(leader, 30_000)
+		for began := time.Now(); time.Since(began) < time.Minute; {
+			_, err := r.nodes[leader].Propose(r.ctx(5*time.Second), "notes", Command{Data: make([]byte, 8000)})
+			if err != nil {
+				r.t.Fatalf("after %s: %v", time.Since(began), err)
+			}
+		}
+		if r.problem("narrow-link", leader) == "" || r.problem("probation", leader) != "" {
+			r.t.Errorf("the problems: %+v", r.health(r.nodes[0]).Problems)
+		}
+	})
+}
