@@ -73,6 +73,8 @@ type era struct {
 	stopRelay context.CancelFunc
 	failed    chan error // gets the failure of an own entry; buffers one
 
+	commitBefore engine.Position // of the era before, when this one became row.next
+
 	// Log.mu guards these.
 	through, installed engine.Position // as the engine has reported them
 	passed             engine.Position // the host has been told of everything up to here
@@ -321,6 +323,9 @@ func (l *Log) Transfer(ctx context.Context, to engine.NodeID) error {
 func (l *Log) Status() engine.Status {
 	r := l.row.Load()
 	s := r.now.engine.Status()
+	if r.next != nil { // positions behind a seal are the next era's, and only an announcement shows that there is none
+		s.Commit = min(s.Commit, max(engine.Position(r.now.reported.Load()), r.next.commitBefore))
+	}
 	if r.now.isPlain() {
 		return s
 	}

@@ -49,6 +49,7 @@ func (l *Log) Prepare(ctx context.Context, next Era) error {
 		if err := l.start(ctx, e); err != nil {
 			return err
 		}
+		e.commitBefore = r.now.engine.Status().Commit
 		l.mu.Lock()
 		defer l.mu.Unlock()
 		l.row.Store(&row{now: r.now, next: e})

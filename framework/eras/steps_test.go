@@ -103,6 +103,16 @@ func TestPartialEngineIsNotAsked(t *testing.T) {
 	})
 }
 
+// The engine of a packed raft group always commits positions behind the seal.
+func TestCommitDoesNotFallAtASeal(t *testing.T) {
+	withRig(t, Era{}, func(r *rig) {
+		r.old.announce("a")
+		r.prepare(7)
+		r.old.status.Commit = 256
+		r.equal(r.Status().Commit, engine.Position(1))
+	})
+}
+
 func TestMissedSeal(t *testing.T) {
 	withRig(t, Era{}, func(r *rig) {
 		next := r.prepare(7)
