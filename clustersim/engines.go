@@ -39,6 +39,8 @@ func raftOptions(r *rand.Rand) map[string]string {
 	options := map[string]string{"trailing_logs": plan.OneOf(r, "0", "1", "1", "5", "5", "20", "100", "10240")}
 	if variant := plan.OneOf(r, "", "", "", "packed", "stock"); variant != "" {
 		options[variant] = "true" // on a simulated disk, stock keeps its log in the journal
+	} else if r.IntN(3) == 0 {
+		options["packed"] = "false"
 	}
 	return options
 }

@@ -22,10 +22,10 @@ func BenchmarkScenarioHandOver(b *testing.B) { bench.HandOver(b, measured, 64) }
 func BenchmarkScenarioWrites(b *testing.B)   { bench.Writes(b, measured, 1, 512) }
 func BenchmarkScenarioGrowing(b *testing.B)  { bench.Growing(b, measured, 1, 64, 512) }
 
-var packed = bench.Engine{Name: "raftengine with option packed", Driver: raftengine.Driver(), Durability: "disk", Options: map[string]string{"packed": "true"}}
+var unpacked = bench.Engine{Name: "raftengine with packed=false", Driver: raftengine.Driver(), Durability: "disk", Options: map[string]string{"packed": "false"}}
 
-func BenchmarkScenarioRestartPacked(b *testing.B) { bench.Restart(b, packed) }
-func BenchmarkScenarioCatchUpPacked(b *testing.B) { bench.CatchUp(b, packed) }
+func BenchmarkScenarioRestartUnpacked(b *testing.B) { bench.Restart(b, unpacked) }
+func BenchmarkScenarioCatchUpUnpacked(b *testing.B) { bench.CatchUp(b, unpacked) }
 
 // BenchmarkScenarioIdle has fewer groups than vsrengine's, since raft runs a dozen goroutines
 // for each group.

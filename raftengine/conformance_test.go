@@ -11,11 +11,11 @@ import (
 	"github.com/diarchy/diarchy/raftengine"
 )
 
-// TestConformance_extended runs enginetest's suite on the journal. The tests run in virtual time over an
-// in-memory network, and with ENGINETEST_ALL=1 also over TCP in real time.
+// TestConformance_extended runs enginetest's suite with the defaults of a new group. The tests run in virtual
+// time over an in-memory network, and with ENGINETEST_ALL=1 also over TCP in real time.
 func TestConformance_extended(t *testing.T) {
 	t.Run("journal", func(t *testing.T) {
-		options := map[string]string{"log_store": "journal", "trailing_logs": "1000"}
+		options := map[string]string{"log_store": "journal", "packed": "true", "trailing_logs": "50"}
 		enginetest.Run(t, enginetest.Start{Driver: raftengine.Driver(), Options: options, Skip: enginerig.Busiest})
 	})
 	t.Run("tcp", func(t *testing.T) {
@@ -29,7 +29,7 @@ func TestConformance_extended(t *testing.T) {
 	})
 }
 
-// TestConformance_long runs the suite with option packed. On the other stores it runs the cases
+// TestConformance_long runs the suite without packing, as in older groups. On the other stores it runs the cases
 // that depend on the store.
 func TestConformance_long(t *testing.T) {
 	if race.Enabled && os.Getenv("ENGINETEST_ALL") == "" {
@@ -39,7 +39,7 @@ func TestConformance_long(t *testing.T) {
 		name, option, value, trailing string
 		skip                          func(string) string
 	}{
-		{"packed", "packed", "true", "50", enginerig.Busiest},
+		{"unpacked", "packed", "false", "1000", enginerig.Busiest},
 		{"wal", "log_store", "wal", "1000", enginerig.OnStores}, {"boltdb", "log_store", "boltdb", "1000", enginerig.OnStores},
 	} {
 		options := map[string]string{variant.option: variant.value, "trailing_logs": variant.trailing}

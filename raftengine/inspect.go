@@ -14,7 +14,7 @@ import (
 
 // Inspect is journal.Inspect for the directory of a replica whose log_store is "journal". Below each record
 // it prints what the function "note" says about the record's entries. Their positions mean nothing, because
-// the directory does not tell whether the group has the option "packed".
+// the directory does not tell whether the group is packed.
 func Inspect(fsys storage.FS, dir string, w io.Writer, note func([]engine.Entry) string) error {
 	return journal.InspectWith(fsys, filepath.Join(dir, "journal"), w, func(e *vsr.Entry) string {
 		var l raft.Log

@@ -50,6 +50,7 @@ const (
 type settings struct {
 	logStore            string // "": the existing store, or defaultStore for a new replica
 	numbering           numbering
+	numberingIsSet      bool
 	stock               bool // only the additions that are mends (stock.go)
 	trailing            uint64
 	trailingIsSet       bool
@@ -135,6 +136,7 @@ func (s *settings) set(key, value string) (err error) {
 			err = fmt.Errorf("option %s = %q: expected a whole number of entries", key, value)
 		}
 	case packedOption:
+		s.numberingIsSet = true
 		var packed bool
 		if packed, err = parseSwitch(key, value); packed {
 			s.numbering = packMax
@@ -171,6 +173,10 @@ func settingsOf(c *engine.Config) (settings, error) {
 	s, err := parseOptions(c.Options)
 	if err != nil {
 		return s, err
+	}
+	// The default is never stored as an option, which would differ from the configuration that has created the group.
+	if !s.numberingIsSet && !s.stock && c.OriginalLevel >= level.RaftPacked {
+		s.numbering = packMax
 	}
 	s.heartbeat, s.election = cmp.Or(s.heartbeat, c.Heartbeat), cmp.Or(s.election, c.Election)
 	if s.heartbeat == 0 {

@@ -10,10 +10,11 @@ import (
 
 // How commands are stored in raft's log.
 //
-// By default each command is one entry, and its position is the entry's index. With
-// Options["packed"], proposals that wait together share one entry, which spreads raft's cost
+// In a packed group, proposals that wait together share one entry, which spreads raft's cost
 // per entry over the proposals. Every entry then takes packMax positions, used or not. So
-// the positions of an entry's commands can be computed from the entry's index.
+// the positions of an entry's commands can be computed from the entry's index. In other groups
+// each command is one entry, and its position is the entry's index. Options["packed"] decides,
+// or else the feature level at which the group was created: see settingsOf.
 //
 // The data of a packed entry is, for each command, uvarint(length<<1 | control) and the
 // command. A single command, or one longer than packBytes, is stored as an ordinary entry.
@@ -92,7 +93,7 @@ func pack(batch []engine.Proposal) []byte {
 	return out
 }
 
-var errPacked = errors.New("an entry with several commands cannot be read: it is damaged, or the group was created with option packed and is opened without it")
+var errPacked = errors.New("an entry with several commands cannot be read: it is damaged, or the group is packed and is opened as one that is not")
 
 // unpack appends a packed entry's commands, which share the entry's memory.
 func (n numbering) unpack(l *raft.Log, into []engine.Entry) ([]engine.Entry, error) {

@@ -6,9 +6,31 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/level"
 	"github.com/hashicorp/raft"
 	"pgregory.net/rapid"
 )
+
+func TestWhichGroupsArePacked(t *testing.T) {
+	const old, now = level.RaftPacked - 1, level.RaftPacked
+	for _, c := range []struct {
+		original   int
+		key, value string
+		want       numbering
+	}{
+		{0, "", "", 1}, {old, "", "", 1}, {now, "", "", packMax},
+		{old, "packed", "true", packMax}, {now, "packed", "false", 1},
+		{now, "stock", "true", 1}, {now, "stock", "false", packMax},
+	} {
+		conf := engine.Config{Dir: "any", Level: level.Max, CreatedLevel: level.Max, OriginalLevel: c.original} // as after a switch
+		if c.key != "" {
+			conf.Options = map[string]string{c.key: c.value}
+		}
+		if s, err := settingsOf(&conf); err != nil || s.numbering != c.want {
+			t.Errorf("%+v: got %d, %v", c, s.numbering, err)
+		}
+	}
+}
 
 // Positions rise with the index, and each position maps back to its entry.
 func TestNumbering(t *testing.T) {

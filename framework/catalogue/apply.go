@@ -18,7 +18,7 @@ type Op string
 const (
 	OpInit        Op = "init"         // Cluster, ID, Spec, Nodes, Level: the cluster and its system group
 	OpRegister    Op = "register"     // Node, Takeover, Level: the highest feature level at which the node can work
-	OpCreate      Op = "create"       // ID (a random number from the proposer), Spec, Nodes: the candidates for its replicas
+	OpCreate      Op = "create"       // ID (a random number from the proposer), Spec, Nodes: the candidates for its replicas; Level, if the group runs already
 	OpPlace       Op = "place"        // ID, Target
 	OpUnplace     Op = "unplace"      // ID, Target; Tie, if an operator's choice has removed the replica
 	OpDestroy     Op = "destroy"      // ID
@@ -322,6 +322,9 @@ func (s *State) create(c Command) (any, error) {
 	}
 	if s.group(c.ID) != nil || s.Tombstone(c.ID) != nil {
 		return nil, engine.ErrConflict.Because("group id %s is used already", c.ID)
+	}
+	if c.Level != 0 && c.Level != s.FeatureLevel() && s.FeatureLevel() >= level.RaftPacked { // new replicas would have other defaults
+		return nil, engine.ErrConflict.Because("group %q was created at feature level %d, and the cluster's has risen since", spec.Name, c.Level)
 	}
 	if len(s.Groups) >= GroupsMax {
 		return nil, engine.ErrTooLarge.Because("the cluster has %d groups already, the most it takes", GroupsMax)

@@ -48,6 +48,17 @@ func TestTheCatalogueStoresProgramsOnlyAtTheirLevel(t *testing.T) {
 	}
 }
 
+// The level may rise between a node's check and its command. The group would then be packed on new replicas only.
+func TestALostGroupReturnsOnlyAtItsOwnLevel(t *testing.T) {
+	for own, want := range map[int]int{level.RaftPacked - 1: 0, level.RaftPacked: 1} {
+		s := &State{Cluster: engine.UUID{9}, Level: level.RaftPacked, Nodes: []Node{{ID: "a", Name: "n1"}}}
+		_, err := s.create(Command{ID: engine.UUID{1}, Spec: &service.GroupSpec{Name: "g", Replicas: 1}, Nodes: []engine.NodeID{"a"}, Level: own})
+		if len(s.Groups) != want {
+			t.Errorf("a group of level %d: %v, %+v", own, err, s.Groups)
+		}
+	}
+}
+
 // A switch of sites that began all the same would leave the group's votes on the standby for ever.
 func TestVotesLeaveASiteOnlyForNodesThatCanRunTheGroup(t *testing.T) {
 	rich, poor := NewCompiled([]string{"raft", "paxos"}, nil), NewCompiled([]string{"raft"}, nil)

@@ -403,9 +403,11 @@ type Config struct {
 	// knows, the engine must not store or send anything that older releases cannot read.
 	// 0 means the newest.
 	Level int
-	// CreatedLevel is the cluster's feature level when the group was created. It is the same on all
-	// replicas and never changes, so a default on which they must agree may depend on it. 0 means 1.
+	// CreatedLevel is the cluster's feature level when the group was created, or began its last switch of engines. It is
+	// the same on all replicas and never changes for Dir, so a default on which they must agree may depend on it. 0 means 1.
 	CreatedLevel int
+	// OriginalLevel is like CreatedLevel, but stays when the group switches. It is for a default that an old group never gets.
+	OriginalLevel int
 	// ClusterLevel returns the cluster's present feature level, which may rise while the engine runs.
 	// The engines on all other nodes understand the messages of that level. It does not block. If it is
 	// nil, Level counts.

@@ -101,7 +101,8 @@ func (n *member) tryStart() error {
 	n.host = &host{t: b.t, id: n.id, record: b.record, open: true}
 	c := engine.Config{
 		Cluster: testnet.Cluster, Group: b.group, Self: n.id, Dir: n.dir, Bootstrap: n.first, Streams: n.streams, Host: n.host,
-		CreatedLevel: level.Max, Durability: b.s.Durability, Options: b.s.Options, Heartbeat: b.s.Heartbeat, Election: b.s.Election, Logger: logger(b.t), DiskFaults: n.disk,
+		CreatedLevel: level.Max, OriginalLevel: level.Max, Durability: b.s.Durability, Options: b.s.Options,
+		Heartbeat: b.s.Heartbeat, Election: b.s.Election, Logger: logger(b.t), DiskFaults: n.disk,
 	}
 	if c.Logger != nil {
 		c.Logger = c.Logger.With("node", n.id)

@@ -16,7 +16,7 @@ import (
 )
 
 var (
-	onRaft = Start{Driver: raftengine.Driver(), Options: map[string]string{"trailing_logs": "1000"}}
+	onRaft = Start{Driver: raftengine.Driver(), Options: map[string]string{"trailing_logs": "50"}}
 	onVSR  = Start{Driver: vsrengine.Driver(), Options: map[string]string{"segment_bytes": "1048576"}}
 )
 

@@ -66,7 +66,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 		return e.Driver.New(ctx, engine.Config{
 			Cluster: cfg.Cluster, Group: EraIdentity(cfg.Identity, e.ID), Self: cfg.Self, Dir: EraDir(cfg.Dir, e.ID), FS: cfg.FS, Bootstrap: e.Bootstrap, Streams: cfg.Streams, Host: h,
 			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.isDistrusted, Retain: s.retention.forEngine(),
-			Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), Options: e.Options,
+			Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), OriginalLevel: cfg.CreatedLevel, Options: e.Options,
 			ShortOfMemory: shortOfMemory, ShortOfDisk: s.keepsLogShort, MayGrow: cfg.MayGrow, SnapshotFits: snapshotFits,
 			Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults, ClusterLevel: cfg.ClusterLevel,
 			EntryBytesMax: cfg.Limits.EntryBytesMax(), QueueBytesMax: cfg.Queues.ProposalBytes, QueueMax: cfg.Queues.Proposals,

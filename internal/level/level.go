@@ -145,6 +145,8 @@ const (
 	RefusedDowngrades = 9
 	// PartialEngines: the catalogue has what each node's engines cannot do, and refuses to record that.
 	PartialEngines = 9
+	// RaftPacked: groups that were created at this level or a higher one have raft's option "packed" by default.
+	RaftPacked = 9
 )
 
 // Check returns an error if this release does not support the given level. The error begins

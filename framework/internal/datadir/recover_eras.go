@@ -187,7 +187,7 @@ func (r *recovery) recoverEra(ctx context.Context, draft string, era service.Era
 func (r *recovery) engineConfig(draft string, era service.Era, with service.EngineSettings) engine.Config {
 	g := &r.record.Group
 	return engine.Config{
-		Cluster: r.node.Cluster, Durability: with.Durability, Options: with.Options, CreatedLevel: cmp.Or(era.Level, g.Level),
+		Cluster: r.node.Cluster, Durability: with.Durability, Options: with.Options, CreatedLevel: cmp.Or(era.Level, g.Level), OriginalLevel: g.Level,
 		Group: replica.EraIdentity(engine.GroupIdentity{ID: g.ID, Incarnation: g.Incarnation, Name: g.Name}, era.ID),
 		Self:  r.node.ID, FS: r.dir.fs, Dir: EngineDir(draft, era.ID), Logger: r.c.Logger,
 		EntryBytesMax: g.Limits.WithDefaults().EntryBytesMax(),

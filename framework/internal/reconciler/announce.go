@@ -90,7 +90,7 @@ func (rc *Reconciler) announceGroup(ctx context.Context, v *view.View, r *superv
 		})
 		return
 	}
-	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: r.GroupID, Spec: &spec, Nodes: members}
+	cmd := catalogue.Command{Op: catalogue.OpCreate, ID: r.GroupID, Spec: &spec, Nodes: members, Level: max(1, info.Level)}
 	if _, err := rc.cfg.Catalogue.Propose(ctx, cmd, nil); err != nil {
 		rc.cfg.Log.Warn("the catalogue could not be told of a group that it lacks yet", "group", spec.Name, "err", err)
 	}

@@ -167,6 +167,7 @@ func TestSkipsUpgradesSwitchesAndRestoresArePlayed_extended(t *testing.T) {
 		_, err := r.node().Backup(r.ctx, "g", &saved)
 		r.must(err)
 		skipped := r.propose("throw")
+		r.rest() // a follower tries no build before it has heard of the skip
 		r.deploy("2")
 		r.propose("b")
 		other := map[string]string{"raft": "vsr", "vsr": "raft"}[r.engine]

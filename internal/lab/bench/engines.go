@@ -264,7 +264,8 @@ func (r *member) start() error {
 	host := newHost(r.calls, r.c.Work)
 	engine, err := r.c.Driver.New(context.Background(), engine.Config{
 		Cluster: testnet.Cluster, Group: benchGroup, Self: r.id, Dir: r.dir, Bootstrap: r.members, Streams: streams, Host: host,
-		CreatedLevel: level.Max, Durability: r.c.Durability, Options: r.c.Options, EntryBytesMax: EntryBytesMax, QueueBytesMax: 1 << 30,
+		CreatedLevel: level.Max, OriginalLevel: level.Max,
+		Durability: r.c.Durability, Options: r.c.Options, EntryBytesMax: EntryBytesMax, QueueBytesMax: 1 << 30,
 	})
 	if err != nil {
 		host.stop()
