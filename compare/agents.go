@@ -43,7 +43,7 @@ func (a Agents) Contestant() Contestant {
 	return Contestant{
 		Engine: Engine{Name: a.Name, Settings: settingsOf(a.Driver, a.Durability, a.Options, a.Timeouts)}, Start: a.start, Suffers: a.suffers,
 		Applies:  func(Work) string { return "" },
-		timeouts: timeoutsOf(a.Driver, a.Options, a.Timeouts), hasSites: true, group: a.group,
+		timeouts: timeoutsOf(a.Driver, a.Options, a.Timeouts), hasSites: true, traces: true, group: a.group,
 	}
 }
 
@@ -76,7 +76,7 @@ func (a Agents) start(ctx context.Context, dir string, w Work) (Cluster, error) 
 	nodes, err := dev.NewCluster(dev.ClusterConfig{
 		Binary: a.Program, Dir: dir, Nodes: w.Nodes, AnyPorts: true, LogLevel: "warn", Faults: w.injects(), OwnTimeouts: !w.equalTimeouts,
 		BlocksOf: func(i int) string { return w.zoneSetting(i) + a.Plugins + "\n" + a.group(w) + certs.block(i) },
-		TLS:      certs.client, GossipTiming: w.gossipTiming(), Founders: w.voters(),
+		TLS:      certs.client, GossipTiming: w.gossipTiming(), Founders: w.voters(), Recorder: w.recorder,
 	})
 	if err != nil {
 		return nil, err

@@ -20,6 +20,8 @@ type Contestant struct {
 	timeouts string
 	// hasSites is true if the clusters can run on a Layout.
 	hasSites bool
+	// traces is true if Start passes the engine's trace to Work.recorder.
+	traces bool
 	// group returns the value of Engine.Group. It may be nil.
 	group func(Work) string
 }

@@ -216,6 +216,7 @@ func (s *stage) faultUnder(ctx context.Context, kind trial, cluster Breakable, f
 	}
 	faultAfter := seen.faultAt.Sub(t.began)
 	round := roundOf(h, faultAfter)
+	round.faultAt = seen.faultAt
 	for _, m := range marks {
 		round.Marks = append(round.Marks, Mark{AtS: m.at.Sub(seen.faultAt).Seconds(), What: m.what})
 	}
@@ -283,7 +284,7 @@ func (k trial) make(ctx context.Context, c Breakable, t *traffic, seen *observer
 	marks = []moment{{seen.faultAt, k.made}}
 	if k.hold > 0 {
 		seen.inPlace()
-		if !notify.Sleep(ctx, k.hold) {
+		if !k.wait(ctx, seen) {
 			return h, nil, nil
 		}
 	}
@@ -305,6 +306,21 @@ func (k trial) make(ctx context.Context, c Breakable, t *traffic, seen *observer
 	if k.hold > 0 {
 		marks = append(marks, moment{time.Now(), "all have caught up"})
 	}
-	notify.Sleep(ctx, calmAfter)
+	if !k.brief {
+		notify.Sleep(ctx, calmAfter)
+	}
 	return h, marks, nil
+}
+
+// wait returns when the fault has lasted long enough. It returns false if ctx ends first.
+func (k trial) wait(ctx context.Context, seen *observer) bool {
+	if !k.brief {
+		return notify.Sleep(ctx, k.hold)
+	}
+	for until := time.Now().Add(k.hold); time.Now().Before(until) && !seen.hasWritten(); {
+		if !notify.Sleep(ctx, 20*time.Millisecond) {
+			return false
+		}
+	}
+	return true
 }

@@ -89,6 +89,13 @@ func (o *observer) hears() bool {
 	return !o.last.IsZero()
 }
 
+// hasWritten reports whether a write was acknowledged that began after the fault.
+func (o *observer) hasWritten() bool {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return !o.first.IsZero()
+}
+
 func (o *observer) markFault() {
 	o.mu.Lock()
 	defer o.mu.Unlock()

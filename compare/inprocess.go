@@ -18,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/trace"
 	"github.com/diarchy/diarchy/server"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
@@ -49,7 +50,7 @@ func (p InProcess) Contestant() Contestant {
 	driver, _, _ := strings.Cut(p.Name, ":")
 	return Contestant{
 		Engine: Engine{Name: p.Name, Settings: settingsOf(p.Name, p.Durability, p.Options, p.Timeouts)}, Start: p.start, Suffers: p.suffers,
-		Applies: p.applies, timeouts: timeoutsOf(p.Name, p.Options, p.Timeouts),
+		Applies: p.applies, timeouts: timeoutsOf(p.Name, p.Options, p.Timeouts), traces: true,
 		group: Agents{Driver: driver, Durability: p.Durability, Options: p.Options}.group,
 	}
 }
@@ -155,9 +156,13 @@ func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProc
 	if machine == nil {
 		machine = func(context.Context) (fsm.Machine, error) { return kv.New(), nil }
 	}
+	engines := map[string]engine.Driver{driverName: p.Driver, twinName: p.Driver}
+	if r := c.work.recorder; r != nil {
+		engines = trace.Drivers(engines, name, r.Add)
+	}
 	n.Member, err = all.Start(ctx, framework.NodeConfig{
 		Name: name, ClientAddr: n.client.Addr().String(),
-		Metrics: n.metrics, Engines: map[string]engine.Driver{driverName: p.Driver, twinName: p.Driver}, SystemEngine: driverName,
+		Metrics: n.metrics, Engines: engines, SystemEngine: driverName,
 		Machines:   func(string, string) (fsm.Factory, error) { return machine, nil },
 		DiskFaults: n.disk, Election: c.election,
 	}, faults)

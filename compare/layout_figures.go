@@ -174,7 +174,7 @@ func capital(text string) string { return strings.ToUpper(text[:1]) + text[1:] }
 // LossOf returns an engine's result for the loss of a site, with its own timeouts.
 func (r *Result) LossOf(engine, site string) (Fault, bool) {
 	for _, f := range r.Faults {
-		if f.Engine == engine && f.Name == (trial{faultNamed(loseSite), site}).name() && len(f.Rounds) > 0 {
+		if f.Engine == engine && f.Name == (trial{faultKind: faultNamed(loseSite), site: site}).name() && len(f.Rounds) > 0 {
 			return f, true
 		}
 	}

@@ -1,6 +1,10 @@
 package compare
 
-import "time"
+import (
+	"time"
+
+	"github.com/diarchy/diarchy/internal/trace"
+)
 
 // Format is the version of Result's JSON form. Adding a field keeps the version. A change that
 // would mislead a program written for the old form needs a new version.
@@ -26,6 +30,8 @@ type Result struct {
 	Recoveries []Recovery `json:"recoveries,omitempty"`
 	// Placements has one element for each engine and each place of the leader, if Work has a Layout.
 	Placements []Placement `json:"placements,omitempty"`
+	// Explanations has one element for each engine, if Config.Explain was set.
+	Explanations []Explanation `json:"explanations,omitempty"`
 	// Problems are reasons to doubt the figures: the run was interrupted, a node stopped
 	// unexpectedly, or other programs kept the computer busy.
 	Problems []string `json:"problems,omitempty"`
@@ -91,6 +97,8 @@ type Work struct {
 	injectable bool
 	// equalTimeouts gives the engine the same timeouts as all other engines.
 	equalTimeouts bool
+	// recorder gets the traces of the cluster's engines. It is nil for a cluster that is measured.
+	recorder *trace.Recorder
 }
 
 // Engine is a contestant.
@@ -269,6 +277,8 @@ type FaultRound struct {
 	Retries int64            `json:"retries"`
 	Verdict Verdict          `json:"verdict"`
 	Problem string           `json:"problem,omitempty"`
+
+	faultAt time.Time
 }
 
 // Pause is a time without acknowledged writes.

@@ -32,6 +32,8 @@ type Config struct {
 	EqualTimeouts bool
 	// Recovery also measures how fast a restarted replica and a new replica catch up.
 	Recovery bool
+	// Explain records an [Explanation] of each engine, after all that is measured.
+	Explain bool
 	// Commands, if set, are the workload instead of puts and gets. Any state machine except
 	// the bundled one needs Commands.
 	Commands [][]byte
@@ -175,6 +177,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	if ctx.Err() != nil {
 		r.problem("the comparison was interrupted: some rounds are missing")
 	}
+	r.explain(ctx)
 	r.result.TookS = time.Since(r.result.Started).Seconds()
 	r.result.Recommendation = new(Recommend(r.result))
 	return r.result, nil

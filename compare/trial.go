@@ -14,6 +14,8 @@ type trial struct {
 	*faultKind
 	// site is the site that loseSite takes away. It is "" for other faults, and without a layout.
 	site string
+	// brief ends the fault as soon as writes go on.
+	brief bool
 }
 
 // name is for Fault.Name and Breakable.Break: "kill-leader", "lose-site east".
@@ -22,7 +24,7 @@ func (t trial) name() string { return strings.TrimSpace(t.faultKind.name + " " +
 // trialNamed is the inverse of trial.name. It ignores EqualTimeouts.
 func trialNamed(name string) trial {
 	kind, site, _ := strings.Cut(strings.TrimSuffix(name, EqualTimeouts), " ")
-	return trial{faultNamed(kind), site}
+	return trial{faultKind: faultNamed(kind), site: site}
 }
 
 // faultNamed returns an empty kind for a name that this release does not know, as in the Result of a later one.
@@ -42,7 +44,7 @@ func (w Work) trials(faults []string) (out []trial) {
 		}
 		for _, loss := range w.Layout.Losses() {
 			if loss.Remedy == "" {
-				out = append(out, trial{faultNamed(name), loss.Site})
+				out = append(out, trial{faultKind: faultNamed(name), site: loss.Site})
 			}
 		}
 	}
@@ -86,4 +88,36 @@ func (s *stage) try(ctx context.Context, t trial) (FaultRound, error) {
 	}
 	defer from.Close()
 	return s.fault(ctx, t, from)
+}
+
+// faults injects the faults one after the other into the given cluster. In the results, the
+// given suffix is appended to each name.
+func (r *run) faults(ctx context.Context, s *stage, trials []trial, suffix string) error {
+	for _, t := range trials {
+		if ctx.Err() != nil {
+			return nil
+		}
+		name := t.name() + suffix
+		r.doing("%s: %s", s.engine, name)
+		round, err := s.try(ctx, t)
+		if err != nil || ctx.Err() != nil {
+			return err
+		}
+		f := r.faultOf(s.engine, name)
+		f.Rounds = append(f.Rounds, round)
+		r.found("%s: %s: %s", s.engine, name, round.brief())
+		r.advance(r.Work.trialTakes(t))
+	}
+	return nil
+}
+
+// faultOf returns an engine's result for a fault. If there is none yet, it adds an empty one.
+func (r *run) faultOf(engine, name string) *Fault {
+	for i := range r.result.Faults {
+		if f := &r.result.Faults[i]; f.Engine == engine && f.Name == name {
+			return f
+		}
+	}
+	r.result.Faults = append(r.result.Faults, Fault{Engine: engine, Name: name})
+	return &r.result.Faults[len(r.result.Faults)-1]
 }

@@ -66,7 +66,7 @@ func (e *replica) startRaft() error {
 func traceState(e *replica, r *raft.Raft, state raft.RaftState) {
 	heard := e.trans.idle.LeaderContact(r)
 	if silence := time.Since(heard); state == raft.Candidate && !heard.IsZero() && silence >= e.set.heartbeat {
-		e.trace.Note(fmt.Sprintf("gives up the leader after %d ms of silence", silence.Milliseconds()))
+		e.trace.Note(fmt.Sprintf("gives up the leader after %d\u00a0ms of silence", silence.Milliseconds()))
 	}
 	e.trace.State(state, r.CurrentTerm())
 }

@@ -104,7 +104,7 @@ func (e *replica) refreshStatus() {
 		s.Warning = ""
 	}
 	if e.trace != nil {
-		e.trace.onStatus(&s)
+		e.trace.onStatus(&s, st.Primary == e.id)
 	}
 	if s.Role == engine.RoleLeader {
 		e.setRefusal(nil) // first, because a caller may propose as soon as it sees the role

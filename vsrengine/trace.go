@@ -83,7 +83,7 @@ func (t *tracer) onOutput(out *vsr.Output, silence time.Duration) {
 			t.suspected = 0
 		case m.View != t.suspected && t.role.Role == engine.RoleFollower:
 			t.suspected = m.View
-			t.note(fmt.Sprintf("suspects the primary after %d ms of silence", silence.Milliseconds()))
+			t.note(fmt.Sprintf("suspects the primary after %d\u00a0ms of silence", silence.Milliseconds()))
 		}
 	}
 	if len(out.Apply) > 0 {
@@ -119,14 +119,16 @@ func (t *tracer) onDurable(ticket vsr.Ticket) {
 	t.report(engine.TraceEvent{Kind: engine.TraceSynced, Seq: uint64(ticket)})
 }
 
-func (t *tracer) onStatus(s *engine.Status) {
+func (t *tracer) onStatus(s *engine.Status, isPrimary bool) {
 	e := engine.TraceEvent{Kind: engine.TraceRole, Role: s.Role, Term: s.Term}
-	switch s.Role {
-	case engine.RoleLeader:
+	switch {
+	case s.Role == engine.RoleLeader:
 		e.Name = "primary of " + TermText(s.Term)
-	case engine.RoleFollower:
+	case s.Role == engine.RoleFollower && isPrimary:
+		e.Role, e.Name = engine.RoleCandidate, "waiting for backups in "+TermText(s.Term)
+	case s.Role == engine.RoleFollower:
 		e.Name = "backup in " + TermText(s.Term)
-	case engine.RoleCandidate:
+	case s.Role == engine.RoleCandidate:
 		e.Name = "changing to " + TermText(s.Term)
 	}
 	if e != t.role {

@@ -42,6 +42,8 @@ type agentFlags struct {
 	parentPipe bool
 	// parentFaults lets the parent process inject network and disk faults.
 	parentFaults bool
+	// parentTrace is the address at which the parent process records the engines' traces.
+	parentTrace string
 	// parentAttach is the socket of the plugin that 'dev' debugs.
 	parentAttach string
 	forceNew     bool
@@ -61,6 +63,8 @@ func agentCommand(io stdio) *cobra.Command {
 	cmd.Flags().BoolVar(&f.parentPipe, "parent-pipe", false, "stop when standard input closes")
 	cmd.Flags().BoolVar(&f.parentFaults, "parent-faults", false, "read faults to inject from standard input, for tests and comparisons")
 	cmd.Flags().StringVar(&f.parentAttach, "parent-attach", "", "attach to a plugin at this socket, for 'diarchy dev'")
+	cmd.Flags().StringVar(&f.parentTrace, "parent-trace", "", "send the engines' traces to this address, for 'diarchy dev' and comparisons")
+	_ = cmd.Flags().MarkHidden("parent-trace")
 	_ = cmd.Flags().MarkHidden("parent-attach")
 	_ = cmd.Flags().MarkHidden("parent-pipe")
 	_ = cmd.Flags().MarkHidden("parent-faults")
@@ -173,9 +177,13 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	if err := problems.Err(); err != nil {
 		return fmt.Errorf("the configuration is invalid:\n%w", err)
 	}
+	program, err := tracedProgram(f, c.Name)
+	if err != nil {
+		return err
+	}
 	memlimit.OwnProcess()
 	a, err := agent.Start(cmd.Context(), agent.Options{
-		Config: c, Warnings: problems, Program: thisProgram(), Log: io.err, ForceNew: f.forceNew, Faults: faults,
+		Config: c, Warnings: problems, Program: program, Log: io.err, ForceNew: f.forceNew, Faults: faults,
 		DebugSocket: f.parentAttach,
 	})
 	if err != nil {

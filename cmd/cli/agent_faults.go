@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/app/agent"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/internal/trace"
 )
 
 // parentFaults holds the faults that the parent process injects into this node.
@@ -41,6 +42,23 @@ func attachParent(f *agentFlags) (*agent.Faults, error) {
 		dev.WatchParent(gone)
 	}
 	return nil, nil
+}
+
+// tracedProgram implements the flag --parent-trace for the named node.
+func tracedProgram(f *agentFlags, node string) (agent.Program, error) {
+	p := thisProgram()
+	if f.parentTrace == "" {
+		return p, nil
+	}
+	if !f.parentPipe {
+		return p, usagef("--parent-trace is only for the nodes of 'diarchy dev' and 'diarchy compare'")
+	}
+	sender, err := trace.Dial(f.parentTrace)
+	if err != nil {
+		return p, err
+	}
+	p.Engines = trace.Drivers(p.Engines, node, sender.Add)
+	return p, nil
 }
 
 func (h *parentFaults) inject(f dev.Faults) {

@@ -67,7 +67,7 @@ func (f *Flags) Add(fs *pflag.FlagSet, engines []string) {
 	fs.IntVar(&w.Repeats, "repeat", 3, "number of rounds of each load; use 3 or more for useful results")
 	fs.StringSliceVar(&f.Faults, "fault", nil, "also inject these faults under load: "+strings.Join(compare.FaultNames(), ", "))
 	fs.BoolVar(&f.ownTimeouts, "own-timeouts", false, "inject faults only with each engine's own timeouts, not again with equal ones")
-	fs.StringVar(&f.out, "out", "", "write report.html, report.json and histograms to this directory")
+	fs.StringVar(&f.out, "out", "", "write report.html, report.json, diagrams and histograms to this directory")
 	fs.StringVar(&f.baseline, "baseline", "", "show the changes since an older comparison, given by its report.json")
 	fs.StringVar(&f.Dir, "data-dir", "", "directory for the nodes' data, which decides the disk that is measured (default: the system's temporary directory)")
 }
@@ -111,6 +111,7 @@ func (f *Flags) Fill() (err error) {
 		}
 	}
 	if f.out != "" {
+		f.Explain = true
 		if err := writable(f.out); err != nil {
 			return fmt.Errorf("--out: %w", err)
 		}

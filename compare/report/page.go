@@ -38,6 +38,9 @@ type page struct {
 	Problems []string
 	Promises compare.Finding
 	Sections []section
+	// How has the sections of "How it works", and Untraced a line for each engine that they lack.
+	How      []section
+	Untraced []string
 	Advice   compare.Recommendation
 	Facts    []fact
 	Command  string
@@ -47,6 +50,11 @@ type page struct {
 type section struct {
 	ID, Title, Says string
 	Pictures        []template.HTML
+	// Points explain Says. Lead is a chart above the Pictures, and Key explains their marks.
+	Points    []string
+	Lead, Key template.HTML
+	// scenes are the content of Pictures that are sequence diagrams.
+	scenes []compare.Scene
 	// Halves places two charts side by side.
 	Halves bool
 	Note   string
@@ -130,6 +138,7 @@ func (p *page) build() {
 	for _, make := range []func() []section{p.layout, p.loads, p.rates, p.againstLeast, p.latencies, p.faults, p.costs, p.recoveries} {
 		p.Sections = append(p.Sections, make()...)
 	}
+	p.howItWorks()
 	p.Facts = p.facts()
 	p.Command = command(p.Result.Command)
 }

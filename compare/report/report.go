@@ -11,39 +11,64 @@ import (
 	"path/filepath"
 
 	"github.com/diarchy/diarchy/compare"
+	"github.com/diarchy/diarchy/internal/trace/diagram"
 )
 
 // File is the page's file name.
 const File = "report.html"
 
-// Write writes the page to File in dir, which must exist. baseline is an older comparison to
-// compare with, or nil. Write fails if [compare.Baseline] does not accept baseline.
+// Write writes the page to File in dir, which must exist, and each of its sequence diagrams to an SVG file.
+// baseline is an older comparison to compare with, or nil. Write fails if [compare.Baseline] does not accept baseline.
 func Write(dir string, r, baseline *compare.Result) error {
-	page, err := Page(r, baseline)
+	p, text, err := render(r, baseline)
 	if err != nil {
 		return err
 	}
 	name := filepath.Join(dir, File)
-	if err := os.WriteFile(name+".part", page, 0o644); err != nil {
+	if err := os.WriteFile(name+".part", text, 0o644); err != nil {
 		return err
 	}
-	return os.Rename(name+".part", name) // atomic: a browser sees either the old or the new page
+	if err := os.Rename(name+".part", name); err != nil { // atomic: a browser sees either the old or the new page
+		return err
+	}
+	for _, s := range p.How {
+		if len(s.scenes) == 0 {
+			continue
+		}
+		if err := os.WriteFile(filepath.Join(dir, s.ID+".svg"), []byte(diagram.Sheet(s.scenes, diagram.Options{})), 0o644); err != nil {
+			return err
+		}
+	}
+	return nil
 }
 
 // Page returns the page that Write would write.
 func Page(r, baseline *compare.Result) ([]byte, error) {
+	_, text, err := render(r, baseline)
+	return text, err
+}
+
+// With returns the data for the template of a section.
+func (p *page) With(s section) any {
+	return struct {
+		section
+		Page *page
+	}{s, p}
+}
+
+func render(r, baseline *compare.Result) (*page, []byte, error) {
 	p := &page{Result: r, wrong: compare.Wrong(r), findings: compare.Judge(r)}
 	if baseline != nil {
 		caution, err := compare.Baseline(baseline, r)
 		if err != nil {
-			return nil, err
+			return nil, nil, err
 		}
 		p.compareWith(baseline, caution)
 	}
 	p.build()
 	var b bytes.Buffer
 	if err := pageTemplate.Execute(&b, p); err != nil {
-		return nil, err
+		return nil, nil, err
 	}
-	return b.Bytes(), nil
+	return p, b.Bytes(), nil
 }

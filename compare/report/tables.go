@@ -24,8 +24,10 @@ type row struct {
 	// Color is the engine's colour in the charts.
 	Color  int
 	Engine string
-	Wrong  bool
-	Cells  []string
+	// Part, if set, names a part of the engine's row above, and is shown instead of Engine.
+	Part  string
+	Wrong bool
+	Cells []string
 	// Shares are shown in separate rows below this row.
 	Shares []compare.Share
 }

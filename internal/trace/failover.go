@@ -17,6 +17,8 @@ type Failover struct {
 	// FirstCommitUS is from then until the new leader commits a new command, so it includes the time in which
 	// clients find that leader. It is 0 if no command came.
 	FirstCommitUS float64 `json:"first_commit_us"`
+	// ClientsUS is from the fault until a client's next write was acknowledged. It is 0 if that was not measured.
+	ClientsUS float64 `json:"clients_us,omitempty"`
 	// Reasons are the notes of the replica that ended the detection.
 	Reasons []string `json:"reasons,omitempty"`
 	// Messages and Syncs count those of the election, on the nodes without the fault.

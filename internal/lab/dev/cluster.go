@@ -18,6 +18,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/trace"
 )
 
 // Preferred ports of the first node. For each further node, the preferred ports are one
@@ -62,6 +63,8 @@ type ClusterConfig struct {
 	DebugSocket string
 	// TLS is for connections to the nodes' client ports. Set it if the blocks turn on TLS.
 	TLS *tls.Config
+	// Recorder, if set, gets the traces of the nodes' engines.
+	Recorder *trace.Recorder
 }
 
 // Cluster is a set of nodes on this machine, each in its own process.
@@ -70,6 +73,8 @@ type Cluster struct {
 	tree       *Tree
 	c          ClusterConfig
 	faultState faultState
+	// stopRecording is nil without ClusterConfig.Recorder.
+	stopRecording func()
 }
 
 // Node is one node of a Cluster.
@@ -123,11 +128,28 @@ func NewCluster(c ClusterConfig) (*Cluster, error) {
 		n.cluster = cl
 		cl.Nodes = append(cl.Nodes, n)
 	}
-	if err := cl.writeConfigs(); err != nil {
+	err := cl.writeConfigs()
+	if err == nil && c.Recorder != nil {
+		err = cl.record()
+	}
+	if err != nil {
 		cl.tree.Kill()
 		return nil, err
 	}
 	return cl, nil
+}
+
+// record makes the nodes send their traces to the Recorder.
+func (cl *Cluster) record() error {
+	addr, stop, err := cl.c.Recorder.Listen()
+	if err != nil {
+		return err
+	}
+	cl.stopRecording = stop
+	for _, n := range cl.Nodes {
+		n.spec.Args = append(n.spec.Args, "--parent-trace", addr)
+	}
+	return nil
 }
 
 // sameNodes returns an error if dir holds the data of a cluster with another number of nodes.
@@ -275,6 +297,9 @@ func (cl *Cluster) Kill() {
 }
 
 func (cl *Cluster) hangUp() {
+	if cl.stopRecording != nil {
+		cl.stopRecording()
+	}
 	for _, n := range cl.Nodes {
 		n.RPC()
 		n.http.CloseIdleConnections()

@@ -15,12 +15,12 @@ const (
 	headHeight = 52
 	lineHeight = 13
 	rowGap     = 3
-	charWidth  = 5.7 // on average
+	charWidth  = 6.2 // on average
 	// axisHeight is the height of the longest scene before it is stretched for its texts. No pause gets more than pauseMax.
 	axisHeight = 280
 	pauseMax   = 96
-	// flightMin lets every arrow slope.
-	flightMin = 2
+	// lengthMin lets every arrow slope, and every sync be seen.
+	lengthMin = 8
 )
 
 // placed is a step with its place in the picture.
@@ -71,7 +71,7 @@ func arrange(scenes []Scene) []*layout {
 		before = m.at
 		switch {
 		case m.isEnd:
-			y = max(y, m.step.y+flightMin)
+			y = max(y, m.step.y+lengthMin)
 			m.step.endY = y
 		case len(m.step.lines) > 0:
 			y = max(y, free[m.in])

@@ -1,0 +1,177 @@
+package report
+
+import (
+	"cmp"
+	"fmt"
+	"html/template"
+	"math"
+	"slices"
+	"strings"
+
+	"gonum.org/v1/plot/vg"
+
+	"github.com/diarchy/diarchy/compare"
+	"github.com/diarchy/diarchy/internal/lab/figure"
+	"github.com/diarchy/diarchy/internal/trace/diagram"
+)
+
+// This file and how_traffic.go build the part "How it works", from the engines' traces.
+
+// howItWorks sets p.How, and p.Untraced for the engines that it lacks.
+func (p *page) howItWorks() {
+	var faults []string
+	for _, e := range p.Explanations {
+		if e.Missing != "" {
+			p.Untraced = append(p.Untraced, fmt.Sprintf("%s is missing here, or shown only in part: %s.", e.Engine, e.Missing))
+		}
+		for _, f := range e.Failovers {
+			if !slices.Contains(faults, f.Fault) {
+				faults = append(faults, f.Fault)
+			}
+		}
+	}
+	p.How = slices.Concat(
+		p.operation("write", "One write", func(e compare.Explanation) *compare.Scene { return e.Write }),
+		p.operation("read", "One linearizable read", func(e compare.Explanation) *compare.Scene { return e.Read }),
+	)
+	for _, name := range faults {
+		p.How = append(p.How, p.failover(name)...)
+	}
+	p.How = append(p.How, p.traffic()...)
+}
+
+// withScenes adds the diagrams of the section's scenes.
+func (s section) withScenes() section {
+	for _, svg := range diagram.Parts(s.scenes, diagram.Options{}) {
+		s.Pictures = append(s.Pictures, template.HTML(svg)) //nolint:gosec // the renderer escapes all texts
+	}
+	s.Halves = true
+	s.Key = wideAndNarrow(func(w vg.Length) template.HTML { return template.HTML(diagram.Key(float64(w))) }) //nolint:gosec // the same
+	return s
+}
+
+func (p *page) operation(id, title string, of func(compare.Explanation) *compare.Scene) []section {
+	s := section{ID: id, Title: title}
+	var parts []string
+	for _, e := range p.Explanations {
+		if of(e) == nil {
+			continue
+		}
+		scene, count := *of(e), map[diagram.Kind]int{}
+		for _, step := range scene.Steps {
+			count[step.Kind]++
+		}
+		scene.Title = e.Engine + ": " + strings.ToLower(title)
+		s.scenes = append(s.scenes, scene)
+		parts = append(parts, fmt.Sprintf("%s used %s and %s", e.Engine, counted(count[diagram.Message], "message"), counted(count[diagram.Sync], "sync")))
+	}
+	if len(parts) == 0 {
+		return nil
+	}
+	s.Says = "Until the client had its result, " + strings.Join(parts, "; ") + "."
+	s.Note = "A single client, and otherwise no load. Of several operations, the one with the median latency is shown."
+	return []section{s.withScenes()}
+}
+
+func counted(n int, what string) string {
+	switch n {
+	case 0:
+		return "no " + what
+	case 1:
+		return "1 " + what
+	}
+	return figure.Whole(int64(n)) + " " + what + "s"
+}
+
+// tracedFailover is an engine's median failover.
+type tracedFailover struct {
+	compare.Failover
+	engine string
+}
+
+var phaseNames = []string{"detection", "election", "first commit"}
+
+func (f tracedFailover) phases() []float64 {
+	return []float64{f.DetectionUS, f.ElectionUS, f.FirstCommitUS}
+}
+
+func (p *page) failover(fault string) []section {
+	s := section{ID: "failover-" + notInIDs.ReplaceAllString(fault, "-"), Title: "Failover: " + p.Result.Title(fault)}
+	s.Table = &table{Head: slices.Concat([]string{""}, phaseNames, []string{"in all", "seen by clients", "election messages", "election syncs", "each traced failover"})}
+	var all []tracedFailover
+	var rows []bar
+	for _, e := range p.Explanations {
+		i := slices.IndexFunc(e.Failovers, func(f compare.TracedFailovers) bool { return f.Fault == fault && len(f.Rounds) > 0 })
+		if i < 0 {
+			continue
+		}
+		rounds := e.Failovers[i].Rounds
+		f := tracedFailover{rounds[len(rounds)/2], e.Engine}
+		f.Scene.Title = e.Engine + ": failover"
+		all, s.scenes = append(all, f), append(s.scenes, f.Scene)
+		rows = append(rows, bar{name: e.Engine, ink: engineInk(max(p.engine(e.Engine), 0)), parts: f.phases(), value: figure.Micros(f.TotalUS())})
+		var totals []string
+		for _, r := range rounds {
+			totals = append(totals, figure.Micros(r.TotalUS()))
+		}
+		s.Table.Rows = append(s.Table.Rows, p.row("", e.Engine, figure.Micros(f.DetectionUS), figure.Micros(f.ElectionUS), figure.Micros(f.FirstCommitUS),
+			figure.Micros(f.TotalUS()), figure.Micros(f.ClientsUS), fmt.Sprint(f.Messages), fmt.Sprint(f.Syncs), strings.Join(totals, ", ")))
+		if len(f.Reasons) > 0 {
+			s.Points = append(s.Points, fmt.Sprintf("In %s, a follower %s.", e.Engine, strings.Join(f.Reasons, ". It then ")))
+		}
+	}
+	if len(all) == 0 {
+		return nil
+	}
+	s.Says = whySooner(all)
+	s.Points = append(s.Points, p.contradictions(fault, all)...)
+	s.Lead = wideAndNarrow(func(w vg.Length) template.HTML {
+		return barPicture(w, "", "from left to right: "+strings.Join(phaseNames, ", "), s.Says, rows)
+	})
+	s.Note = "The median of the traced failovers is shown, without heartbeats. Detection ends when a follower first asks for a new leader, " +
+		"and the election or view change when there is one. The first commit includes the time in which the clients find that leader."
+	return []section{s.withScenes()}
+}
+
+// contradictions warns if the measured rounds rank two engines the other way round.
+func (p *page) contradictions(fault string, all []tracedFailover) (out []string) {
+	measured := map[string]float64{}
+	for _, f := range p.Faults {
+		if seconds, never := f.Outage(); f.Name == fault && never == 0 {
+			measured[f.Engine] = compare.Typical(seconds)
+		}
+	}
+	for _, a := range all {
+		for _, b := range all {
+			if ma, mb := measured[a.engine], measured[b.engine]; alike*a.TotalUS() < b.TotalUS() && mb > 0 && mb < ma {
+				out = append(out, fmt.Sprintf("The measured rounds had the opposite order, with %s for %s and %s for %s. Failovers vary, so raise --repeat.",
+					figure.Seconds(mb), b.engine, figure.Seconds(ma), a.engine))
+			}
+		}
+	}
+	return out
+}
+
+// alike is the ratio up to which a few traced failovers cannot tell two times apart.
+const alike = 1.25
+
+// whySooner names the phase in which the fastest and the slowest engine differ most.
+func whySooner(all []tracedFailover) string {
+	byTotal := func(a, b tracedFailover) int { return cmp.Compare(a.TotalUS(), b.TotalUS()) }
+	fast, slow := slices.MinFunc(all, byTotal), slices.MaxFunc(all, byTotal)
+	if len(all) == 1 {
+		longest := slices.Index(fast.phases(), slices.Max(fast.phases()))
+		return fmt.Sprintf("The longest phase of %s is the %s: %s of %s.", fast.engine, phaseNames[longest], figure.Micros(fast.phases()[longest]), figure.Micros(fast.TotalUS()))
+	}
+	if slow.TotalUS() <= alike*fast.TotalUS() {
+		return fmt.Sprintf("The engines failed over about equally fast, in %s to %s.", figure.Micros(fast.TotalUS()), figure.Micros(slow.TotalUS()))
+	}
+	phase, most := 0, math.Inf(-1)
+	for i := range phaseNames {
+		if more := slow.phases()[i] - fast.phases()[i]; more > most {
+			phase, most = i, more
+		}
+	}
+	return fmt.Sprintf("%s failed over sooner than %s, mostly because its %s took %s instead of %s.",
+		fast.engine, slow.engine, phaseNames[phase], figure.Micros(fast.phases()[phase]), figure.Micros(slow.phases()[phase]))
+}

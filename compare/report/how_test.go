@@ -1,0 +1,91 @@
+package report
+
+import (
+	"bytes"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"golang.org/x/net/html"
+
+	"github.com/diarchy/diarchy/compare"
+	"github.com/diarchy/diarchy/compare/internal/planted"
+	"github.com/diarchy/diarchy/internal/trace"
+	"github.com/diarchy/diarchy/internal/trace/diagram"
+)
+
+// explained returns an engine whose messages have 100 bytes of headers and some more for each command of 200 bytes.
+func explained(name string, detectionUS, electionUS float64, perCommand int64) compare.Explanation {
+	scene := compare.Scene{
+		Lanes: []diagram.Lane{{Node: "n1"}, {Node: "n2"}},
+		Steps: []diagram.Step{{Kind: diagram.Message, Node: "n1", Peer: "n2", End: 40, Text: "<Accept>"}},
+	}
+	e := compare.Explanation{Engine: name, Write: &scene}
+	for _, batch := range []int64{1, 10} {
+		m := trace.Messages{Name: "Accept", Count: 2, Commands: 2 * batch, PayloadBytes: 400 * batch, Bytes: 2 * (100 + (200+perCommand)*batch)}
+		e.Loads = append(e.Loads, compare.TracedLoad{Clients: int(batch), Operations: batch, Traffic: compare.Traffic{Messages: []trace.Messages{m}}})
+	}
+	median := compare.Failover{DetectionUS: detectionUS, ElectionUS: electionUS, FirstCommitUS: 1000, Reasons: []string{"suspects"}, Scene: scene}
+	e.Failovers = []compare.TracedFailovers{{Fault: "kill-leader", Rounds: []compare.Failover{{}, median, {DetectionUS: 9e6}}}}
+	return e
+}
+
+func TestPageSaysWhyEnginesDiffer(t *testing.T) {
+	r := planted.Result(planted.Four, planted.Options{Clients: []int{1}, Rounds: 1})
+	r.Explanations = []compare.Explanation{
+		explained("raft", 20_000, 90_000, 50), explained("vsr", 30_000, 5000, 2), {Engine: "etcd", Missing: "the engine reports no trace"},
+	}
+	dir := t.TempDir()
+	if err := Write(dir, r, nil); err != nil {
+		t.Fatal(err)
+	}
+	page, err := os.ReadFile(filepath.Join(dir, File))
+	if err != nil {
+		t.Fatal(err)
+	}
+	check(t, "explained", page)
+	for _, want := range []string{
+		"vsr failed over sooner than raft, mostly because its election took 5.0 ms instead of 90 ms.",
+		"In raft, a follower suspects.",
+		"at 10 clients, raft sends 400 B of commands and 120 B of headers; vsr sends 400 B of commands and 24 B of headers.",
+		"In raft, each Accept has 150 B of headers with a batch of 1.0. Each further command in the batch adds about 50 B.",
+		"n1→n2 <Accept>", "etcd is missing here, or shown only in part: the engine reports no trace.",
+	} {
+		if !strings.Contains(visibleText(page), want) {
+			t.Errorf("the page does not say %q", want)
+		}
+	}
+	if files, _ := filepath.Glob(filepath.Join(dir, "*.svg")); len(files) != 2 {
+		t.Errorf("expected the diagrams of the write and the failover: %v", files)
+	}
+}
+
+func TestTraceThatContradictsTheMeasurementSaysSo(t *testing.T) {
+	p := &page{Result: planted.Result(planted.Two, planted.Options{Faults: []string{"kill-leader"}, Rounds: 1})} // vsr is faster
+	fast, slow := compare.Failover{DetectionUS: 1000}, compare.Failover{DetectionUS: 9000}
+	if got := p.contradictions("kill-leader", []tracedFailover{{fast, "raft"}, {slow, "vsr"}}); len(got) != 1 {
+		t.Errorf("if raft was faster in the trace: %q", got)
+	}
+	if got := p.contradictions("kill-leader", []tracedFailover{{slow, "raft"}, {fast, "vsr"}}); len(got) != 0 {
+		t.Errorf("if vsr was faster in the trace: %q", got)
+	}
+}
+
+func TestSimilarFailoversHaveNoWinner(t *testing.T) {
+	got := whySooner([]tracedFailover{{compare.Failover{DetectionUS: 50_000}, "a"}, {compare.Failover{ElectionUS: 55_000}, "b"}})
+	if !strings.Contains(got, "about equally fast") {
+		t.Error(got)
+	}
+}
+
+func visibleText(page []byte) string {
+	var text strings.Builder
+	z := html.NewTokenizer(bytes.NewReader(page))
+	for kind := z.Next(); kind != html.ErrorToken; kind = z.Next() {
+		if kind == html.TextToken {
+			text.Write(z.Text())
+		}
+	}
+	return strings.ReplaceAll(text.String(), "\u00a0", " ")
+}
