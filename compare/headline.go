@@ -45,7 +45,7 @@ func (j judge) throughputClause() string {
 	first, second := s.Level[0], cmp.Or(s.Next, s.Level[len(s.Level)-1])
 	times := figure.Times(s.Ratio.Times)
 	switch {
-	case s.Outcome == TooFew:
+	case s.Outcome == TooFew && s.Next != "":
 		return fmt.Sprintf("%s did %s times as much work as %s, but one round proves little", first, times, second)
 	case s.Outcome == Different && len(s.Level) == 1:
 		return fmt.Sprintf("%s did %s times as much work as %s", first, times, second)
@@ -53,7 +53,7 @@ func (j judge) throughputClause() string {
 		return fmt.Sprintf("%s did %s times as much work as %s, and the rounds differ too much to rank it against %s", first, times, second, figure.List(s.Level[1:]))
 	case s.Outcome == Different:
 		return fmt.Sprintf("%s did the same amount of work, %s times as much as %s", figure.List(s.Level), times, second)
-	case s.Outcome == Even:
+	case s.Outcome == Even || s.Outcome == TooFew:
 		return figure.List(s.Level) + " did the same amount of work"
 	}
 	return fmt.Sprintf("%s did %s times as much work as %s, but the rounds differ too much to be sure", first, times, second)

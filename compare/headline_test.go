@@ -65,9 +65,5 @@ func TestHeadline(t *testing.T) {
 				break
 			}
 		}
-		var table strings.Builder
-		if err := compare.Table(&table, r, nil); err != nil || !strings.HasPrefix(strings.Join(strings.Fields(table.String()), " "), got) {
-			t.Errorf("%s: the table does not begin with the headline: %v\n%s", name, err, &table)
-		}
 	}
 }

@@ -51,7 +51,7 @@ type Standing struct {
 	At string
 	// Level are the engines that share the first place, because the noise hides the
 	// differences between them. The best engine comes first. With too few rounds to know the
-	// noise, Level has only the best engine.
+	// noise, Level has those that differ too little to matter.
 	Level []string
 	// Next is the best engine that is not in Level, or "".
 	Next string
@@ -97,7 +97,8 @@ func rank(at string, entries []entry, lowerIsBetter bool) (Standing, bool) {
 		if lowerIsBetter {
 			s.Ratio = s.Ratio.Inverse()
 		}
-		if s.Outcome = s.Ratio.Outcome(); s.Outcome == Different || s.Outcome == TooFew {
+		s.Outcome = s.Ratio.Outcome()
+		if s.Outcome == Different || s.Outcome == TooFew && s.Ratio.Times >= differenceMin {
 			s.Next = e.engine
 			break
 		}

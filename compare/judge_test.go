@@ -29,6 +29,8 @@ func TestSentences(t *testing.T) {
 	noisy, once := quiet, quiet
 	noisy.Noise, noisy.Seed = 0.5, 5
 	once.Rounds = 1
+	tie := once
+	tie.Noise = 0
 	twins := []planted.Engine{planted.Two[0], planted.Two[0]}
 	twins[1].Name = "twin"
 	for _, c := range []struct {
@@ -46,10 +48,11 @@ func TestSentences(t *testing.T) {
 		{"clear", planted.Two, quiet, compare.Rates, "", []string{"vsr keeps up with 20,000 operations a second, raft with 5,000."}},
 		{"clear", planted.Two, quiet, compare.Outages, "kill-leader", []string{"vsr acknowledges writes again after 0.", ", raft after 1.", "times as long ("}},
 		{"clear", planted.Two, quiet, compare.Outages, "kill-follower", []string{"No engine stops", "compared with before the fault: raft 8"}},
-		{"seen once", planted.Two, quiet, compare.Recoveries, "", []string{"vsr", "by its log and as a new replica", "too few rounds to be sure"}},
+		{"seen once", planted.Two, quiet, compare.Recoveries, "", []string{"vsr", "by its log and as a new replica"}},
 		{"equal", twins, quiet, compare.Throughput, "", []string{"are equal in throughput at 1 and 64 clients: no difference beyond the noise, 1.0"}},
 		{"noisy", twins, noisy, compare.Throughput, "", []string{"No clear winner between", "in throughput", "the noise hides differences of up to"}},
-		{"one round", planted.Two, once, compare.Throughput, "", []string{"vsr is ahead", "too few rounds to be sure"}},
+		{"one round", planted.Two, once, compare.Throughput, "", []string{"vsr is ahead", "times raft's throughput."}},
+		{"a tie in one round", twins, tie, compare.SlowAnswers, "", []string{"raft and twin are equal in p99 at 1 and 64 clients."}},
 		{"one engine", planted.Two[1:], quiet, compare.Throughput, "", []string{"vsr at 64 clients: ", "operations a second."}},
 		{"four", planted.Four, quiet, compare.Throughput, "", []string{"vsr is ahead", "times raft's throughput"}},
 	} {

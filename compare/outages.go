@@ -116,8 +116,6 @@ func inOrder(verb, preposition string, entries []entry, standings []Standing) st
 	text := strings.Join(parts, ", ")
 	for _, s := range standings {
 		switch s.Outcome {
-		case TooFew:
-			text += ": too few rounds to be sure"
 		case TooNoisy:
 			text += ": no clear winner, because the rounds differ too much"
 		case Even:

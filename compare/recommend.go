@@ -22,9 +22,21 @@ type Recommendation struct {
 	// Text is the answer in a few sentences. Reasons have the figures behind it, and what speaks against it.
 	Text    string   `json:"text"`
 	Reasons []string `json:"reasons,omitempty"`
+	// Figures and Notes have the content of Reasons for display: the figures of all engines as a table, and the rest as sentences.
+	Figures []Figure `json:"figures,omitempty"`
+	Notes   []string `json:"notes,omitempty"`
 	// Group is the block that the engine ran with. Commands set up what a block cannot say: the standby, and the leader's place.
 	Group    string   `json:"group,omitempty"`
 	Commands []string `json:"commands,omitempty"`
+}
+
+// Figure is one of the figures by which engines are chosen.
+type Figure struct {
+	Name string `json:"name"`
+	// Values has a text for each of Result.Engines. It is "" if the engine lacks the figure.
+	Values []string `json:"values"`
+	// Ahead is the engine that is better than all others by more than the noise, or "".
+	Ahead string `json:"ahead,omitempty"`
 }
 
 // Recommend draws one conclusion from a result.
@@ -35,9 +47,11 @@ type Recommendation struct {
 func Recommend(r *Result) Recommendation {
 	j := judge{r, Wrong(r)}
 	names, leftOut := j.candidates()
+	notes := slices.Concat(leftOut, j.warnings())
 	names, unfinished := bestMeasured(names, j.criteria(names))
 	if len(names) == 0 {
-		return Recommendation{Text: "This comparison cannot tell: no engine that could be recommended has figures.", Reasons: leftOut}
+		const text = "This comparison cannot tell: no engine that could be recommended has figures."
+		return Recommendation{Text: text, Reasons: notes, Notes: notes, Figures: j.figures()}
 	}
 	criteria := j.criteria(names)
 	level := leaders(names, criteria)
@@ -63,7 +77,8 @@ func Recommend(r *Result) Recommendation {
 	if len(r.Problems) > 0 {
 		out.Text += " But see the reasons to doubt the figures."
 	}
-	out.Reasons = slices.Concat(reasons(out.Engine, criteria), j.layoutReasons(places), leftOut)
+	out.Figures, out.Notes = j.figures(), slices.Concat(j.layoutReasons(places), notes)
+	out.Reasons = slices.Concat(reasons(out.Engine, criteria), out.Notes)
 	out.Commands = j.commands(out.Leader)
 	return out
 }
@@ -85,6 +100,36 @@ func (j judge) candidates() (names, leftOut []string) {
 		}
 	}
 	return names, leftOut
+}
+
+// warnings has a sentence for each reason why the figures may not mean what they seem to.
+func (j judge) warnings() (out []string) {
+	if rejected := j.rejectionClause(); rejected != "" {
+		out = append(out, capital(rejected)+".")
+	}
+	return out
+}
+
+// figures returns the criteria for all engines, also those that cannot be recommended.
+func (j judge) figures() (out []Figure) {
+	var names []string
+	for _, e := range j.Engines {
+		if !j.wrong[e.Name] {
+			names = append(names, e.Name)
+		}
+	}
+	for _, c := range j.criteria(names) {
+		f := Figure{Name: c.name, Values: make([]string, len(j.Engines))}
+		for _, e := range c.entries {
+			f.Values[position(j.Result, e.engine)] = c.value(e)
+			isLevel := func(o entry) bool { return o.engine != e.engine && c.clearlyBehind(o.engine, e.engine) == 1 }
+			if len(c.entries) > 1 && !slices.ContainsFunc(c.entries, isLevel) {
+				f.Ahead = e.engine
+			}
+		}
+		out = append(out, f)
+	}
+	return out
 }
 
 // bestMeasured returns the engines that have the most figures, and the others. An engine must not win because it broke
@@ -157,7 +202,7 @@ func (j judge) doubtsAboutPlace(places []entry) (doubts []string) {
 	}
 	if s, ok := rank("", places, true); ok && s.Ahead() == "" {
 		level := s.Level
-		if s.Outcome == TooFew {
+		if s.Outcome == TooFew && s.Next != "" {
 			level = append(level, s.Next)
 		}
 		why := whyLevel(level, []criterion{measured})
@@ -235,15 +280,4 @@ func (j judge) commands(places []string) (out []string) {
 // Setup returns the block and the commands as one text, or "".
 func (r Recommendation) Setup() string {
 	return strings.TrimSpace(r.Group + "\n" + strings.Join(r.Commands, "\n"))
-}
-
-func (t *table) recommendation(r Recommendation) {
-	t.text.WriteString("\n")
-	t.paragraph("Recommendation: " + r.Text)
-	for _, reason := range r.Reasons {
-		t.paragraph("- " + reason)
-	}
-	if setup := r.Setup(); setup != "" {
-		t.text.WriteString("\n" + setup + "\n")
-	}
 }

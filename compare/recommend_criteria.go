@@ -11,6 +11,8 @@ import (
 
 // criterion is one figure by which engines are chosen.
 type criterion struct {
+	// name is for a table.
+	name string
 	// what begins a clause that the figures end: "the median write takes".
 	what string
 	show func(float64) string
@@ -80,13 +82,17 @@ func (c criterion) behindBest(engine string) float64 {
 	return Typical(own) / best
 }
 
+func (c criterion) value(e entry) string {
+	return cmp.Or(c.failed[e.engine], c.show(Typical(e.rounds)))
+}
+
 // figures lists the engines' figures, the best first.
 func (c criterion) figures() string {
 	var parts []string
 	for _, e := range slices.SortedStableFunc(slices.Values(c.entries), func(a, b entry) int {
 		return cmp.Compare(c.behindBest(a.engine), c.behindBest(b.engine))
 	}) {
-		parts = append(parts, cmp.Or(c.failed[e.engine], c.show(Typical(e.rounds)))+" with "+e.engine)
+		parts = append(parts, c.value(e)+" with "+e.engine)
 	}
 	text := c.what + " " + figure.List(parts)
 	if c.aside != "" {
@@ -100,7 +106,7 @@ func (j judge) criteria(names []string) (out []criterion) {
 	var all []criterion
 	if j.Work.Layout != nil {
 		what := "with the leader in its best place, " + j.Work.meanName() + " takes"
-		all = append(all, criterion{what: what, show: figure.Micros, entries: j.atBestPlaces()})
+		all = append(all, criterion{name: capital(j.Work.meanName()) + ", with the leader in its best place", what: what, show: figure.Micros, entries: j.atBestPlaces()})
 	}
 	all = append(all, j.loadCriteria()...)
 	for i := range faultKinds {
@@ -123,13 +129,13 @@ func (j judge) loadCriteria() (out []criterion) {
 	at := func(p place) string { return Load{Clients: p.clients, Rate: p.rate}.At() }
 	if closed := j.places(false); len(closed) > 0 {
 		for _, p := range slices.Compact([]place{closed[0], closed[len(closed)-1]}) {
-			what := "at " + at(p) + ", operations a second are"
-			out = append(out, criterion{what: what, show: figure.Short, entries: j.entries(p, Round.perSecond), higherIsBetter: true})
+			name, what := "Operations a second at "+at(p), "at "+at(p)+", operations a second are"
+			out = append(out, criterion{name: name, what: what, show: figure.Short, entries: j.entries(p, Round.perSecond), higherIsBetter: true})
 		}
 	}
 	var greatestKept []criterion
 	for _, p := range j.places(true) {
-		c := criterion{what: "at " + at(p) + ", p99 is", show: figure.Micros, entries: j.entries(p, Round.p99), failed: map[string]string{}}
+		c := criterion{name: "p99 latency at " + at(p), what: "at " + at(p) + ", p99 is", show: figure.Micros, entries: j.entries(p, Round.p99), failed: map[string]string{}}
 		for _, l := range j.Loads {
 			if reached := l.Believed(l.Reached); l.Rate == p.rate && !j.wrong[l.Engine] && len(reached) > 0 && slices.Max(reached) < keptMin {
 				c.failed[l.Engine] = "a growing queue"
@@ -147,7 +153,7 @@ func (j judge) loadCriteria() (out []criterion) {
 // An engine fails it if, in most rounds, it needed the fault to end.
 func (j judge) faultCriterion(k *faultKind) criterion {
 	c := criterion{what: j.Work.harm(k), show: figure.Seconds, floor: j.Work.OutageMinS(), failed: map[string]string{}}
-	c.entries = j.outageEntries(k.name)
+	c.name, c.entries = capital(c.what), j.outageEntries(k.name)
 	for _, e := range j.Engines {
 		rounds, outlasted := 0, 0
 		for _, f := range j.faultsLike(e.Name, k.name) {

@@ -184,8 +184,8 @@ func TestRecommend(t *testing.T) {
 			t.Errorf("%s: %q, sure: %v; it lacks %q:\n%s", c.what, got.Engine, got.Sure, lacks, all)
 		}
 		var text strings.Builder
-		if err := Table(&text, &f.Result, nil); err != nil || !strings.HasSuffix(strings.TrimSpace(text.String()), got.Setup()) {
-			t.Errorf("%s: the table does not end with the recommendation: %v\n%s", c.what, err, &text)
+		if err := Table(&text, &f.Result, nil); err != nil || !strings.HasPrefix(text.String(), "Recommendation: ") || !strings.HasSuffix(strings.TrimSpace(text.String()), got.Setup()) {
+			t.Errorf("%s: the table does not begin with the recommendation, and end with its settings: %v\n%s", c.what, err, &text)
 		}
 	}
 }

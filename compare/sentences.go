@@ -59,7 +59,7 @@ func (w wording) sentence(all []Standing) string {
 // sameClause reports whether two standings can share a clause.
 func sameClause(a, b Standing) bool {
 	x, y := a.Level, b.Level
-	if a.Outcome == Even || a.Outcome == TooNoisy { // then the order has no meaning
+	if a.Outcome != Different { // then the order has no meaning
 		x, y = slices.Sorted(slices.Values(x)), slices.Sorted(slices.Values(y))
 	}
 	return a.Outcome == b.Outcome && a.Next == b.Next && a.Undecided == b.Undecided && slices.Equal(x, y)
@@ -74,8 +74,8 @@ func (w wording) clause(same []Standing, every bool) string {
 	}
 	by := fmt.Sprintf(w.ratio, rival, times(same))
 	switch {
-	case first.Outcome == TooFew:
-		return fmt.Sprintf("%s %s %s, in too few rounds to be sure: %s", first.Level[0], w.verb, at, by)
+	case first.Outcome == TooFew && first.Next == "":
+		return fmt.Sprintf("%s are equal in %s %s", best, w.name, at)
 	case first.Outcome == TooNoisy:
 		return fmt.Sprintf(tooNoisy+" between %s in %s %s: the noise hides differences of up to %s times", best, w.name, at, figure.Times(widestRatio(same)))
 	case first.Outcome == Even:
@@ -136,9 +136,9 @@ func times(same []Standing) string {
 	return figure.List(out)
 }
 
-// intervals lists the confidence intervals in brackets, if there are few.
+// intervals lists the confidence intervals in brackets, if they are known and few.
 func intervals(same []Standing) string {
-	if len(same) > listedMax {
+	if len(same) > listedMax || same[0].Outcome == TooFew {
 		return ""
 	}
 	var out []string

@@ -77,12 +77,16 @@ var faultColumns = []column[Fault]{
 	{"retries", 10, func(f Fault) string { return figure.Whole(sumOf(f, func(r FaultRound) int64 { return r.Retries })) }},
 }
 
-// Table prints the result for a terminal of 100 columns: the headline, the tables, and one
+// Table prints the result for a terminal of 100 columns: the recommendation, the tables, and one
 // sentence for each topic. If baseline is not nil, Table also prints what has changed since
-// the baseline. It ends with the recommendation.
+// the baseline. It ends with the settings of the recommended group.
 func Table(w io.Writer, r, baseline *Result) error {
 	t := &table{}
-	t.paragraph(Headline(r))
+	advice := Recommend(r)
+	t.paragraph("Recommendation: " + advice.Text)
+	for _, note := range advice.Notes {
+		t.paragraph("- " + note)
+	}
 	if all := r.Work.Conditions(); len(all) > 0 {
 		t.paragraph("Conditions: " + strings.Join(all, ", ") + ".")
 	}
@@ -125,7 +129,9 @@ func Table(w io.Writer, r, baseline *Result) error {
 			t.paragraph(fmt.Sprintf("Note: %s, recovery by %s: %s.", x.Engine, x.Way, x.Problem))
 		}
 	}
-	t.recommendation(Recommend(r))
+	if setup := advice.Setup(); setup != "" {
+		t.text.WriteString("\n" + setup + "\n")
+	}
 	_, err := io.WriteString(w, t.text.String())
 	return err
 }

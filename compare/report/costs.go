@@ -74,16 +74,6 @@ func (p *page) costs() []section {
 	if len(s.Pictures) == 0 {
 		return nil
 	}
-	s.Unsure = unsure(p.finding(compare.Costs, ""))
-	s.Scores = p.scores(true, func(engine string) float64 {
-		for _, l := range loads {
-			if l.Engine == engine {
-				_, us := costs[0].typical(l)
-				return us
-			}
-		}
-		return 0
-	})
 	return []section{p.checked(s, func(w compare.Where) bool { return w.At == at })}
 }
 
@@ -112,15 +102,5 @@ func (p *page) recoveries() []section {
 	if len(s.Pictures) == 0 {
 		return nil
 	}
-	s.Unsure = unsure(p.finding(compare.Recoveries, ""))
-	s.Scores = p.scores(true, func(engine string) float64 {
-		all := 0.0
-		for _, r := range p.Recoveries {
-			if r.Engine == engine && r.Problem == "" {
-				all += r.TookS
-			}
-		}
-		return all
-	})
 	return []section{p.checked(s, nil)}
 }

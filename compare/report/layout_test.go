@@ -53,8 +53,11 @@ func TestPageShowsTheLayout(t *testing.T) {
 		}
 	}
 	end := string(page[strings.LastIndex(string(page), "<section"):])
-	if !strings.Contains(end, "with the leader in site-1") || !strings.Contains(end, "the block of vsr") {
-		t.Errorf("the page does not end with the recommendation:\n%s", end)
+	if first, _, _ := strings.Cut(string(page), "</section>"); !strings.Contains(first, "with the leader in site-1") {
+		t.Errorf("the page does not begin with the recommendation:\n%s", first)
+	}
+	if !strings.Contains(end, "the block of vsr") {
+		t.Errorf("the page does not end with the recommended settings:\n%s", end)
 	}
 	if !strings.Contains(string(page), "3 nodes in site-0, site-1 and site-2;") {
 		t.Error("the page does not begin with the sites")

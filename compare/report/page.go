@@ -32,7 +32,6 @@ type page struct {
 	findings []compare.Finding
 
 	Title    string
-	Headline string
 	About    string
 	Style    template.CSS
 	Problems []string
@@ -58,21 +57,9 @@ type section struct {
 	// Halves places two charts side by side.
 	Halves bool
 	Note   string
-	// Checked is the verdict on the operations that the section shows.
-	Checked string
-	Bad     bool
-	Table   *table
-	Scores  []score
-	// Unsure is true if the scores do not differ beyond the noise.
-	Unsure bool
-	// Detail is true if an earlier section sums this one up. The overview leaves it out.
-	Detail bool
-}
-
-// score compares an engine with the best one, in per cent; more is better.
-type score struct {
-	Color   int
-	Percent float64
+	// Broken names the errors in the operations that the section shows, if there are any.
+	Broken string
+	Table  *table
 }
 
 type fact struct{ Name, Text string }
@@ -110,7 +97,6 @@ func (p *page) build() {
 			names = append(names, e.Name)
 		}
 	}
-	p.Headline = compare.Headline(p.Result)
 	p.Title = strings.TrimSpace(figure.List(names) + " compared")
 	nodes := nodesText(p.Work.Nodes, 0)
 	if !p.Work.Processes {
@@ -161,57 +147,7 @@ func (p *page) finding(topic compare.Topic, name string) compare.Finding {
 	return compare.Finding{}
 }
 
-// scores compares the engines for which the function "value" returns a number above 0. It leaves
-// out engines that gave wrong answers or lost writes. If lower is true, lower values are better.
-func (p *page) scores(lower bool, value func(engine string) float64) []score {
-	var out []score
-	best := 0.0
-	for i, e := range p.Engines {
-		v := value(e.Name)
-		if v <= 0 || p.wrong[e.Name] {
-			continue
-		}
-		if lower {
-			v = 1 / v
-		}
-		best = max(best, v)
-		out = append(out, score{int(engineInk(i)), v})
-	}
-	if len(out) < 2 {
-		return nil
-	}
-	for i := range out {
-		out[i].Percent = 100 * out[i].Percent / best
-	}
-	return out
-}
-
-// unsure reports whether the difference under the greatest load is within the noise.
-func unsure(f compare.Finding) bool {
-	n := len(f.Standings)
-	return n > 0 && f.Standings[n-1].Outcome != compare.Different
-}
-
-// HasScores reports whether any section has scores. If so, the page explains what a score is.
-func (p *page) HasScores() bool {
-	return slices.ContainsFunc(p.Sections, func(s section) bool { return len(s.Scores) > 0 && !s.Detail })
-}
-
-// atGreatestLoad returns a function that maps an engine's name to its figure under the greatest
-// load. The function returns 0 if there is none.
-func (p *page) atGreatestLoad(open bool, figure func(compare.Round) float64) func(string) float64 {
-	loads := p.sorted(open)
-	return func(engine string) float64 {
-		for _, l := range loads {
-			if l.Engine == engine && l.At() == loads[len(loads)-1].At() {
-				return compare.Typical(l.Believed(figure))
-			}
-		}
-		return 0
-	}
-}
-
-// The method "checked" adds the verdict on the rounds that a section shows. The given function
+// The method "checked" adds the errors in the rounds that a section shows. The given function
 // selects these rounds.
 func (p *page) checked(s section, shown func(compare.Where) bool) section {
 	if len(p.wrong) > 0 {
@@ -221,8 +157,8 @@ func (p *page) checked(s section, shown func(compare.Where) bool) section {
 		return s
 	}
 	all := slices.DeleteFunc(compare.Verdicts(p.Result), func(w compare.Where) bool { return !shown(w) })
-	if len(all) > 0 {
-		s.Checked, s.Bad = compare.Checked(all)
+	if text, bad := compare.Checked(all); bad {
+		s.Broken = text
 	}
 	return s
 }
@@ -249,8 +185,6 @@ func (p *page) loads() []section {
 	s := section{ID: "throughput", Title: "Throughput against latency", Says: says, Pictures: []template.HTML{picture},
 		Note:  "Further right and lower is better. Each point is a number of clients that each wait for an answer before the next operation.",
 		Table: p.loadTable(false)}
-	s.Scores = p.scores(false, p.atGreatestLoad(false, func(r compare.Round) float64 { return r.PerSecond }))
-	s.Unsure = unsure(p.finding(compare.Throughput, ""))
 	return []section{p.checked(s, p.at(false))}
 }
 
@@ -266,15 +200,6 @@ func (p *page) rates() []section {
 	if p.Work.Arrivals == compare.Random {
 		s.Title = "Latency with arrivals at random"
 	}
-	s.Scores = p.scores(false, func(engine string) float64 {
-		kept := 0.0
-		for _, l := range p.Loads {
-			if l.Engine == engine && l.Rate > 0 && l.KeptRate() {
-				kept = max(kept, l.Rate)
-			}
-		}
-		return kept
-	})
 	return []section{p.checked(s, p.at(true))}
 }
 
@@ -308,8 +233,6 @@ func (p *page) latencies() []section {
 	for _, at := range places {
 		s.Pictures = append(s.Pictures, p.distributions(half, at, lines[at], low, high, says))
 	}
-	s.Scores = p.scores(true, p.atGreatestLoad(false, func(r compare.Round) float64 { return r.Latency.P99us }))
-	s.Unsure = unsure(p.finding(compare.SlowAnswers, ""))
 	return []section{p.checked(s, func(w compare.Where) bool { return slices.Contains(places, w.At) })}
 }
 
@@ -322,7 +245,7 @@ func (p *page) faults() []section {
 		if f.Topic != compare.Outages {
 			continue
 		}
-		s := section{ID: "fault-" + notInIDs.ReplaceAllString(f.Name, "-"), Title: "Fault: " + p.Result.Title(f.Name), Says: f.Text, Table: p.faultTable(f.Name), Unsure: unsure(f)}
+		s := section{ID: "fault-" + notInIDs.ReplaceAllString(f.Name, "-"), Title: "Fault: " + p.Result.Title(f.Name), Says: f.Text, Table: p.faultTable(f.Name)}
 		picture := wideAndNarrow(func(w vg.Length) template.HTML { return p.timelines(w, f.Name, f.Text) })
 		if picture != "" {
 			s.Pictures = []template.HTML{picture}
@@ -331,15 +254,6 @@ func (p *page) faults() []section {
 				s.Note += " This fault is a model. " + model
 			}
 		}
-		s.Detail = p.Work.Layout != nil && strings.HasPrefix(f.Name, "lose-site")
-		s.Scores = p.scores(true, func(engine string) float64 {
-			for _, o := range p.Faults {
-				if seconds, never := o.Outage(); o.Engine == engine && o.Name == f.Name && never == 0 && len(seconds) > 0 {
-					return max(compare.Typical(seconds), p.Work.OutageMinS()) // all shorter outages count as equal
-				}
-			}
-			return 0
-		})
 		out = append(out, p.checked(s, func(w compare.Where) bool { return w.At == f.Name }))
 	}
 	return out

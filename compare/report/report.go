@@ -9,6 +9,7 @@ import (
 	"bytes"
 	"os"
 	"path/filepath"
+	"slices"
 
 	"github.com/diarchy/diarchy/compare"
 	"github.com/diarchy/diarchy/internal/trace/diagram"
@@ -46,6 +47,11 @@ func Write(dir string, r, baseline *compare.Result) error {
 func Page(r, baseline *compare.Result) ([]byte, error) {
 	_, text, err := render(r, baseline)
 	return text, err
+}
+
+// HasWinner reports whether the first table marks an engine as ahead.
+func (p *page) HasWinner() bool {
+	return slices.ContainsFunc(p.Advice.Figures, func(f compare.Figure) bool { return f.Ahead != "" })
 }
 
 // With returns the data for the template of a section.

@@ -149,7 +149,7 @@ func TestWrongAnswersComeFirst(t *testing.T) {
 		t.Fatal(err)
 	}
 	text := string(page)
-	alert, figures := strings.Index(text, `role="alert"`), strings.Index(text, "<nav")
+	alert, figures := strings.Index(text, `role="alert"`), strings.Index(text, `id="recommendation"`)
 	if alert < 0 || alert > figures || !strings.Contains(text[alert:figures], "lost 3 acknowledged writes") {
 		t.Error("the page does not begin with the broken promises")
 	}
@@ -218,5 +218,28 @@ func TestNotesFitBesideTheirUnit(t *testing.T) {
 	}
 	if got := shortenNote(note, narrow-100); got != "no write for 2.6 s in this round" {
 		t.Errorf("a phone says %q", got)
+	}
+}
+
+func TestEachVerdictIsSaidOnce(t *testing.T) {
+	for _, name := range []string{"two", "once"} {
+		r := kinds()[name]
+		page, err := Page(r, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		text := visibleText(page)
+		sentences := []string{compare.Recommend(r).Text}
+		for _, f := range compare.Judge(r) {
+			sentences = append(sentences, f.Text)
+		}
+		for _, s := range sentences {
+			if n := strings.Count(text, s); n != 1 {
+				t.Errorf("%s: %d times %q", name, n, s)
+			}
+		}
+		if n := strings.Count(text, "one round") + strings.Count(text, "few rounds"); n > 1 {
+			t.Errorf("%s: the page says %d times that it has too few rounds", name, n)
+		}
 	}
 }
