@@ -12,6 +12,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
@@ -26,6 +27,8 @@ type Agents struct {
 	// Driver, Durability and Options are the group's engine, durability and options.
 	Driver, Durability string
 	Options            map[string]string
+	// Implementation is the driver that Program knows by the name Driver. Only the fault "power-cut" needs it.
+	Implementation engine.Driver
 	// Timeouts are the engine's default timeouts. The results show them if Options set no
 	// timeouts.
 	Timeouts map[string]string
@@ -44,6 +47,7 @@ func (a Agents) Contestant() Contestant {
 		Engine: Engine{Name: a.Name, Settings: settingsOf(a.Driver, a.Durability, a.Options, a.Timeouts)}, Start: a.start, Suffers: a.suffers,
 		Applies:  func(Work) string { return "" },
 		timeouts: timeoutsOf(a.Driver, a.Options, a.Timeouts), hasSites: true, traces: true, group: a.group,
+		local: &InProcess{Driver: a.Implementation, Durability: a.Durability, Options: a.Options},
 	}
 }
 

@@ -22,6 +22,8 @@ type Contestant struct {
 	hasSites bool
 	// traces is true if Start passes the engine's trace to Work.recorder.
 	traces bool
+	// local is the engine for rounds that must run in this process. It may be nil.
+	local *InProcess
 	// group returns the value of Engine.Group. It may be nil.
 	group func(Work) string
 }

@@ -87,7 +87,7 @@ func (c *Config) turnTakes(x Contestant) (d time.Duration) {
 func (c *Config) takes() time.Duration {
 	d := hostTakes
 	for _, x := range c.Contestants {
-		d += time.Duration(c.Work.Repeats)*c.turnTakes(x) + c.explainTakes(x)
+		d += time.Duration(c.Work.Repeats)*c.turnTakes(x) + c.powerCutsTake(x) + c.explainTakes(x)
 	}
 	return d
 }

@@ -100,6 +100,7 @@ var faultKinds = []faultKind{
 		model: "The timeline shows a light load beside the spike, from the same client. The callers share this host with the nodes, " +
 			"so with a fast state machine they may run out of CPU, and send less.",
 	},
+	{name: powerCut, sentence: "all nodes lose what they had not synced, in separate rounds on simulated disks; only lost writes count"},
 }
 
 // How slow the slow faults are. The descriptions above quote these values.
@@ -153,7 +154,7 @@ func (c *Config) checkFaults() error {
 		if FaultText(name) == "" {
 			return fmt.Errorf("no fault %q: expected one of %s", name, strings.Join(FaultNames(), ", "))
 		}
-		if name == overload { // it needs nothing of the cluster
+		if name == overload || name == powerCut { // they need nothing of the cluster
 			continue
 		}
 		if c.Work.voters() < 3 && (name != loseSite || c.Work.Layout == nil) {

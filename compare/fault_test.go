@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"os"
 	"path/filepath"
+	"slices"
 	"strings"
 	"testing"
 
@@ -39,7 +40,7 @@ func TestFaults_alone(t *testing.T) {
 	}
 	c := compare.Config{Faults: strings.Split(*faults, ","), Recovery: *recovery, Work: compare.Work{Repeats: *times, Machine: "plugin:kv"}}
 	if *faults == "all" {
-		c.Faults = compare.FaultNames()
+		c.Faults = slices.DeleteFunc(compare.FaultNames(), func(name string) bool { return name == "power-cut" })
 	}
 	text, err := os.ReadFile(diarchy)
 	if err != nil {

@@ -20,6 +20,8 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
 	"github.com/diarchy/diarchy/internal/trace"
 	"github.com/diarchy/diarchy/server"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/prometheus/client_golang/prometheus"
 	"github.com/prometheus/client_golang/prometheus/collectors"
 
@@ -50,7 +52,7 @@ func (p InProcess) Contestant() Contestant {
 	driver, _, _ := strings.Cut(p.Name, ":")
 	return Contestant{
 		Engine: Engine{Name: p.Name, Settings: settingsOf(p.Name, p.Durability, p.Options, p.Timeouts)}, Start: p.start, Suffers: p.suffers,
-		Applies: p.applies, timeouts: timeoutsOf(p.Name, p.Options, p.Timeouts), traces: true,
+		Applies: p.applies, timeouts: timeoutsOf(p.Name, p.Options, p.Timeouts), traces: true, local: &p,
 		group: Agents{Driver: driver, Durability: p.Durability, Options: p.Options}.group,
 	}
 }
@@ -63,6 +65,7 @@ func (p InProcess) applies(w Work) string {
 }
 
 type localCluster struct {
+	all   *inprocess.Cluster
 	nodes []*localNode
 	work  Work
 	tls   *tls.Config // for clients; nil without TLS
@@ -87,6 +90,18 @@ type localNode struct {
 const driverName, twinName = "contestant", "twin"
 
 func (p InProcess) start(ctx context.Context, dir string, w Work) (Cluster, error) {
+	c, err := p.startNodes(ctx, dir, w, nil)
+	if err != nil {
+		return nil, err
+	}
+	if err := c.createGroup(ctx, p); err != nil {
+		return nil, errors.Join(err, c.Close(context.WithoutCancel(ctx)))
+	}
+	return c, nil
+}
+
+// startNodes starts the nodes with the data that they have: each on its disk, or all on the real one if disks is nil.
+func (p InProcess) startNodes(ctx context.Context, dir string, w Work, disks []*memfs.FS) (*localCluster, error) {
 	ctx, cancel := context.WithTimeout(ctx, startWithin)
 	defer cancel()
 	certs, err := newCertificates(dir, w)
@@ -97,32 +112,37 @@ func (p InProcess) start(ctx context.Context, dir string, w Work) (Cluster, erro
 	if err != nil {
 		return nil, err
 	}
-	all := inprocess.New(inprocess.Config{Dir: dir, TLS: peers})
-	c := &localCluster{work: w, tls: certs.client, options: p.Options}
+	c := &localCluster{all: inprocess.New(inprocess.Config{Dir: dir, TLS: peers}), work: w, tls: certs.client, options: p.Options}
 	if w.equalTimeouts {
 		c.election = dev.SameTimeout
 	}
-	for i := 0; err == nil && i < w.Nodes; i++ {
-		err = c.add(ctx, all, p, ports[nodeName(i)])
+	for i := range w.Nodes {
+		var disk storage.FS
+		if disks != nil {
+			disk = disks[i]
+		}
+		if err := c.add(ctx, p, disk, ports[nodeName(i)]); err != nil {
+			return nil, errors.Join(err, c.Close(context.WithoutCancel(ctx)))
+		}
 	}
-	if err == nil && w.Modelled() {
+	if w.Modelled() {
 		c.heal()
 	}
-	if err == nil {
-		err = all.Form(ctx)
-	}
-	if err == nil {
-		_, err = c.nodes[0].Node.Ensure(ctx, service.GroupSpec{
-			Name: groupName, Engine: driverName, Machine: w.Machine, Replicas: w.Nodes, Durability: p.Durability, Options: p.Options,
-		})
-	}
-	if err == nil {
-		err = c.awaitLeader(ctx)
-	}
-	if err != nil {
-		return nil, errors.Join(err, c.Close(context.WithoutCancel(ctx)))
-	}
 	return c, nil
+}
+
+// createGroup forms a cluster of new nodes, and waits until its group has a leader.
+func (c *localCluster) createGroup(ctx context.Context, p InProcess) error {
+	ctx, cancel := context.WithTimeout(ctx, startWithin)
+	defer cancel()
+	if err := c.all.Form(ctx); err != nil {
+		return err
+	}
+	spec := service.GroupSpec{Name: groupName, Engine: driverName, Machine: c.work.Machine, Replicas: c.work.Nodes, Durability: p.Durability, Options: p.Options}
+	if _, err := c.nodes[0].Node.Ensure(ctx, spec); err != nil {
+		return err
+	}
+	return c.awaitLeader(ctx)
 }
 
 // awaitLeader waits for the first election, which can outlast the warm-up if nodes are far apart.
@@ -140,11 +160,11 @@ func (c *localCluster) awaitLeader(ctx context.Context) error {
 
 // add starts one more node, with TLS on its client port unless secure is nil. After an error,
 // Close closes the parts that were opened.
-func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProcess, secure *tls.Config) (err error) {
+func (c *localCluster) add(ctx context.Context, p InProcess, disk storage.FS, secure *tls.Config) (err error) {
 	n := &localNode{metrics: prometheus.NewRegistry(), served: make(chan error, 1)}
 	c.nodes = append(c.nodes, n)
 	name := nodeName(len(c.nodes) - 1)
-	if n.client, err = all.Listen(name); err != nil {
+	if n.client, err = c.all.Listen(name); err != nil {
 		return err
 	}
 	var faults *streamnet.Faults
@@ -160,8 +180,8 @@ func (c *localCluster) add(ctx context.Context, all *inprocess.Cluster, p InProc
 	if r := c.work.recorder; r != nil {
 		engines = trace.Drivers(engines, name, r.Add)
 	}
-	n.Member, err = all.Start(ctx, framework.NodeConfig{
-		Name: name, ClientAddr: n.client.Addr().String(),
+	n.Member, err = c.all.Start(ctx, framework.NodeConfig{
+		Name: name, FS: disk, ClientAddr: n.client.Addr().String(),
 		Metrics: n.metrics, Engines: engines, SystemEngine: driverName,
 		Machines:   func(string, string) (fsm.Factory, error) { return machine, nil },
 		DiskFaults: n.disk, Election: c.election,

@@ -156,7 +156,7 @@ type Where struct {
 	Done int64
 }
 
-// Verdicts returns the verdicts of all rounds: of placements, loads and faults.
+// Verdicts returns the verdicts of all rounds: of placements, loads, faults and power cuts.
 func Verdicts(r *Result) []Where {
 	var out []Where
 	for _, p := range r.Placements {
@@ -176,6 +176,11 @@ func Verdicts(r *Result) []Where {
 				done += t.Done
 			}
 			out = append(out, Where{round.Verdict, f.Engine, f.Name, done})
+		}
+	}
+	for _, p := range r.PowerCuts {
+		for _, round := range p.Rounds {
+			out = append(out, Where{round.Verdict, p.Engine, powerCut, round.Done})
 		}
 	}
 	return out

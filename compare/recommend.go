@@ -107,7 +107,7 @@ func (j judge) warnings() (out []string) {
 	if rejected := j.rejectionClause(); rejected != "" {
 		out = append(out, capital(rejected)+".")
 	}
-	return out
+	return append(out, j.untestedDurability()...)
 }
 
 // figures returns the criteria for all engines, also those that cannot be recommended.
@@ -129,7 +129,7 @@ func (j judge) figures() (out []Figure) {
 		}
 		out = append(out, f)
 	}
-	return out
+	return append(out, j.durability()...)
 }
 
 // bestMeasured returns the engines that have the most figures, and the others. An engine must not win because it broke

@@ -30,6 +30,8 @@ type Result struct {
 	Recoveries []Recovery `json:"recoveries,omitempty"`
 	// Placements has one element for each engine and each place of the leader, if Work has a Layout.
 	Placements []Placement `json:"placements,omitempty"`
+	// PowerCuts has one element for each engine, if the faults include "power-cut".
+	PowerCuts []PowerCut `json:"power_cuts,omitempty"`
 	// Explanations has one element for each engine, if Config.Explain was set.
 	Explanations []Explanation `json:"explanations,omitempty"`
 	// Problems are reasons to doubt the figures: the run was interrupted, a node stopped

@@ -171,6 +171,7 @@ func Run(ctx context.Context, c Config) (*Result, error) {
 	if err := r.turns(ctx); err != nil {
 		return nil, err
 	}
+	r.powerCuts(ctx)
 	if err := r.endedEarly(ctx); err != nil {
 		return nil, err
 	}
@@ -239,7 +240,7 @@ func (r *run) turns(ctx context.Context) error {
 }
 
 func (r *run) hasResults() bool {
-	return len(r.result.Loads)+len(r.result.Faults)+len(r.result.Recoveries)+len(r.result.Placements) > 0
+	return len(r.result.Loads)+len(r.result.Faults)+len(r.result.Recoveries)+len(r.result.Placements)+len(r.result.PowerCuts) > 0
 }
 
 // endedEarly returns an error if ctx has ended before there was anything to report.

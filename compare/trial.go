@@ -36,8 +36,12 @@ func faultNamed(name string) *faultKind {
 }
 
 // trials returns what is injected for the named faults. A site whose loss needs a person is left out: there is nothing to time.
+// So is a power cut, which has rounds of its own.
 func (w Work) trials(faults []string) (out []trial) {
 	for _, name := range faults {
+		if name == powerCut {
+			continue
+		}
 		if name != loseSite || w.Layout == nil {
 			out = append(out, trial{faultKind: faultNamed(name)})
 			continue

@@ -156,26 +156,41 @@ type orders struct {
 	twice int
 }
 
-type ordersChunk [1024]uint64
+const ordersPerChunk = 1 << 16
+
+type ordersChunk [ordersPerChunk / 64]uint64
 
 // ordersMax limits the memory for clusters whose positions are far apart.
 const ordersMax = 1 << 12
 
 func (o *orders) add(n uint64) {
-	const bits = 1024 * 64
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	c := o.seen[n/bits]
+	c := o.seen[n/ordersPerChunk]
 	if c == nil {
 		if len(o.seen) >= ordersMax {
 			return
 		}
 		c = new(ordersChunk)
-		o.seen[n/bits] = c
+		o.seen[n/ordersPerChunk] = c
 	}
-	word, bit := n%bits/64, uint64(1)<<(n%64)
+	word, bit := n%ordersPerChunk/64, uint64(1)<<(n%64)
 	if c[word]&bit != 0 {
 		o.twice++
 	}
 	c[word] |= bit
+}
+
+// countFrom counts the positions from n on.
+func (o *orders) countFrom(n uint64) (count int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	for at, c := range o.seen {
+		for i := range uint64(ordersPerChunk) {
+			if at*ordersPerChunk+i >= n && c[i/64]&(1<<(i%64)) != 0 {
+				count++
+			}
+		}
+	}
+	return count
 }

@@ -29,7 +29,7 @@ func contestantNamed(name string) (compare.Agents, error) {
 	if !ok {
 		return compare.Agents{}, usagef("--engines: no engine %q: expected %s; docs/engines/custom-engines.md explains how to add your own engine", driver, strings.Join(engineNames(), ", "))
 	}
-	a := compare.Agents{Name: name, Driver: driver, Options: map[string]string{}, Timeouts: d.Timeouts}
+	a := compare.Agents{Name: name, Driver: driver, Implementation: d, Options: map[string]string{}, Timeouts: d.Timeouts}
 	for _, word := range strings.FieldsFunc(rest, func(c rune) bool { return c == '+' }) {
 		if key, value, ok := strings.Cut(word, "="); ok {
 			a.Options[key] = value

@@ -134,6 +134,7 @@ func (p *page) build() {
 func (p *page) ran(engine string) bool {
 	return slices.ContainsFunc(p.Loads, func(l compare.Load) bool { return l.Engine == engine && len(l.Rounds) > 0 }) ||
 		slices.ContainsFunc(p.Faults, func(f compare.Fault) bool { return f.Engine == engine && len(f.Rounds) > 0 }) ||
+		slices.ContainsFunc(p.PowerCuts, func(x compare.PowerCut) bool { return x.Engine == engine }) ||
 		slices.ContainsFunc(p.Placements, func(x compare.Placement) bool { return x.Engine == engine }) ||
 		slices.ContainsFunc(p.Recoveries, func(r compare.Recovery) bool { return r.Engine == engine })
 }

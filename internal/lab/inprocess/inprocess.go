@@ -23,6 +23,7 @@ import (
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // Config configures a Cluster.
@@ -93,7 +94,7 @@ func (c *Cluster) Listen(name string) (net.Listener, error) { return c.c.Network
 // that is empty. The faults are for the node's connections, and may be nil.
 func (c *Cluster) Start(ctx context.Context, conf framework.NodeConfig, faults *streamnet.Faults) (_ *Member, err error) {
 	conf.DataDir = cmp.Or(conf.DataDir, filepath.Join(c.c.Dir, conf.Name))
-	if conf.ID, err = framework.LoadNodeID(conf.DataDir); err != nil {
+	if conf.ID, err = framework.LoadNodeIDOn(cmp.Or[storage.FS](conf.FS, storage.OS), conf.DataDir); err != nil {
 		return nil, err
 	}
 	l, err := c.Listen(conf.Name)
