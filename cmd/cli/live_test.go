@@ -208,7 +208,10 @@ func (s *browserPage) failOver(group string) {
 		return now != killed && now != "No leader" && [...document.querySelectorAll(".changes tbody tr")].some((r) =>
 			r.querySelector("th").textContent.includes(group) && r.textContent.includes("→") && r.querySelector("td b").textContent == now);
 	})(%q, %q)`, group, leader))
+	s.until("the failover is drawn", fmt.Sprintf(`((fold) => !!fold && (fold.open = true) && !!document.getElementById("failover-of-%s") &&
+		fold.textContent.includes("%s killed"))(document.getElementById("failovers"))`, group, leader))
 	s.press("start-" + leader)
+	s.until("the diagram stays open", fmt.Sprintf(`!!document.getElementById("kill-%s") && document.getElementById("failovers").open`, leader))
 }
 
 // Only somebody who has read the page may use its buttons. So a request is refused if it

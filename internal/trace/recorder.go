@@ -76,8 +76,8 @@ type Recording struct {
 	// From is that moment, and Lanes has the roles then.
 	From  int64
 	Lanes []diagram.Lane
-	// Leader is the node that led then, or "".
-	Leader string
+	// Leader is the node that led then, or "". Engine is its engine.
+	Leader, Engine string
 	// Events are in the order of their times.
 	Events []Event
 	names  map[engine.NodeID]string
@@ -130,7 +130,7 @@ func (r *Recording) setLanes(earlier []Event) {
 		}
 		roles[e.Node] = e.Role.String()
 		if e.Role == engine.RoleLeader {
-			r.Leader = e.Node
+			r.Leader, r.Engine = e.Node, e.Engine
 		}
 	}
 	for _, node := range slices.Sorted(maps.Keys(roles)) {

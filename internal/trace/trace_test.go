@@ -143,7 +143,7 @@ func TestEventsCrossProcesses(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, want := range []Event{{1, Source{Node: "a", Log: engine.UUID{7}}, event{Kind: engine.TraceSent, Bytes: 9}}, {At: 2}} {
+	for _, want := range []Event{{1, Source{Node: "a", Group: "g"}, event{Kind: engine.TraceSent, Bytes: 9}}, {At: 2}} {
 		s.Add(want)
 		if e := <-got; e != want {
 			t.Errorf("got %+v, want %+v", e, want)

@@ -32,6 +32,7 @@
   // focus, what was typed, and a click that has begun.
   const morph = (node, want) => {
     if (node.nodeName !== want.nodeName) return node.replaceWith(want);
+    if (node.hasAttribute?.("data-fold")) want.toggleAttribute("open", node.open); // the user decides that
     if (node.isEqualNode(want) || node.hasAttribute?.("data-keep") || (node.nodeName === "INPUT" && node === document.activeElement)) return;
     if (node.nodeType !== Node.ELEMENT_NODE) return void (node.nodeValue = want.nodeValue);
     for (const name of node.getAttributeNames()) if (!want.hasAttribute(name)) node.removeAttribute(name);

@@ -19,7 +19,8 @@ type Lab struct {
 	// follow is called after every start of a node.
 	follow func(*Node)
 	// lastUsed is the group that has most recently executed a command, or halted.
-	lastUsed atomic.Pointer[string]
+	lastUsed  atomic.Pointer[string]
+	failovers *failovers
 
 	mu sync.Mutex // held during each action
 	// "commands" has the commands that the load writes, and "queries" has example queries to
@@ -54,6 +55,7 @@ const (
 
 func newLab(r *Run, follow func(*Node)) *Lab {
 	l := &Lab{run: r, follow: follow, killed: map[*Process]bool{}, commands: puts()}
+	l.failovers = newFailovers(r.recorder, r.Groups)
 	if r.Examples != nil {
 		l.setExamples(r.Examples())
 	}
@@ -196,15 +198,20 @@ func (l *Lab) Do(act, node string) error {
 	case ActKill:
 		p := n.Process()
 		l.killed[p] = true
+		l.failovers.onFault(node, "killed")
 		p.Kill()
 		return nil
 	case ActPause:
+		l.failovers.onFault(node, "paused")
 		return n.Process().Pause()
 	case ActResume:
+		l.failovers.onRecovery(node)
 		return n.Process().Resume()
 	case ActCut:
+		l.failovers.onFault(node, "cut off")
 		return cl.Cut(n)
 	case ActHeal:
+		l.failovers.onRecovery(node)
 		return cl.Heal(n)
 	}
 	return fmt.Errorf("unknown action %q", act)
@@ -217,6 +224,7 @@ func (l *Lab) start(n *Node) error {
 	if err := n.Start(); err != nil {
 		return err
 	}
+	l.failovers.onRecovery(n.Name)
 	l.follow(n)
 	return nil
 }
@@ -256,6 +264,7 @@ func (l *Lab) close() {
 	l.forgetClient()
 	l.mu.Lock()
 	defer l.mu.Unlock()
+	l.failovers.stop()
 	cl := l.run.cluster
 	for _, n := range cl.Nodes {
 		switch state := cl.stateOf(n); {

@@ -19,6 +19,7 @@ import (
 	"unicode/utf8"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/trace"
 )
 
 // Group is one of the run's groups, with the engine on which it is created.
@@ -68,7 +69,8 @@ type Run struct {
 	// the page. If Site is nil, there is no page.
 	Site func(*Lab, net.Listener) (stop func())
 
-	cluster *Cluster
+	cluster  *Cluster
+	recorder *trace.Recorder
 }
 
 // Debug describes a plugin that the user or a debugger starts.
@@ -293,6 +295,10 @@ func (r *Run) start(ctx context.Context) ([]*pb.GroupStatusResponse, error) {
 		Binary: r.Binary, Dir: r.Dir, Nodes: r.Nodes, AnyPorts: r.AnyPorts, LogLevel: r.LogLevel,
 		BlocksOf: r.blocks, Builds: r.Builds, Faults: r.Site != nil && runtime.GOOS != "windows",
 	}, AllRunning(r.Nodes)
+	r.recorder = trace.NewRecorder(recordedEvents)
+	if r.Site != nil { // only the page shows failovers
+		config.Recorder = r.recorder
+	}
 	if r.Builds != nil {
 		running := started
 		started = func(s *pb.GroupStatusResponse) error {

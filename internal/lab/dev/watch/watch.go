@@ -29,6 +29,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/manual"
+	"github.com/diarchy/diarchy/internal/trace/diagram"
 	"github.com/diarchy/diarchy/server/page"
 )
 
@@ -207,6 +208,33 @@ type groupView struct {
 	Others []string
 }
 
+// failoverView is a group's last failover.
+type failoverView struct {
+	Group, Phases string
+	Diagram       template.HTML
+}
+
+// keyWidth is that of the diagrams' key, in pixels. It fits on a phone.
+const keyWidth = 350
+
+func failoverViews(all []dev.Failover) []failoverView {
+	var scenes []diagram.Scene
+	for _, f := range all {
+		f.Scene.Title = f.Group + ", on " + f.Engine
+		scenes = append(scenes, f.Scene)
+	}
+	var out []failoverView
+	for i, svg := range diagram.Parts(scenes, diagram.Options{}) {
+		f := all[i]
+		phases := "detection " + diagram.Duration(f.DetectionUS) + ", election " + diagram.Duration(f.ElectionUS)
+		if f.FirstCommitUS > 0 {
+			phases += ", first commit " + diagram.Duration(f.FirstCommitUS)
+		}
+		out = append(out, failoverView{f.Group, phases, template.HTML(svg)}) //nolint:gosec // the renderer escapes all texts
+	}
+	return out
+}
+
 // buttons are the possible actions for a node in each state.
 var buttons = map[string][]button{
 	dev.StateRunning: {{dev.ActKill, "Kill"}, {dev.ActPause, "Pause"}, {dev.ActCut, "Cut off"}},
@@ -217,13 +245,15 @@ var buttons = map[string][]button{
 
 func (s *site) panel(scene page.Scene) (template.HTML, error) {
 	v := struct {
-		Token  string
-		Rate   int
-		Mute   string
-		Loaded bool
-		Afresh bool
-		Nodes  []nodeView
-		Groups []groupView
+		Token     string
+		Rate      int
+		Mute      string
+		Loaded    bool
+		Afresh    bool
+		Nodes     []nodeView
+		Groups    []groupView
+		Failovers []failoverView
+		Key       template.HTML
 	}{Token: s.token, Rate: s.lab.Rate(), Mute: s.lab.Mute(), Loaded: s.lab.Loaded(), Afresh: s.lab.Follows()}
 	for _, b := range s.lab.Nodes() {
 		v.Nodes = append(v.Nodes, nodeView{b, scene.Leads[b.Name], buttons[b.State]})
@@ -233,6 +263,7 @@ func (s *site) panel(scene page.Scene) (template.HTML, error) {
 			v.Groups = append(v.Groups, groupView{g, others})
 		}
 	}
+	v.Failovers, v.Key = failoverViews(s.lab.Failovers()), template.HTML(diagram.Key(keyWidth)) //nolint:gosec // it has no foreign text
 	var out strings.Builder
 	err := panel.Execute(&out, v)
 	return template.HTML(out.String()), err //nolint:gosec // html/template has escaped it
