@@ -25,12 +25,13 @@ type Recorder struct {
 	// states has the last change of each replica's role, and of each node's fault, that has left the ring.
 	states map[[2]string]Event
 	names  map[engine.NodeID]string
+	groups map[string]bool
 	watch  func(*Event)
 }
 
 // NewRecorder returns a Recorder that keeps so many events.
 func NewRecorder(capacity int) *Recorder {
-	return &Recorder{capacity: capacity, states: map[[2]string]Event{}, names: map[engine.NodeID]string{}}
+	return &Recorder{capacity: capacity, states: map[[2]string]Event{}, names: map[engine.NodeID]string{}, groups: map[string]bool{}}
 }
 
 // Add records an event.
@@ -38,7 +39,7 @@ func (r *Recorder) Add(e Event) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if e.Kind == engine.TraceRole {
-		r.names[e.Self] = e.Node
+		r.names[e.Self], r.groups[e.Group] = e.Node, true
 	}
 	at := len(r.ring)
 	if at < r.capacity {
@@ -67,6 +68,13 @@ func (r *Recorder) Watch(f func(*Event)) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.watch = f
+}
+
+// Groups returns the names of the groups that have had events.
+func (r *Recorder) Groups() []string {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return slices.Sorted(maps.Keys(r.groups))
 }
 
 func changesState(e *Event) bool { return e.Kind == engine.TraceRole || e.Kind == Down || e.Kind == Up }

@@ -151,19 +151,18 @@ func (r *Recording) Operation(isWrite bool, took time.Duration) diagram.Scene {
 	return r.scene(chosen, stepsMax)
 }
 
-// Last returns a scene with the last steps of the recording, at most so many, without heartbeats. Its times count
-// back from the given end.
-func (r *Recording) Last(end time.Time, most int) diagram.Scene {
+// Before returns the scene that leads up to a moment, from which its times count back. Of replication it has only the
+// last steps, and it has no heartbeats.
+func (r *Recording) Before(end time.Time) diagram.Scene {
 	all := slices.DeleteFunc(r.steps(), func(s step) bool { return s.event.Purpose == engine.PurposeHeartbeat })
-	out, zero := diagram.Scene{Lanes: slices.Clone(r.Lanes)}, r.micros(end.UnixNano())
-	for i, s := range all {
-		if i >= len(all)-most {
-			s.At -= zero
-			s.End -= zero
-			out.Steps = append(out.Steps, s.Step)
-		} else if at := slices.IndexFunc(out.Lanes, func(l diagram.Lane) bool { return l.Node == s.Node }); at >= 0 && s.Role != "" {
-			out.Lanes[at].Role = s.Role
-		}
+	recent := max(0, len(all)-stepsMax/2)
+	earlier := slices.DeleteFunc(slices.Clone(all[:recent]), func(s step) bool {
+		return s.event.Purpose == engine.PurposeReplication || s.Kind == diagram.Commit
+	})
+	out, zero := r.scene(append(earlier, all[recent:]...), 4*stepsMax), r.micros(end.UnixNano())
+	for i := range out.Steps {
+		out.Steps[i].At -= zero
+		out.Steps[i].End -= zero
 	}
 	return out
 }

@@ -162,3 +162,15 @@ func TestSenderThatDropsEventsSaysSo(t *testing.T) {
 		t.Errorf("%d events wait; errors %v and %v", len(s.waiting), err, counted)
 	}
 }
+
+func TestSceneBeforeAMomentKeepsAnEarlyElection(t *testing.T) {
+	s := newScript(1000)
+	s.message(1, 2, "b", "c", "Vote", engine.PurposeElection)
+	for i := range 400 {
+		s.message(10+i, 11+i, "a", "b", "Append", engine.PurposeReplication)
+	}
+	steps := s.since(t, 0).Before(ms(1000)).Steps
+	if len(steps) != 1+stepsMax/2 || steps[0].Text != "Vote" || steps[0].At != -999_000 || steps[len(steps)-1].End != -590_000 {
+		t.Errorf("%+v", steps)
+	}
+}

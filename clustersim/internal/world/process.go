@@ -78,7 +78,7 @@ func (p *Process) run(ctx context.Context) {
 	p.label()
 	c.countStartInSwitch()
 	a, err := agent.Start(ctx, agent.Options{
-		Config: c.config(), Program: agent.Program{Engines: c.engines()}, Log: (*processLog)(p),
+		Config: c.config(), Program: agent.Program{Engines: p.traced(c.engines())}, Log: (*processLog)(p),
 		Simulated: p.withArchive(&agent.Simulated{Listen: p.net.Listen, Adjust: p.adjust, BudgetBytes: c.w.Plan.Setup.BudgetBytes(), AdminToken: c.w.AdminToken()}),
 	})
 	if err != nil {
@@ -131,6 +131,7 @@ func (p *Process) end(failure error, how ending) {
 	p.ending.Do(func() {
 		c := p.Computer
 		p.dead.Store(true)
+		p.traceEnd(how)
 		p.net.close(how == powerCut)
 		c.Disk.detach() // last, so that nobody hears of the errors that this causes
 		if failure != nil {
