@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 	"sync/atomic"
@@ -21,7 +22,7 @@ type Explanation struct {
 	Engine string `json:"engine"`
 	// Missing says why all or some of the rest is absent.
 	Missing string `json:"missing,omitempty"`
-	// Write and Read are the median of several operations of a single client. The read is linearizable.
+	// Write and Read are typical operations of a single client. The read is linearizable.
 	Write     *Scene            `json:"write,omitempty"`
 	Read      *Scene            `json:"read,omitempty"`
 	Loads     []TracedLoad      `json:"loads,omitempty"`
@@ -58,7 +59,7 @@ const (
 	// tracedEvents is enough for several seconds at faultRate.
 	tracedEvents = 1 << 17
 	// tracedOperations run one by one, each after a pause in which the previous one can settle.
-	tracedOperations, tracedPause = 9, 30 * time.Millisecond
+	tracedOperations, tracedPause = 15, 30 * time.Millisecond
 	tracedLoadMax                 = time.Second
 	tracedFailoversMax            = 3
 )
@@ -190,7 +191,7 @@ func (t tracedStage) operations(ctx context.Context, e *Explanation) (err error)
 	return err
 }
 
-// median runs operations one by one, and returns the scene of the one with the median latency.
+// median runs operations one by one, and returns a scene: of those with the least other traffic, the one with the median latency.
 func (t tracedStage) median(ctx context.Context, next func(n int64) Op) (*Scene, error) {
 	type sample struct {
 		began time.Time
@@ -199,7 +200,7 @@ func (t tracedStage) median(ctx context.Context, next func(n int64) Op) (*Scene,
 	var all []sample
 	var op Op
 	for n := range int64(tracedOperations) {
-		notify.Sleep(ctx, tracedPause+t.keys.work.leeway())
+		notify.Sleep(ctx, tracedPause+t.keys.work.leeway()+time.Duration(n)*time.Millisecond) // not in step with any heartbeat
 		op = next(n)
 		limit, cancel := context.WithTimeout(ctx, opWithin)
 		began := time.Now()
@@ -210,13 +211,22 @@ func (t tracedStage) median(ctx context.Context, next func(n int64) Op) (*Scene,
 			return nil, err
 		}
 	}
-	slices.SortFunc(all, func(a, b sample) int { return cmp.Compare(a.took, b.took) })
-	middle := all[len(all)/2]
-	r, err := t.since(ctx, middle.began)
-	if err != nil {
+	if _, err := t.since(ctx, all[0].began); err != nil {
 		return nil, err
 	}
-	return new(r.Operation(op.writes(), middle.took)), nil
+	slices.SortFunc(all, func(a, b sample) int { return cmp.Compare(a.took, b.took) })
+	var scenes []Scene
+	least := math.MaxInt
+	for _, s := range all {
+		r, err := t.recorder.Since(groupName, s.began)
+		if err != nil {
+			return nil, err
+		}
+		scene := r.Operation(op.writes(), s.took)
+		scenes, least = append(scenes, scene), min(least, trace.Chatter(scene))
+	}
+	scenes = slices.DeleteFunc(scenes, func(s Scene) bool { return trace.Chatter(s) > least })
+	return &scenes[len(scenes)/2], nil
 }
 
 func (t tracedStage) load(ctx context.Context, o Offered) (out TracedLoad, err error) {

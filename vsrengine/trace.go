@@ -125,7 +125,7 @@ func (t *tracer) onStatus(s *engine.Status, isPrimary bool) {
 	case s.Role == engine.RoleLeader:
 		e.Name = "primary of " + TermText(s.Term)
 	case s.Role == engine.RoleFollower && isPrimary:
-		e.Role, e.Name = engine.RoleCandidate, "waiting for backups in "+TermText(s.Term)
+		e.Role, e.Name = engine.RoleCandidate, "waiting to serve "+TermText(s.Term)
 	case s.Role == engine.RoleFollower:
 		e.Name = "backup in " + TermText(s.Term)
 	case s.Role == engine.RoleCandidate:

@@ -69,7 +69,7 @@ func (p *page) operation(id, title string, of func(compare.Explanation) *compare
 		return nil
 	}
 	s.Says = "Until the client had its result, " + strings.Join(parts, "; ") + "."
-	s.Note = "A single client, and otherwise no load. Of several operations, the one with the median latency is shown."
+	s.Note = "A single client, and otherwise no load. A typical one of several operations is shown."
 	return []section{s.withScenes()}
 }
 
@@ -128,8 +128,9 @@ func (p *page) failover(fault string) []section {
 	s.Lead = wideAndNarrow(func(w vg.Length) template.HTML {
 		return barPicture(w, "", "from left to right: "+strings.Join(phaseNames, ", "), s.Says, rows)
 	})
-	s.Note = "The median of the traced failovers is shown, without heartbeats. Detection ends when a follower first asks for a new leader, " +
-		"and the election or view change when there is one. The first commit includes the time in which the clients find that leader."
+	s.Note = "The median of the traced failovers is shown, without heartbeats. The diagrams are aligned at the end of detection, " +
+		"when a follower first asks for a new leader. The election or view change ends when there is one. " +
+		"The first commit includes the time in which the clients find that leader."
 	return []section{s.withScenes()}
 }
 

@@ -56,7 +56,10 @@ func (r *Recording) Failover(fault string) (Failover, error) {
 		f.FirstCommitUS = end - leader.At
 	}
 	chosen := slices.DeleteFunc(all, func(s step) bool { return !r.belongsToFailover(&s, &leader, end) })
-	for _, s := range chosen {
+	for i, s := range chosen {
+		if s.Peer == r.Leader && s.End > end+settleUS { // it was held up until the fault had ended
+			chosen[i].End, chosen[i].Unfinished = 0, true
+		}
 		switch {
 		case s.Kind == diagram.Note && s.Node == detected.Node && s.At <= detected.At:
 			f.Reasons = append(f.Reasons, s.Text)
@@ -69,6 +72,7 @@ func (r *Recording) Failover(fault string) (Failover, error) {
 	}
 	first := step{Step: diagram.Step{Kind: diagram.Fault, Node: r.Leader, Role: diagram.Stopped, Text: fault}}
 	f.Scene = r.scene(slices.Insert(chosen, 0, first), stepsMax)
+	f.Scene.Anchor = f.DetectionUS
 	return f, nil
 }
 
@@ -83,7 +87,7 @@ func (r *Recording) belongsToFailover(s, leader *step, end float64) bool {
 	case s.At > end || s.event.Purpose == engine.PurposeHeartbeat:
 		return false
 	case s.Node == r.Leader:
-		return isElection && !s.Unfinished
+		return isElection && !s.Unfinished && s.End <= end+settleUS
 	case s.Kind == diagram.Commit:
 		return s.Node == leader.Node && s.At >= leader.At
 	case s.event.Purpose == engine.PurposeReplication:

@@ -151,6 +151,25 @@ func (r *Recording) Operation(isWrite bool, took time.Duration) diagram.Scene {
 	return r.scene(chosen, stepsMax)
 }
 
+// Chatter is lowest for the scene of an Operation that has the fewest messages which are not part of it, such as periodic
+// heartbeats. It counts the leader's messages, and those of the others that answer none of them.
+func Chatter(s diagram.Scene) (n int) {
+	heard := map[string]float64{}
+	for _, step := range s.Steps {
+		if step.Kind != diagram.Message {
+			continue
+		}
+		at, isAsked := heard[step.Node]
+		if slices.Contains(s.Lanes, diagram.Lane{Node: step.Node, Role: diagram.Leader}) || !isAsked || step.At < at {
+			n++
+		}
+		if _, ok := heard[step.Peer]; !ok && !step.Unfinished {
+			heard[step.Peer] = step.End
+		}
+	}
+	return n
+}
+
 // Before returns the scene that leads up to a moment, from which its times count back. Of replication it has only the
 // last steps, and it has no heartbeats.
 func (r *Recording) Before(end time.Time) diagram.Scene {

@@ -174,3 +174,14 @@ func TestSceneBeforeAMomentKeepsAnEarlyElection(t *testing.T) {
 		t.Errorf("%+v", steps)
 	}
 }
+
+func TestChatterCountsWhatNobodyAskedFor(t *testing.T) {
+	s := newScript(100)
+	s.message(1, 5, "a", "b", "Ask", "")
+	s.message(6, 9, "b", "a", "Answer", "")
+	alone := Chatter(s.since(t, 0).Operation(false, time.Second))
+	s.message(2, 6, "b", "a", "Stray", "")
+	if with := Chatter(s.since(t, 0).Operation(false, time.Second)); alone != 1 || with != 2 {
+		t.Errorf("%d alone, and %d with a stray message", alone, with)
+	}
+}

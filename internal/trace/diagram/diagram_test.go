@@ -27,6 +27,16 @@ func TestScenesShareOneAxisAndNoTextsOverlap(t *testing.T) {
 	}
 }
 
+func TestAnchorsAreLevel(t *testing.T) {
+	scene := func(at float64) Scene {
+		return Scene{Lanes: lanes, Anchor: at, Steps: []Step{{Kind: Fault, Node: "a", Text: "killed"}, {Kind: Note, Node: "b", At: at, Text: "suspects"}}}
+	}
+	all := arrange([]Scene{scene(10_000), scene(900_000)})
+	if a, b := all[0].steps, all[1].steps; a[1].y != b[1].y || a[0].y <= b[0].y {
+		t.Errorf("the steps are at %g and %g, and at %g and %g", a[0].y, a[1].y, b[0].y, b[1].y)
+	}
+}
+
 func TestMessageToSeveralPeersHasOneText(t *testing.T) {
 	to := func(peer string) Step { return Step{Kind: Message, Node: "a", Peer: peer, Text: "Accept"} }
 	svg := Sheet([]Scene{{Lanes: lanes, Steps: []Step{to("c"), to("b"), to("b")}}}, Options{})

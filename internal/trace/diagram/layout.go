@@ -53,9 +53,9 @@ func arrange(scenes []Scene) []*layout {
 		l := &layout{Scene: &scenes[i], steps: withTexts(scenes[i].Steps), bottom: headHeight}
 		out = append(out, l)
 		for _, p := range l.steps {
-			moments = append(moments, moment{p.At, false, p, l})
+			moments = append(moments, moment{p.At - l.Anchor, false, p, l})
 			if p.hasEnd() {
-				moments = append(moments, moment{max(p.At, p.End), true, p, l})
+				moments = append(moments, moment{max(p.At, p.End) - l.Anchor, true, p, l})
 			}
 		}
 	}

@@ -12,6 +12,8 @@ package diagram
 type Scene struct {
 	Title string `json:"title,omitempty"`
 	Lanes []Lane `json:"lanes"`
+	// Anchor is the moment that is drawn at the same height as the Anchor of other scenes.
+	Anchor float64 `json:"anchor_us,omitempty"`
 	// Steps are in the order of their At.
 	Steps []Step `json:"steps"`
 }
