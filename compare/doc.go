@@ -8,7 +8,8 @@
 // Every round of load ends with a [Verdict] on the history that its clients saw. The
 // figures of an engine that lost writes do not count.
 //
-// The nodes may be spread over the sites of a [Layout]. [Recommend] turns a result into an answer.
+// The nodes may be spread over the sites of a [Layout]. [Recommend] turns a result into an answer,
+// and an [Explanation] shows why engines differ.
 //
 // Read result.go first: it defines the result of a comparison, which report.json holds.
 // Then read cluster.go, which defines what a contestant must implement. Package

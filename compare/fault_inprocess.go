@@ -32,7 +32,7 @@ func (p InProcess) suffers(fault string, _ Work) string {
 		return "it does not support framework.DiskFaults"
 	}
 	return "its nodes are in this process: compare node processes, or choose cut-leader, cut-one-way, slow-disk, slow-network, " +
-		"transfer, switch-engine, forget-connections, lose-long-packets, narrow-leader or flap-leader"
+		"transfer, switch-engine, power-cut, forget-connections, lose-long-packets, narrow-leader or flap-leader"
 }
 
 // Break implements Breakable.

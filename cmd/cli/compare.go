@@ -19,7 +19,8 @@ engines take turns in alternating order (A B B A), so that noise affects all of 
 
 Each engine runs as in production: three node processes, real sockets, and every write
 synced to disk by a majority. After every round the clients' history is checked for
-lost or wrong results.
+lost or wrong results. --fault power-cut also tests that writes are really durable.
+With --out, the report draws each engine's messages for a write, a read and a failover.
 
 --rtt, --loss, --sync, --iops and --tls put the nodes on a model of your network and disks,
 without root. The report then shows latency against the least that is possible there.
