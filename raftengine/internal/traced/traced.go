@@ -166,7 +166,11 @@ func reply(request string, ok bool) string {
 }
 
 // encoding is that of raft.NetworkTransport.
-var encoding = &codec.MsgpackHandle{BasicHandle: codec.BasicHandle{TimeNotBuiltin: true}}
+var encoding = func() *codec.MsgpackHandle {
+	h := new(codec.MsgpackHandle)
+	h.TimeNotBuiltin = true
+	return h
+}()
 
 // encodedBytes encodes a message once more, because raft's transport does not tell its size.
 func encodedBytes(message any) int {
