@@ -6,6 +6,7 @@ import (
 	"path/filepath"
 	"slices"
 
+	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -42,13 +43,17 @@ const (
 	bootNeeded = bootHead + cutsMax*cutSize + healedMax*seqsSize
 )
 
-var _ [witnessAt - twinHead - bootNeeded]byte // compile-time check: the value fits in front of the witness
+var _ [witnessAt - twin.HeadSize - bootNeeded]byte // compile-time check: the value fits in front of the witness
 
 // witnessAt is the offset of the witness in each half of the boot file. The witness is a
 // mark that records where the log ended when it was last idle. It shows if records are
 // missing because a log file was lost, cut short or replaced by an older copy. Each write
 // replaces the older of the two witnesses.
 const witnessAt = bootSlot - block
+
+func bootLayout(seed uint64) twin.Layout {
+	return twin.Layout{Slot: bootSlot, Kind: twin.JournalBoot, Seed: seed}
+}
 
 func (s *boot) append(b []byte) []byte {
 	b = le.AppendUint64(b, s.count)
@@ -94,14 +99,14 @@ func decodeBoot(b []byte) (s boot, ok bool) {
 	return s, true
 }
 
-func (c *Config) readBoot(seed uint64) (*twin, boot, error) {
-	t, payload, err := openTwin(c.FS, filepath.Join(c.Dir, bootName), bootSlot, bootKind, seed, ErrBootDamaged)
+func (c *Config) readBoot(seed uint64) (*twin.File, boot, error) {
+	t, payload, err := twin.Open(c.FS, filepath.Join(c.Dir, bootName), bootLayout(seed), ErrBootDamaged)
 	if err != nil {
 		return nil, boot{}, err
 	}
 	s, ok := decodeBoot(payload)
 	if !ok {
-		return nil, boot{}, errors.Join(ErrBootDamaged, t.f.Close())
+		return nil, boot{}, errors.Join(ErrBootDamaged, t.Close())
 	}
 	return t, s, nil
 }
@@ -126,10 +131,10 @@ func (j *Journal) writeWitness() error {
 	j.witnesses++
 	m := j.nextMark()
 	m.pos = j.witnesses%2*bootSlot + witnessAt
-	if _, err := j.bootTwin.f.WriteAt(appendMark(nil, &m, j.seed), int64(m.pos)); err != nil {
+	if _, err := j.bootTwin.Raw.WriteAt(appendMark(nil, &m, j.seed), int64(m.pos)); err != nil {
 		return err
 	}
-	return j.sync(j.bootTwin.f)
+	return j.sync(j.bootTwin.Raw)
 }
 
 // lastCut returns the newest cut. If there is none, it returns the beginning of the log.

@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -90,18 +91,18 @@ func (c *Config) lockNew() (io.Closer, error) {
 }
 
 // newFiles are the files that a new directory begins with, except the format file.
-type newFiles struct{ record, boot *twin }
+type newFiles struct{ record, boot *twin.File }
 
-func (f *newFiles) close() error { return errors.Join(f.record.f.Close(), f.boot.f.Close()) }
+func (f *newFiles) close() error { return errors.Join(f.record.Close(), f.boot.Close()) }
 
 // makeFiles writes the first files. They are durable when it returns.
 func (c *Config) makeFiles(record []byte, first *boot) (files newFiles, err error) {
 	seed := seedOf(c.Cluster, c.Group, c.Replica)
-	if files.record, err = newTwin(c.FS, filepath.Join(c.Dir, recordName), c.recordSlot(), recordKind, seed, record); err != nil {
+	if files.record, err = twin.Create(c.FS, filepath.Join(c.Dir, recordName), recordLayout(c.recordSlot(), seed), record); err != nil {
 		return files, fmt.Errorf("write the view record: %w", err)
 	}
-	if files.boot, err = newTwin(c.FS, filepath.Join(c.Dir, bootName), bootSlot, bootKind, seed, first.append(nil)); err != nil {
-		return files, errors.Join(fmt.Errorf("write the boot counter: %w", err), files.record.f.Close())
+	if files.boot, err = twin.Create(c.FS, filepath.Join(c.Dir, bootName), bootLayout(seed), first.append(nil)); err != nil {
+		return files, errors.Join(fmt.Errorf("write the boot counter: %w", err), files.record.Close())
 	}
 	if err := c.makeFormatFile(&files); err != nil {
 		return files, errors.Join(err, files.close())
@@ -112,13 +113,13 @@ func (c *Config) makeFiles(record []byte, first *boot) (files newFiles, err erro
 // makeFormatFile makes the first files durable, and then creates the format file.
 func (c *Config) makeFormatFile(files *newFiles) error {
 	tmp := filepath.Join(c.Dir, formatName+tmpSuffix)
-	format, err := newTwin(c.FS, tmp, formatSlot, formatKind, 0, appendFormat(nil, c))
+	format, err := twin.Create(c.FS, tmp, formatLayout, appendFormat(nil, c))
 	if err != nil {
 		return fmt.Errorf("write the format mark: %w", err)
 	}
 	// All files are written before the first sync, because that sync makes most of their metadata
 	// durable at once.
-	err = errors.Join(files.record.f.Sync(), files.boot.f.Sync(), format.f.Sync(), format.f.Close())
+	err = errors.Join(files.record.Raw.Sync(), files.boot.Raw.Sync(), format.Raw.Sync(), format.Close())
 	if err != nil {
 		return err
 	}

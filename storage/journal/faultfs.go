@@ -94,7 +94,7 @@ func (f *faultyFile) WriteZeros(off, n int64) error {
 	return f.File.(optional.Reserver).WriteZeros(off, n)
 }
 
-func (f *faultyFile) BypassCache() { bypassCache(f.File) }
+func (f *faultyFile) BypassCache() { optional.BypassCache(f.File) }
 
 func (f *faultyFile) Sync() error {
 	if err := f.faults.Sync(); err != nil {

@@ -1,7 +1,6 @@
 package journal
 
 import (
-	"errors"
 	"time"
 
 	"github.com/diarchy/diarchy/storage/internal/optional"
@@ -28,17 +27,6 @@ var (
 	fillEvery = 16 * time.Millisecond // pause between two parts
 	fillFrom  = uint64(1 << 20)       // smaller segments are not filled, because most groups remain small
 )
-
-// reserve extends a file to n bytes, with zeros. Their disk space is allocated, so that a full disk
-// does not prevent later writes. The result "unwritten" is true if the disk has no zeros there yet.
-func reserve(f File, n int64) (unwritten bool, err error) {
-	if r, ok := f.(optional.Reserver); ok {
-		if err := r.Reserve(n); !errors.Is(err, optional.ErrCannotReserve) {
-			return true, err
-		}
-	}
-	return false, f.Preallocate(n)
-}
 
 // filler writes zeros to the prepared segments. It belongs to the janitor.
 type filler struct {

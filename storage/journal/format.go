@@ -8,11 +8,18 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 const formatSlot = block
+
+var formatLayout = twin.Layout{Slot: formatSlot, Kind: twin.JournalFormat}
+
+func recordLayout(slot int64, seed uint64) twin.Layout {
+	return twin.Layout{Slot: slot, Kind: twin.JournalRecord, Seed: seed}
+}
 
 // Limits of the format file's fields.
 const (
@@ -31,7 +38,7 @@ func (c *Config) recordSlot() int64 {
 }
 
 // PlainRecordMax is the largest size of a plain record, in bytes.
-const PlainRecordMax = block - twinHead
+const PlainRecordMax = block - twin.HeadSize
 
 // Flags of the format file.
 const (
@@ -192,7 +199,7 @@ func (c *Config) checkFormattable() error {
 // readFormat reads the format file and checks that the directory belongs to this
 // replica. Only then does it repair a damaged copy of the file.
 func (c *Config) readFormat() error {
-	t, payload, err := openTwin(c.FS, filepath.Join(c.Dir, formatName), formatSlot, formatKind, 0, ErrFormatDamaged)
+	t, payload, err := twin.Open(c.FS, filepath.Join(c.Dir, formatName), formatLayout, ErrFormatDamaged)
 	if err != nil {
 		return err
 	}
@@ -201,9 +208,9 @@ func (c *Config) readFormat() error {
 		err = c.compare(&found)
 	}
 	if err == nil {
-		err = t.repair(payload)
+		err = t.Repair(payload)
 	}
-	return errors.Join(err, t.f.Close())
+	return errors.Join(err, t.Close())
 }
 
 // whyNotFormatted tells whether the format file was lost or never existed.
@@ -216,8 +223,8 @@ func (c *Config) whyNotFormatted() error {
 
 // readRecord opens and decodes the view record. It also returns the encoded record,
 // with which the caller can repair a damaged copy. A plain record is not decoded.
-func (c *Config) readRecord(seed uint64) (t *twin, rec *vsr.Record, encoded []byte, err error) {
-	t, encoded, err = openTwin(c.FS, filepath.Join(c.Dir, recordName), c.recordSlot(), recordKind, seed, ErrRecordDamaged)
+func (c *Config) readRecord(seed uint64) (t *twin.File, rec *vsr.Record, encoded []byte, err error) {
+	t, encoded, err = twin.Open(c.FS, filepath.Join(c.Dir, recordName), recordLayout(c.recordSlot(), seed), ErrRecordDamaged)
 	if err != nil || c.Plain {
 		return t, nil, encoded, err
 	}
@@ -226,7 +233,7 @@ func (c *Config) readRecord(seed uint64) (t *twin, rec *vsr.Record, encoded []by
 		err = errors.New("there are extra bytes after it")
 	}
 	if err != nil {
-		return nil, nil, nil, errors.Join(fmt.Errorf("%s: %w: %w", recordName, err, ErrRecordDamaged), t.f.Close())
+		return nil, nil, nil, errors.Join(fmt.Errorf("%s: %w: %w", recordName, err, ErrRecordDamaged), t.Close())
 	}
 	return t, rec, encoded, nil
 }

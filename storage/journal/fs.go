@@ -1,9 +1,6 @@
 package journal
 
-import (
-	"github.com/diarchy/diarchy/storage"
-	"github.com/diarchy/diarchy/storage/internal/optional"
-)
+import "github.com/diarchy/diarchy/storage"
 
 type (
 	// FS is the file system of a journal. Every [storage.FS] is one.
@@ -11,9 +8,3 @@ type (
 	// File is an open file.
 	File = storage.File
 )
-
-func bypassCache(f File) {
-	if b, ok := f.(optional.CacheBypasser); ok {
-		b.BypassCache()
-	}
-}

@@ -109,7 +109,7 @@ func forgeSegment(program []byte, size int) []byte {
 }
 
 // FuzzRecordSlots overwrites all or a part of a file that stores its value twice
-// (twin.go).
+// (package twin).
 func FuzzRecordSlots(f *testing.F) {
 	s := saveDir(f, 300)
 	names := []string{"r/record", "r/boot", "r/format"}

@@ -9,6 +9,7 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -64,29 +65,29 @@ func (v *inspection) all() error {
 }
 
 // twin prints the state of both copies of a file, and returns the newest value.
-func (v *inspection) twin(name string, slot int64, kind uint32, seed uint64) (payload []byte, ok bool) {
+func (v *inspection) twin(name string, layout twin.Layout) (payload []byte, ok bool) {
 	f, err := v.c.FS.OpenFile(filepath.Join(v.c.Dir, name), os.O_RDONLY)
 	if err != nil {
 		v.printf("%s: %v", name, err)
 		return nil, false
 	}
 	defer f.Close()
-	copies, newest := readTwin(f, slot, kind, seed)
+	copies, newest := twin.Read(f, layout)
 	for i, c := range copies {
-		if c.why != "" {
-			v.printf("%s: copy %d: DAMAGED: %s", name, i+1, c.why)
+		if c.Err != nil {
+			v.printf("%s: copy %d: DAMAGED: %v", name, i+1, c.Err)
 		} else {
-			v.printf("%s: copy %d: intact, number %d, %d bytes", name, i+1, c.number, len(c.payload))
+			v.printf("%s: copy %d: intact, number %d, %d bytes", name, i+1, c.Number, len(c.Payload))
 		}
 	}
 	if newest < 0 {
 		return nil, false
 	}
-	return copies[newest].payload, true
+	return copies[newest].Payload, true
 }
 
 func (v *inspection) format() {
-	payload, ok := v.twin(formatName, formatSlot, formatKind, 0)
+	payload, ok := v.twin(formatName, formatLayout)
 	if !ok {
 		return
 	}
@@ -126,7 +127,7 @@ func (v *inspection) identifyFromSegment(bases []uint64) {
 func (v *inspection) seed() uint64 { return seedOf(v.c.Cluster, v.c.Group, v.c.Replica) }
 
 func (v *inspection) bootCounter() {
-	payload, ok := v.twin(bootName, bootSlot, bootKind, v.seed())
+	payload, ok := v.twin(bootName, bootLayout(v.seed()))
 	if ok {
 		v.boot, ok = decodeBoot(payload)
 	}
@@ -159,7 +160,7 @@ func (v *inspection) recordSlot() int64 {
 }
 
 func (v *inspection) record() {
-	payload, ok := v.twin(recordName, v.recordSlot(), recordKind, v.seed())
+	payload, ok := v.twin(recordName, recordLayout(v.recordSlot(), v.seed()))
 	if !ok {
 		return
 	}

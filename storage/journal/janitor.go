@@ -293,7 +293,7 @@ func (j *Journal) saveBoot(change func(*boot)) error {
 	change(&j.bootState)
 	j.bootBuf = j.bootState.append(j.bootBuf[:0])
 	j.syncs.Add(2)
-	return j.bootTwin.write(j.bootBuf)
+	return j.bootTwin.Write(j.bootBuf)
 }
 
 // healable is called when a vsr.WriteHeal is queued. It returns the numbers of the damaged

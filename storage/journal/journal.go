@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -53,7 +54,7 @@ type Journal struct {
 	tail           tail
 	witnesses      uint64 // how often the end of the log was also saved in the boot file
 	batch          batch
-	record         *twin
+	record         *twin.File
 	recordBuf      []byte
 	staging        staging
 	idle           *time.Timer
@@ -64,7 +65,7 @@ type Journal struct {
 
 	bootMu    sync.Mutex
 	bootState boot
-	bootTwin  *twin
+	bootTwin  *twin.File
 	bootBuf   []byte
 
 	snapMu sync.Mutex // held while a snapshot's file is renamed or removed
@@ -189,5 +190,5 @@ func (j *Journal) shutdown() error {
 	for _, d := range j.obsolete {
 		d.close()
 	}
-	return errors.Join(err, j.record.f.Close(), j.bootTwin.f.Close(), j.dirLock.Close())
+	return errors.Join(err, j.record.Close(), j.bootTwin.Close(), j.dirLock.Close())
 }

@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -79,8 +80,8 @@ type opening struct {
 	cleanups []func()
 
 	seed, headSeed uint64
-	record         *twin
-	bootTwin       *twin
+	record         *twin.File
+	bootTwin       *twin.File
 	boot           boot
 	segs           []*segment
 	oldFiles       []oldFile
@@ -108,18 +109,18 @@ func (o *opening) open() (*Journal, Found, error) {
 	if o.bootTwin, o.boot, err = c.readBoot(o.seed); err != nil {
 		return nil, Found{}, err
 	}
-	o.onError(func() { _ = o.bootTwin.f.Close() })
+	o.onError(func() { _ = o.bootTwin.Close() })
 	record, rec, encoded, err := c.readRecord(o.seed)
 	if err != nil {
 		return nil, Found{}, err
 	}
 	o.record = record
-	o.onError(func() { _ = record.f.Close() })
+	o.onError(func() { _ = record.Close() })
 	if err := o.readData(); err != nil {
 		return nil, Found{}, err
 	}
-	if o.scan.record > record.number {
-		return nil, Found{}, fmt.Errorf("the log was written after record %d, found %d: %w", o.scan.record, record.number, ErrRecordDamaged)
+	if o.scan.record > record.Number {
+		return nil, Found{}, fmt.Errorf("the log was written after record %d, found %d: %w", o.scan.record, record.Number, ErrRecordDamaged)
 	}
 	if err := o.saveOpening(encoded); err != nil {
 		return nil, Found{}, err
@@ -194,14 +195,14 @@ func (o *opening) readLog() error {
 // after all checks, so a refused directory stays unchanged, except that a damaged copy
 // of its format file may have been repaired.
 func (o *opening) saveOpening(record []byte) error {
-	if err := o.record.repair(record); err != nil {
+	if err := o.record.Repair(record); err != nil {
 		return fmt.Errorf("repair the view record: %w", err)
 	}
-	if err := o.bootTwin.repair(o.boot.append(nil)); err != nil {
+	if err := o.bootTwin.Repair(o.boot.append(nil)); err != nil {
 		return fmt.Errorf("repair the boot counter: %w", err)
 	}
 	o.countOpening()
-	if err := o.bootTwin.write(o.boot.append(nil)); err != nil {
+	if err := o.bootTwin.Write(o.boot.append(nil)); err != nil {
 		return fmt.Errorf("write the boot counter: %w", err)
 	}
 	return nil
@@ -229,7 +230,7 @@ func (o *opening) scanLog() {
 		o.scan.segment(g.base, buf)
 	}
 	if o.bootTwin != nil { // nil: the directory is being created
-		w := readWitness(o.bootTwin.f, o.seed)
+		w := readWitness(o.bootTwin.Raw, o.seed)
 		o.scan.record = max(o.scan.record, w.record)
 		if w.synced > o.scan.attested {
 			o.scan.attest(w.synced, &w.before)

@@ -14,6 +14,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/internal/optional"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -164,11 +165,14 @@ func (c *Config) openSegment(name string, base uint64) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	size, err := syncedSize(f)
+	if err := f.Sync(); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	size, err := f.Size()
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	bypassCache(f)
+	optional.BypassCache(f)
 	g := &segment{f: f, base: base, size: uint64(size) / block * block}
 	g.headerOK = g.readHeader(c)
 	return g, nil
@@ -228,7 +232,7 @@ func (c *Config) makeSegment(base, size uint64, old string) (*segment, error) {
 	if err != nil {
 		return nil, err
 	}
-	bypassCache(f)
+	optional.BypassCache(f)
 	abandon := func(err error) (*segment, error) {
 		return nil, errors.Join(err, f.Close(), c.FS.Remove(tmp))
 	}
@@ -262,7 +266,7 @@ func (c *Config) segmentFile(tmp, old string, size int64) (f File, unwritten boo
 	if f, err = c.FS.OpenFile(tmp, os.O_RDWR|os.O_CREATE|os.O_TRUNC); err != nil {
 		return nil, false, err
 	}
-	if unwritten, err = reserve(f, size); err != nil {
+	if unwritten, err = optional.Reserve(f, size); err != nil {
 		return nil, false, errors.Join(err, f.Close(), c.FS.Remove(tmp))
 	}
 	return f, unwritten, nil

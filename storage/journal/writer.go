@@ -278,7 +278,7 @@ func (j *Journal) writeEntries(ws []vsr.Write) (n int, err error) {
 }
 
 func (j *Journal) nextMark() mark {
-	return mark{pos: j.at, synced: j.logEnd, before: j.tail, boot: j.bootCount, record: j.record.number}
+	return mark{pos: j.at, synced: j.logEnd, before: j.tail, boot: j.bootCount, record: j.record.Number}
 }
 
 // flush writes and syncs the batch.
@@ -436,7 +436,7 @@ func (j *Journal) replaceRecord(w *vsr.Write) error {
 	} else {
 		j.recordBuf = wire.AppendRecord(j.recordBuf[:0], w.Record)
 	}
-	if err := j.record.write(j.recordBuf); err != nil {
+	if err := j.record.Write(j.recordBuf); err != nil {
 		return fmt.Errorf("write the view record: it may be durable: %w", err)
 	}
 	j.syncs.Add(2)

@@ -42,3 +42,21 @@ const (
 	CopiesTheFile                    // but new files can be written in place
 	CopiesAlways
 )
+
+// Reserve extends a file to n bytes, with zeros. Their disk space is allocated, so that a full disk
+// does not prevent later writes. The result "unwritten" is true if the disk has no zeros there yet.
+func Reserve(f interface{ Preallocate(n int64) error }, n int64) (unwritten bool, err error) {
+	if r, ok := f.(Reserver); ok {
+		if err := r.Reserve(n); !errors.Is(err, ErrCannotReserve) {
+			return true, err
+		}
+	}
+	return false, f.Preallocate(n)
+}
+
+// BypassCache makes a file bypass the page cache, if it is a CacheBypasser.
+func BypassCache(f any) {
+	if b, ok := f.(CacheBypasser); ok {
+		b.BypassCache()
+	}
+}
