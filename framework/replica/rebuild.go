@@ -125,7 +125,7 @@ func (t stateTaker) take(ctx context.Context, fetch func(context.Context, io.Wri
 	defer func() {
 		t.staged.Discard(hash)
 		if s := t.consensus.status(); t.life().MustStandAside() { // it takes no snapshot, which would prune
-			t.staged.Prune(s.Snapshot, s.First, t.consensus.scan)
+			t.staged.Prune(s.Snapshot, s.First, nil) // it needs the room more than an export
 		}
 	}()
 	if err := t.awaitCommitted(ctx, at); err != nil {

@@ -212,9 +212,10 @@ const stagedKept = 2
 type LogScan func(from engine.Position, visit func(*engine.Entry) bool) (next engine.Position, err error)
 
 // Prune removes old payloads. It keeps the newest payloads (stagedKept), and the payload of each restore
-// that a replica may still replay, or an export include. The log begins at "first".
+// that a replica may still replay, or an export include. The log begins at "first". Without a scan, Prune knows only the
+// restores that this process has executed.
 func (s *Store) Prune(snapshot, first engine.Position, scan LogScan) {
-	if !s.hasScannedLog.Load() && len(s.olderPayloads()) > 0 {
+	if scan != nil && !s.hasScannedLog.Load() && len(s.olderPayloads()) > 0 {
 		s.noteUsesInLog(snapshot, first, scan)
 	}
 	s.mu.Lock()
