@@ -386,7 +386,10 @@ func (w *logRepair) oldEnd() entryID {
 	if w.h.Log.Read(last, &l) == nil && end.Before(entryID{Term: l.Term, Index: l.Index}) {
 		end = entryID{Term: l.Term, Index: l.Index}
 	}
-	if end.Index < last || w.damage.Uncertain { // the last entry's term is unknown
+	switch afterAll := (entryID{Term: w.h.Log.Term() + 1}); {
+	case w.damage.Uncertain && end.Before(afterAll): // any number of entries may be missing at the end
+		end = afterAll
+	case !w.damage.Uncertain && end.Index < last: // the last entry's term is unknown
 		end = entryID{Term: w.h.Log.Term(), Index: max(end.Index, last, w.damage.EndIndex) + uint64(len(w.damage.Lost))}
 	}
 	return end
