@@ -35,6 +35,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
 // Node is one process's part in a cluster. It runs replicas of any number of groups and
@@ -51,6 +52,7 @@ type Node struct {
 	// What this node has, and what it knows.
 	dir       *datadir.Dir
 	identity  *identity.Identity
+	sharedLog *sharedlog.Log
 	views     *view.Latest
 	gossip    *gossip.Listener
 	others    *others.Nodes
@@ -114,6 +116,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	if err != nil {
 		stopRunning()
 		stopServing()
+		closeSharedLog(ctx, n.sharedLog, n.log)
 		release()
 		return nil, fmt.Errorf("open node %q: %w", c.Name, err)
 	}
@@ -131,7 +134,10 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 		n.stopReconciling()
 		loops.Wait()
 		n.replicas.Close(ctx)
-		stopLineage(ctx)
+		var disk sync.WaitGroup // side by side, because the disk may hang
+		disk.Go(func() { stopLineage(ctx) })
+		disk.Go(func() { closeSharedLog(ctx, n.sharedLog, n.log) })
+		disk.Wait()
 		stopServing()
 		server.Stop(ctx)
 		release()
@@ -149,6 +155,9 @@ func (n *Node) openDataDir() ([]datadir.Record, error) {
 		return nil, err
 	}
 	if err := n.openLineage(); err != nil {
+		return nil, err
+	}
+	if err := n.sharedLog.Open(); err != nil {
 		return nil, err
 	}
 	hosted := n.dir.LoadView(n.Cluster(), n.views)

@@ -62,20 +62,24 @@ func (l noFileIsDamaged) Write(line []byte) (int, error) {
 }
 
 // runOn starts a node in a synctest bubble, calls the function and closes the node.
-func runOn(t *testing.T, disk *memfs.FS, dir, engineName string, use func(memoryNode)) {
+func runOn(t *testing.T, disk *memfs.FS, dir, engineName string, use func(memoryNode), tune ...func(*NodeConfig)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) {
 		id, err := LoadNodeIDOn(disk, dir)
 		if err != nil {
 			t.Fatal(err)
 		}
-		n, err := OpenNode(t.Context(), NodeConfig{
+		c := NodeConfig{
 			ID: id, Name: "n1", FS: disk, DataDir: dir, Streams: offline{}, Engines: realEngines, SystemEngine: engineName,
 			Logger: slog.New(slog.NewTextHandler(noFileIsDamaged{t}, nil)),
 			Machines: func(string, string) (fsm.Factory, error) {
 				return func(context.Context) (fsm.Machine, error) { return new(adder), nil }, nil
 			},
-		})
+		}
+		for _, change := range tune {
+			change(&c)
+		}
+		n, err := OpenNode(t.Context(), c)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -70,6 +70,9 @@ func (n *Node) connectLocalState() {
 	n.identity = identity.New(identity.Config{
 		ID: c.ID, Name: c.Name, SystemEngine: c.SystemEngine, SystemOptions: c.SystemOptions, Dir: n.dir, Changed: n.changed, Log: n.log,
 	})
+	n.sharedLog = datadir.NewSharedLog(n.dir, datadir.SharedLogConfig{
+		Engines: c.Engines, DiskFaults: c.DiskFaults, Allowed: func() bool { return n.identity.Level() >= level.SharedLog },
+	})
 	n.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers})
 	n.others = &others.Nodes{Peers: peers, Gossip: n.gossip, Heard: others.NewHeard(), Now: c.Now, CallTimeout: c.CallTimeout}
 	n.room = room.New(room.Config{
@@ -131,7 +134,7 @@ func (n *Node) connectRouting() {
 		ManualUpgrade: c.ManualUpgrade, Engines: c.Engines, Streams: c.Streams,
 		OpenFiles: c.OpenFiles, Secrets: c.Secrets, SecondCluster: c.SecondCluster, DroppedLogLines: c.DroppedLogLines,
 		Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, Room: n.room, RollCall: n.rollCall,
-		Lineage: n.lineage, Probation: n.probation, Links: n.links, Replicas: n.replicas, Running: n.ctx,
+		Lineage: n.lineage, Probation: n.probation, Links: n.links, Replicas: n.replicas, SharedLog: n.sharedLog, Running: n.ctx,
 	})
 	n.router = router.New(router.Config{
 		ID: c.ID, ClientAddr: c.ClientAddr, Tick: c.Tick, CallTimeout: c.CallTimeout, LeaderWait: c.LeaderWait,
@@ -191,7 +194,7 @@ func (n *Node) connectControllers() {
 	n.monitor = monitor.New(monitor.Config{
 		ID: c.ID, Now: c.Now, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, Room: n.room, RollCall: n.rollCall,
 		Lineage: n.lineage, Probation: n.probation, Links: n.links, Replicas: n.replicas, Survey: n.survey, Catalogue: n.catalogue,
-		Registration: n.registration, Placer: n.placer, Running: n.ctx, Log: n.log,
+		Registration: n.registration, Placer: n.placer, SharedLog: n.sharedLog, Running: n.ctx, Log: n.log,
 	})
 }
 
@@ -201,7 +204,7 @@ func (n *Node) configureSupervisor() {
 	n.replicas.Configure(supervisor.Config{
 		ID: c.ID, Name: c.Name, Tick: c.Tick, Now: c.Now, Engines: c.Engines, Machines: c.Machines, Metrics: c.Metrics,
 		Streams: c.Streams, Heartbeat: c.Heartbeat, Election: c.Election, StallAfter: c.StallAfter, MachineStallAfter: c.MachineStallAfter,
-		DiskFaults: c.DiskFaults, Snapshots: c.Snapshots, Queues: c.Queues,
+		DiskFaults: c.DiskFaults, SharedLog: n.sharedLog, Snapshots: c.Snapshots, Queues: c.Queues,
 		Helm: &helm.Config{
 			ID: c.ID, Tick: c.Tick, CallTimeout: c.CallTimeout, Driver: c.driver,
 			Dir: n.dir, Views: n.views, Others: n.others, Change: n.catalogue.Change, Log: n.log,

@@ -7,6 +7,7 @@ import (
 	"io/fs"
 	"log/slog"
 	"os"
+	"path/filepath"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
@@ -15,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/journal"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/hashicorp/raft"
 )
 
@@ -128,6 +130,10 @@ func (s *logSource) journalConfig() journal.Config {
 		c.FS = journal.WithFaults(c.FS, s.conf.DiskFaults)
 	}
 	return c
+}
+
+func applyBacklog(fsys storage.Files, dir string, b *sharedlog.Backlog) error {
+	return journal.ApplyBacklog(fsys, filepath.Join(dir, journallog.Dir), b)
 }
 
 // withRemedy adds the next step to the error of a journal that cannot be repaired.

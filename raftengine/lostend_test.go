@@ -2,12 +2,16 @@ package raftengine
 
 import (
 	"os"
+	"path/filepath"
 	"strings"
 	"sync"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/hashicorp/raft"
 )
 
@@ -92,6 +96,48 @@ func TestReplicaWithPartOfTheLogDoesNotVote(t *testing.T) {
 			n.Host.UntilThrough(last)
 		}
 		c.Until("it votes again", func() bool { _, lost := wiped.E.healer.LostEnd.Get(); return !lost })
+	})
+}
+
+// A journal that has lost its shared log lacks any number of entries. The end that it finds says nothing about them.
+func TestReplicaWithoutItsSharedLogDoesNotVote(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		l := c.Leader()
+		behind, lost := c.Others(l)[0], c.Others(l)[1]
+		lost.Stop()
+		log := sharedlog.New(sharedlog.Config{FS: storage.OS, Dir: t.TempDir(), ActiveMin: 1})
+		if err := log.Open(); err != nil {
+			t.Fatal(err)
+		}
+		defer log.Close()
+		lost.Config.SetSharedLog(log)
+		lost.Start()
+		for log.Stats().Writes == 0 {
+			lost.Host.UntilThrough(l.Write("x"))
+		}
+		behind.Host.UntilThrough(l.Write(numbered("x", 2*maxAppendEntries)...))
+		behind.Faults.Cut(l.ID, streamnet.BothWays)
+		l.Write("acknowledged by two")
+		image := filepath.Join(t.TempDir(), "image")
+		if err := os.CopyFS(image, os.DirFS(lost.Config.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		lost.Stop()
+		lost.Config.Dir = image
+		lost.hooks.backend = func(b backend) backend { return &firstAppend{backend: b, f: lost.Cut} }
+		lost.Start()
+		c.Until("it has part of the log", func() bool { _, last := lost.E.store.bounds(); return last > 0 })
+		time.Sleep(time.Second)
+		l.Stop()
+		behind.Stop() // the cut only delays what the leader has sent
+		lost.Heal()
+		behind.Heal()
+		behind.Start()
+		checkNobodyLeads(t, "with the vote of a replica that has lost acknowledged entries", behind, lost)
+		l.Start()
+		lost.Host.UntilThrough(c.Leader().Write("after"))
+		c.Until("it votes again", func() bool { _, isLost := lost.E.healer.LostEnd.Get(); return !isLost })
 	})
 }
 

@@ -64,7 +64,7 @@ var optionKeys = []string{electionOption, heartbeatOption, logStoreOption, packe
 // Driver returns this engine's entry for cmd/cli's table of engines.
 func Driver() engine.Driver {
 	return engine.Driver{
-		New: New, Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features, SupportsFS: supportsFS,
+		New: New, Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features, SupportsFS: supportsFS, ApplyBacklog: applyBacklog,
 		Timeouts: map[string]string{heartbeatOption: defaultHeartbeat.String(), electionOption: defaultHeartbeat.String()},
 	}
 }

@@ -145,8 +145,9 @@ func driverWith(s seams) engine.Driver {
 			return e, nil
 		},
 		Check: Check, CheckConfig: checkConfig, Recover: Recover, Features: features,
-		SupportsFS: func(map[string]string) bool { return true },
-		Timeouts:   map[string]string{optHeartbeat: defaultHeartbeat.String(), optSuspect: defaultLoss.String()},
+		SupportsFS:   func(map[string]string) bool { return true },
+		ApplyBacklog: journal.ApplyBacklog,
+		Timeouts:     map[string]string{optHeartbeat: defaultHeartbeat.String(), optSuspect: defaultLoss.String()},
 	}
 }
 
@@ -249,6 +250,7 @@ func journalConfig(c *engine.Config, set *settings) journal.Config {
 	return journal.Config{
 		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: replicaID(c.Self), Node: string(c.Self), Memory: set.memory, Short: c.ShortOfDisk, MayGrow: c.MayGrow,
 		PipelineMax: set.pipeline, ReservedBatches: set.fullBatches, BatchBytesMax: set.batchBytes, SegmentBytes: set.segmentBytes, SegmentFirst: firstSegmentBytes, SmallBatch: smallBatchBytes, Logger: c.Logger, Synced: c.LogSynced,
+		SharedLog: c.SharedLog(),
 	}
 }
 

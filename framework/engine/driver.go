@@ -1,6 +1,11 @@
 package engine
 
-import "context"
+import (
+	"context"
+
+	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/sharedlog"
+)
 
 // Driver is one kind of engine. Programs register drivers by name.
 type Driver struct {
@@ -25,6 +30,10 @@ type Driver struct {
 	// SupportsFS reports whether a replica with these options keeps all its files on Config.FS.
 	// Only then can package enginetest cut its power, and so test its durability. nil means no.
 	SupportsFS func(options map[string]string) bool
+	// ApplyBacklog is needed by an engine that uses Config.SharedLog, and may be nil otherwise. It writes to a closed
+	// replica's files what they may lack, as journal.ApplyBacklog does. The node calls it after a crash, also for copies of
+	// Config.Dir and for the directories of other engines, which it must ignore.
+	ApplyBacklog func(fsys storage.Files, dir string, b *sharedlog.Backlog) error
 	// Timeouts are the options that decide how soon the engine replaces a failed leader,
 	// with their defaults. Comparisons of engines show these options. The map may be nil.
 	Timeouts map[string]string

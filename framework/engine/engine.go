@@ -377,9 +377,6 @@ type Features struct {
 	NoTransfer bool
 }
 
-// HasFixedMembers reports whether FixedMembers is declared or implied.
-func (f Features) HasFixedMembers() bool { return f.FixedMembers || f.NoTransfer }
-
 // Config configures one replica of an engine.
 type Config struct {
 	// Cluster is the cluster that the group belongs to.
@@ -462,6 +459,8 @@ type Config struct {
 	Trace func(TraceEvent)
 	// Metrics may be nil.
 	Metrics prometheus.Registerer
+
+	shared sharedLog
 }
 
 // Storage returns the file system and the directory in which the replica keeps its files.

@@ -32,12 +32,6 @@ var ErrNoState = errors.New("this replica has no state from before the group swi
 // ErrFrozen refuses a change of members during a switch.
 var ErrFrozen = engine.ErrChangeInProgress.Because("the group is switching its engine")
 
-// These refuse what a partial engine has declared that it cannot do. The engine is not asked.
-var (
-	ErrFixedMembers = engine.ErrUnsupported.Because("the group's engine cannot change its members: see 'diarchy group engine --help'")
-	ErrNoTransfer   = engine.ErrUnsupported.Because("the group's engine cannot transfer leadership: restart the leader's node to force an election")
-)
-
 // A Log is one replica of a group's log. Its methods are safe for concurrent use.
 type Log struct {
 	host    engine.Host
@@ -292,11 +286,11 @@ func (l *Log) openSnapshot(open func(engine.Engine) (engine.Position, io.ReadClo
 func (l *Log) Change(ctx context.Context, change engine.Change, basedOn uint64) error {
 	r := l.row.Load()
 	base := r.now.base.Load()
-	switch {
+	switch unsupported := r.now.engine.Features().CheckChange(); {
 	case r.before != nil || r.next != nil:
 		return l.refuse(ErrFrozen)
-	case r.now.engine.Features().HasFixedMembers():
-		return l.refuse(ErrFixedMembers)
+	case unsupported != nil:
+		return l.refuse(unsupported)
 	case basedOn == 0:
 	case basedOn == base:
 		return engine.ErrMembershipChanged
@@ -313,8 +307,8 @@ func (l *Log) Change(ctx context.Context, change engine.Change, basedOn uint64) 
 // Transfer implements engine.Engine.
 func (l *Log) Transfer(ctx context.Context, to engine.NodeID) error {
 	e := l.row.Load().now.engine
-	if e.Features().NoTransfer {
-		return l.refuse(ErrNoTransfer)
+	if err := e.Features().CheckTransfer(); err != nil {
+		return l.refuse(err)
 	}
 	return e.Transfer(ctx, to)
 }

@@ -165,6 +165,10 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 		add("log-drops", "has dropped %d log lines, because the program that reads its standard error hangs, is too slow or has ended: restart that program, or log less", lines)
 		found[len(found)-1].Command = "diarchy explain log-drops"
 	}
+	if why := a.Info.SharedLogErr; a.Reached && why != "" {
+		add("shared-log-fails", "cannot use its shared log, so each replica syncs its own: %s", why)
+		found[len(found)-1].Command = "diarchy explain shared-log-fails"
+	}
 	if n.Draining {
 		add("draining", "is being drained and gets no new replicas: if that was interrupted, repeat 'diarchy node drain %s', or end it with --cancel", n.Name)
 	}

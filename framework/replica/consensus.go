@@ -63,7 +63,7 @@ func (c *consensus) era(e EraConfig) eras.Era {
 		if err := storage.MkdirAll(s.dataDir.FS, EraDir(s.dataDir.Root, e.ID), 0o700); err != nil {
 			return nil, err
 		}
-		return e.Driver.New(ctx, engine.Config{
+		conf := engine.Config{
 			Cluster: cfg.Cluster, Group: EraIdentity(cfg.Identity, e.ID), Self: cfg.Self, Dir: EraDir(cfg.Dir, e.ID), FS: cfg.FS, Bootstrap: e.Bootstrap, Streams: cfg.Streams, Host: h,
 			Durability: e.Durability, Gone: cfg.Gone, Withhold: s.isDistrusted, Retain: s.retention.forEngine(),
 			Level: max(cfg.NodeLevel, e.Level), CreatedLevel: cmp.Or(e.Level, cfg.CreatedLevel), OriginalLevel: cfg.CreatedLevel, Options: e.Options,
@@ -71,7 +71,11 @@ func (c *consensus) era(e EraConfig) eras.Era {
 			Heartbeat: cfg.Heartbeat, Election: cfg.Election, StallAfter: cfg.StallAfter, DiskFaults: cfg.DiskFaults, ClusterLevel: cfg.ClusterLevel,
 			EntryBytesMax: cfg.Limits.EntryBytesMax(), QueueBytesMax: cfg.Queues.ProposalBytes, QueueMax: cfg.Queues.Proposals,
 			Logger: cfg.Logger, Metrics: metrics, LogSynced: func(took time.Duration) { s.metrics.syncs.Observe(took.Seconds()) },
-		})
+		}
+		if e.Driver.ApplyBacklog != nil {
+			conf.SetSharedLog(cfg.SharedLog)
+		}
+		return e.Driver.New(ctx, conf)
 	}}
 }
 
@@ -199,20 +203,10 @@ func (c *consensus) openOldestSnapshot() (engine.Position, io.ReadCloser, error)
 func (c *consensus) snapshotDropper() engine.SnapshotDropper { return c.log.SnapshotDropper() }
 
 // checkChange returns ErrUnsupported if the present engine has fixed members.
-func (c *consensus) checkChange() error {
-	if c.log.Features().HasFixedMembers() {
-		return eras.ErrFixedMembers
-	}
-	return nil
-}
+func (c *consensus) checkChange() error { return c.log.Features().CheckChange() }
 
 // checkTransfer returns ErrUnsupported if the present engine cannot transfer leadership.
-func (c *consensus) checkTransfer() error {
-	if c.log.Features().NoTransfer {
-		return eras.ErrNoTransfer
-	}
-	return nil
-}
+func (c *consensus) checkTransfer() error { return c.log.Features().CheckTransfer() }
 
 // trimsLog reports whether snapshots can make the present engine's log shorter.
 func (c *consensus) trimsLog() bool { return !c.log.Features().UntrimmedLog }

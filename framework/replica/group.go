@@ -26,6 +26,7 @@ import (
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -94,6 +95,8 @@ type GroupConfig struct {
 	StallAfter, MachineStallAfter time.Duration
 	// DiskFaults injects faults into the engine's storage; nil injects none.
 	DiskFaults *engine.DiskFaults
+	// SharedLog is set by a framework.Node, whose replicas share their syncs through it. It may be nil.
+	SharedLog *sharedlog.Log
 	// Now is this node's clock; nil means time.Now. While this replica leads, the group's
 	// commands get their time from it.
 	Now func() time.Time

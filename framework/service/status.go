@@ -346,6 +346,8 @@ type NodeInfo struct {
 	SecondCluster []string `json:"second_cluster,omitempty"`
 	// DroppedLogLines is how many lines the node has lately dropped, because its log's reader hung or was too slow.
 	DroppedLogLines int `json:"dropped_log_lines,omitempty"`
+	// SharedLogErr says why the node's replicas cannot share their syncs, if that is due to a failure.
+	SharedLogErr string `json:"shared_log_error,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

@@ -147,6 +147,8 @@ const (
 	PartialEngines = 9
 	// RaftPacked: groups that were created at this level or a higher one have raft's option "packed" by default.
 	RaftPacked = 9
+	// SharedLog: a node's journals may have their newest writes only in the node's shared log.
+	SharedLog = 9
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -45,7 +45,7 @@ func (b *batch) begin(m mark) {
 // beginning of the batch to the end of the segment. The first entry of a batch may
 // exceed the limits of a write, but not the segment.
 func (b *batch) fits(e *vsr.Entry, room uint64) bool {
-	whole := roundUp(b.next+recordSize(len(e.Body))-b.pos, block)
+	whole := roundUp(b.next+recordSize(len(e.Body)), block) - b.pos
 	switch {
 	case whole > room:
 		return false
@@ -89,10 +89,10 @@ var zeros [block]byte
 func (b *batch) pad(n uint64) { b.arena = append(b.arena, zeros[:n]...) }
 
 // finish pads the last block, so that the kernel need not read it before writing. It
-// returns the length of the batch.
-func (b *batch) finish() int {
-	whole := roundUp(b.next-b.pos, block)
-	b.pad(whole - (b.next - b.pos))
+// returns the position after that block.
+func (b *batch) finish() uint64 {
+	end := roundUp(b.next, block)
+	b.pad(end - b.next)
 	b.flushArena()
-	return int(whole)
+	return end
 }

@@ -7,6 +7,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/storage/internal/twin"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -20,6 +21,8 @@ type boot struct {
 	firstSeq uint64     // number of the first record in the log
 	cuts     []cut      // ascending by position
 	healed   []seqRange // ascending, not overlapping
+	// attached is not zero while the segments may lack writes that are durable in a shared log (shared.go).
+	attached sharedlog.ID
 }
 
 // cut is the end of the log as one opening found it. Everything before this end was
@@ -38,9 +41,10 @@ const (
 	bootHead   = 32
 	cutSize    = 36
 	seqsSize   = 16
+	idSize     = 16
 	cutsMax    = 1000 // older cuts are dropped; before the oldest kept cut, only the marks in the log show what was durable (see mark)
 	healedMax  = 1500 // ranges above this limit are dropped; the next opening reports their records as damaged again
-	bootNeeded = bootHead + cutsMax*cutSize + healedMax*seqsSize
+	bootNeeded = bootHead + cutsMax*cutSize + healedMax*seqsSize + idSize
 )
 
 var _ [witnessAt - twin.HeadSize - bootNeeded]byte // compile-time check: the value fits in front of the witness
@@ -73,6 +77,10 @@ func (s *boot) append(b []byte) []byte {
 		b = le.AppendUint64(b, h.from)
 		b = le.AppendUint64(b, h.to)
 	}
+	if s.attached != (sharedlog.ID{}) {
+		b = le.AppendUint64(b, s.attached.Session)
+		b = le.AppendUint64(b, s.attached.Writer)
+	}
 	return b
 }
 
@@ -82,7 +90,7 @@ func decodeBoot(b []byte) (s boot, ok bool) {
 	}
 	s = boot{count: le.Uint64(b), first: le.Uint64(b[8:]), firstSeq: le.Uint64(b[16:])}
 	cuts, healed := int(le.Uint32(b[24:])), int(le.Uint32(b[28:]))
-	if b = b[bootHead:]; cuts > cutsMax || healed > healedMax || len(b) != cuts*cutSize+healed*seqsSize {
+	if b = b[bootHead:]; cuts > cutsMax || healed > healedMax || len(b) < cuts*cutSize+healed*seqsSize {
 		return s, false
 	}
 	for ; cuts > 0; cuts-- {
@@ -96,7 +104,11 @@ func decodeBoot(b []byte) (s boot, ok bool) {
 		s.healed = append(s.healed, seqRange{le.Uint64(b), le.Uint64(b[8:])})
 		b = b[seqsSize:]
 	}
-	return s, true
+	if len(b) == idSize {
+		s.attached = sharedlog.ID{Session: le.Uint64(b), Writer: le.Uint64(b[8:])}
+		return s, s.attached.Session != 0
+	}
+	return s, len(b) == 0
 }
 
 func (c *Config) readBoot(seed uint64) (*twin.File, boot, error) {

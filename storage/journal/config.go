@@ -11,6 +11,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/storage"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -44,13 +45,16 @@ type Config struct {
 	SegmentBytes int64         // size limit of a log file; 0: 64 MiB. The limit is raised if the largest batch needs more
 	SegmentFirst int64         // size of the first log file; the files get larger as the log grows; 0: SegmentBytes
 	ScrubBytes   int64         // bytes per second that the scrubber reads in the background, to find damaged data; 0: 2 MiB, negative: no scrubbing
-	IdleAfter    time.Duration // time from the last write until a mark is written at the end of the log; 0: 50 ms
+	IdleAfter    time.Duration // time from the last write until a mark is written at the end of the log; 0: 50 ms. At least 1 s while other journals of SharedLog are active
 	CloseWait    time.Duration // how long Close waits for storage that hangs; 0: 10 s
 	Logger       *slog.Logger
 	Short        func() bool // true while the disk is short: no old files are kept for reuse then; may be nil
 	// MayGrow is asked before the log takes new disk space, with the size of its files and of the next one.
 	// While it says no, the disk counts as full. It may call Stats, and may be nil.
 	MayGrow func(size, more int64) bool
+	// SharedLog lets the journal share its syncs with the node's other journals. It may be nil. After a crash, the
+	// log's owner must call [ApplyBacklog] for Dir.
+	SharedLog *sharedlog.Log
 
 	Durable      func(vsr.Ticket)           // this write and all before it are durable
 	SealFailed   func(vsr.Ticket)           // the received snapshot is incomplete or damaged; called before Durable

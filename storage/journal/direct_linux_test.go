@@ -3,6 +3,7 @@ package journal
 import (
 	"os"
 	"path/filepath"
+	"reflect"
 	"testing"
 
 	"golang.org/x/sys/unix"
@@ -14,8 +15,8 @@ import (
 // isDirect asks the kernel whether a file bypasses the page cache.
 func isDirect(t *testing.T, f File) bool {
 	t.Helper()
-	if faulty, ok := f.(*faultyFile); ok {
-		f = faulty.File
+	if wrapped := reflect.ValueOf(f).Elem().FieldByName("File"); wrapped.Kind() == reflect.Interface { // by WithFaults
+		f = wrapped.Interface().(File)
 	}
 	flags, err := unix.FcntlInt(f.(interface{ Fd() uintptr }).Fd(), unix.F_GETFL, 0)
 	if err != nil {

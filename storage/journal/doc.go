@@ -16,6 +16,9 @@
 // goroutine prepares log files ahead of time and removes old ones. A third, the scrubber,
 // looks for damage.
 //
+// On a node with many active journals, a write is made durable in the node's shared log instead, and reaches the
+// journal's files later (shared.go).
+//
 // The journal does not know the protocol. Package vsr decides what an entry means, which
 // of two entries with the same op is valid, and when damage is repaired. The journal
 // opens no network connection, and keeps a body in memory only until it is written.

@@ -43,7 +43,11 @@ func (f *filler) start(j *Journal) {
 	}
 }
 
+// needsZeros is false for a journal whose writes do not wait for the syncs of its segments.
 func (j *Journal) needsZeros() bool {
+	if j.sharing.isAttached.Load() {
+		return false
+	}
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.unfilled() != nil

@@ -2,6 +2,7 @@ package journal
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -10,6 +11,7 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/storage/internal/twin"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
 )
@@ -42,6 +44,9 @@ type inspection struct {
 	note     func(*vsr.Entry) string // may be nil
 	boot     boot
 	bootLost bool // the boot file cannot be read
+
+	deferred  []sharedlog.Write
+	isEndLost bool
 }
 
 func (v *inspection) printf(format string, args ...any) { fmt.Fprintf(v.out, format+"\n", args...) }
@@ -56,6 +61,7 @@ func (v *inspection) all() error {
 		v.identifyFromSegment(bases)
 	}
 	v.bootCounter()
+	v.sharedLog()
 	v.record()
 	if !v.c.Memory {
 		v.log(bases)
@@ -144,6 +150,24 @@ func (v *inspection) bootCounter() {
 	}
 }
 
+// sharedLog finds the writes that the segments may lack.
+func (v *inspection) sharedLog() {
+	if v.boot.attached == (sharedlog.ID{}) {
+		return
+	}
+	b, err := sharedLogAbove(v.c.FS, v.c.Dir)
+	writes, known := b.Of(v.boot.attached)
+	if err == nil && !known {
+		err = errors.New("no directory above this one has it")
+	}
+	err = cmp.Or(err, b.Damage())
+	v.deferred, v.isEndLost = writes, err != nil
+	v.printf("  attached to the node's shared log, which has %d of the writes below", len(writes))
+	if err != nil {
+		v.printf("  shared log: DAMAGED, so the end of this log is unknown: %v", err)
+	}
+}
+
 // recordSlot returns the size of one copy of the view record. The size follows from the
 // format file. If that file cannot be read, the size is half of the view record's file.
 func (v *inspection) recordSlot() int64 {
@@ -224,6 +248,9 @@ func (v *inspection) log(bases []uint64) {
 		}
 	}
 	s.finish()
+	if v.isEndLost {
+		s.loseEnd()
+	}
 	v.printf("log: ends at %d, record %d is next; %d readable, %d not, %d pieces torn, %d strays, unplaced damage %t",
 		s.end, s.tail.seq, s.good, len(s.damaged), s.torn, s.strays, s.unplaced)
 }
@@ -258,7 +285,10 @@ func (v *inspection) segment(s *scan, base uint64) error {
 		header = "DAMAGED"
 	}
 	buf := make([]byte, g.size)
-	unreadable := g.read(buf)
+	unreadable := g.read(buf, 0)
+	for _, w := range v.deferred {
+		overlay(buf, base, w)
+	}
 	v.printf("segment %016x: %d bytes, header %s, %d blocks unreadable%s", base, g.size, header, unreadable, v.skippedNote(base))
 	if base >= v.boot.first {
 		s.segment(base, buf)

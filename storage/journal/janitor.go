@@ -288,8 +288,8 @@ func (j *Journal) removeTrimmed() error {
 
 // saveBoot changes the boot state and makes the change durable.
 func (j *Journal) saveBoot(change func(*boot)) error {
-	j.bootMu.Lock()
-	defer j.bootMu.Unlock()
+	j.bootLock <- struct{}{}
+	defer func() { <-j.bootLock }()
 	change(&j.bootState)
 	j.bootBuf = j.bootState.append(j.bootBuf[:0])
 	j.syncs.Add(2)

@@ -18,7 +18,7 @@ import (
 // new log files, called segments, and removes old ones.
 //
 // writeLock is held while the log is written. mu is held only briefly: never during a
-// write, a read or a callback. bootMu guards the boot file. The comments say
+// write, a read or a callback. bootLock guards the boot file. The comments say
 // which fields each lock guards.
 type Journal struct {
 	c         Config
@@ -57,16 +57,19 @@ type Journal struct {
 	record         *twin.File
 	recordBuf      []byte
 	staging        staging
+	sharing        sharing
 	idle           *time.Timer
 	idleSet        bool          // the timer "idle" is running
 	lastWriteAt    time.Duration // since start
 	flushesBefore  uint64        // the value of "flushes" when the current segment began
 	segmentBegunAt time.Duration // since start
 
-	bootMu    sync.Mutex
+	bootLock  chan struct{} // holds one token
 	bootState boot
 	bootTwin  *twin.File
 	bootBuf   []byte
+
+	executedFile executedFile
 
 	snapMu sync.Mutex // held while a snapshot's file is renamed or removed
 
@@ -171,6 +174,8 @@ func (j *Journal) shutdown() error {
 	close(j.quit)
 	j.background.Wait()
 	j.writeExecuted()
+	j.executedFile.close()
+	detachErr := j.sharing.close()
 	j.mu.Lock()
 	j.closed = true // from here on no other goroutine touches the files
 	n, failure := len(j.queue)+j.inFlight, j.failure
@@ -190,5 +195,5 @@ func (j *Journal) shutdown() error {
 	for _, d := range j.obsolete {
 		d.close()
 	}
-	return errors.Join(err, j.record.Close(), j.bootTwin.Close(), j.dirLock.Close())
+	return errors.Join(err, detachErr, j.record.Close(), j.bootTwin.Close(), j.dirLock.Close())
 }

@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/storage/internal/twin"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -89,6 +90,8 @@ type opening struct {
 	lostFiles      []string
 	scan           *scan
 	report         Report
+	isEndLost      bool // the shared log has lost writes of this journal, or may have
+	foundEnd       cut  // if isEndLost: the end of the records that were found
 }
 
 func (o *opening) onError(f func()) { o.cleanups = append(o.cleanups, f) }
@@ -116,6 +119,9 @@ func (o *opening) open() (*Journal, Found, error) {
 	}
 	o.record = record
 	o.onError(func() { _ = record.Close() })
+	if err := o.applyOwnBacklog(); err != nil {
+		return nil, Found{}, err
+	}
 	if err := o.readData(); err != nil {
 		return nil, Found{}, err
 	}
@@ -202,14 +208,23 @@ func (o *opening) saveOpening(record []byte) error {
 		return fmt.Errorf("repair the boot counter: %w", err)
 	}
 	o.countOpening()
+	attached := o.boot.attached
+	o.boot.attached = sharedlog.ID{}
 	if err := o.bootTwin.Write(o.boot.append(nil)); err != nil {
 		return fmt.Errorf("write the boot counter: %w", err)
+	}
+	if attached != (sharedlog.ID{}) && o.c.SharedLog != nil {
+		o.c.SharedLog.Applied(attached)
 	}
 	return nil
 }
 
 func (o *opening) countOpening() {
 	o.boot.count++
+	if o.isEndLost { // the pieces of a torn write must stay void, although they lie before the next cut
+		o.foundEnd.boot = o.boot.count
+		o.boot.addCut(o.foundEnd)
+	}
 	o.boot.addCut(cut{pos: o.scan.end, boot: o.boot.count, tail: o.scan.tail})
 }
 
@@ -226,7 +241,7 @@ func (o *opening) scanLog() {
 			g.f.Uncache(0, int64(g.size)) // read from the disk: the system's cache may hold bytes that were never synced
 		}
 		buf = buf[:g.size]
-		o.report.Unreadable += g.read(buf)
+		o.report.Unreadable += g.read(buf, 0)
 		o.scan.segment(g.base, buf)
 	}
 	if o.bootTwin != nil { // nil: the directory is being created
@@ -237,6 +252,10 @@ func (o *opening) scanLog() {
 		}
 	}
 	o.scan.finish()
+	if o.isEndLost {
+		o.foundEnd = cut{pos: o.scan.end, tail: o.scan.tail}
+		o.scan.loseEnd()
+	}
 }
 
 func (o *opening) newJournal() (*Journal, error) {
@@ -244,7 +263,7 @@ func (o *opening) newJournal() (*Journal, error) {
 	j := &Journal{
 		c: *o.c, seed: o.seed, headSeed: o.headSeed, start: time.Now(),
 		writerWake: make(chan struct{}, 1), janitorWake: make(chan struct{}, 1), prepared: make(chan struct{}, 1),
-		quit: make(chan struct{}), writeLock: make(chan struct{}, 1), filling: make(chan struct{}, 1), written: make(chan struct{}), idle: time.NewTimer(math.MaxInt64),
+		quit: make(chan struct{}), writeLock: make(chan struct{}, 1), bootLock: make(chan struct{}, 1), filling: make(chan struct{}, 1), written: make(chan struct{}), idle: time.NewTimer(math.MaxInt64),
 		executedDue: time.NewTimer(math.MaxInt64), logEnd: s.end, marked: s.end, tail: s.tail, batch: batch{seed: o.seed}, record: o.record,
 		bootCount: o.boot.count, bootState: o.boot, bootTwin: o.bootTwin, index: s.index, oldFiles: o.oldFiles, snaps: o.snaps, lostFiles: o.lostFiles,
 	}
@@ -331,6 +350,7 @@ func numberSegments(x *index, segs []*segment, next uint64) {
 func (j *Journal) begin() {
 	j.c.warnOfCopies()
 	j.idle.Stop()
+	j.sharing.start(j)
 	if j.cur != nil {
 		j.left.Store(int64(j.cur.end() - j.at))
 	}

@@ -112,7 +112,7 @@ func recordBytes(run []place) (n int) {
 func (j *Journal) readRun(run []place) ([]byte, []place, error) {
 	first, last := &run[0], &run[len(run)-1]
 	buf := make([]byte, last.end()-first.pos)
-	_, err := first.g.f.ReadAt(buf, int64(first.pos-first.g.base))
+	err := first.g.readAt(buf, first.pos)
 	if err != nil && len(run) > 1 {
 		return j.readRun(run[:1])
 	}

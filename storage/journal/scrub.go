@@ -100,13 +100,13 @@ func (j *Journal) scrubRun(run []place, buf *[]byte) int {
 	if j.isFinished(first.g) {
 		first.g.f.Uncache(off, int64(n)) // read from the disk, not from the system's cache
 	}
-	_, err := first.g.f.ReadAt(b, off)
+	err := first.g.readAt(b, first.pos)
 	for i := range run {
 		p := &run[i]
 		piece := b[p.pos-first.pos:]
 		if err != nil {
 			piece = piece[:p.end()-p.pos]
-			if _, err := p.g.f.ReadAt(piece, int64(p.pos-p.g.base)); err != nil {
+			if err := p.g.readAt(piece, p.pos); err != nil {
 				j.reportDamage(p, err)
 				continue
 			}

@@ -25,6 +25,7 @@ type segment struct {
 	size     uint64
 	headerOK bool // the header matches the file's name and size
 	trimmed  atomic.Bool
+	deferred deferred
 
 	unwritten uint64 // how many bytes at the end still need zeros (fill.go); guarded by Journal.filling
 
@@ -199,13 +200,13 @@ func closeAll(segs []*segment) {
 	}
 }
 
-// read fills buf with the whole segment. Unreadable blocks are filled with zeros and
+// read fills buf from the file, beginning at the given offset. Unreadable blocks are filled with zeros and
 // counted.
-func (g *segment) read(buf []byte) (unreadable int) {
+func (g *segment) read(buf []byte, from uint64) (unreadable int) {
 	const piece = 1 << 20
 	for off := 0; off < len(buf); off += piece {
 		b := buf[off:min(off+piece, len(buf))]
-		if n, err := g.f.ReadAt(b, int64(off)); err == nil {
+		if n, err := g.f.ReadAt(b, int64(from)+int64(off)); err == nil {
 			continue
 		} else if errors.Is(err, io.EOF) {
 			clear(b[n:])
@@ -213,7 +214,7 @@ func (g *segment) read(buf []byte) (unreadable int) {
 		}
 		for at := 0; at < len(b); at += block {
 			small := b[at:min(at+block, len(b))]
-			if n, err := g.f.ReadAt(small, int64(off+at)); err != nil {
+			if n, err := g.f.ReadAt(small, int64(from)+int64(off+at)); err != nil {
 				clear(small)
 				if n == 0 || !errors.Is(err, io.EOF) {
 					unreadable++

@@ -127,31 +127,40 @@ func (j *Journal) Now(ws []vsr.Write) (done bool, err error) {
 
 // takeQueue waits for writes and takes them all. It returns none if the journal closes
 // and the queue is empty. If no write arrives for a while, it writes a mark at the end of the
-// log (see onIdle).
+// log (see onIdle). A checkpoint of the shared log comes before the queue.
 func (j *Journal) takeQueue() []vsr.Write {
 	for {
 		j.mu.Lock()
 		ws, closing := j.queue, j.closing
-		if len(ws) > 0 && j.failure == nil {
+		if len(ws) > 0 && j.failure == nil && len(j.sharing.due) == 0 {
 			j.queue, j.writing = j.spare[:0], ws
 			j.inFlight = len(ws)
 			j.mu.Unlock()
 			return ws
 		}
 		j.mu.Unlock()
-		if closing {
+		if closing && len(j.sharing.due) == 0 {
 			return nil
 		}
+		var work func() error
 		select {
 		case <-j.writerWake:
+			continue
 		case <-j.idle.C:
-			j.writeLock <- struct{}{}
-			err := j.onIdle()
-			<-j.writeLock
-			if err != nil {
-				j.fail(err)
-				return nil
-			}
+			work = j.onIdle
+		case <-j.sharing.due:
+			work = j.sharing.checkpoint
+		case <-j.sharing.unused.C:
+			work = j.sharing.detachIfUnused
+		}
+		j.writeLock <- struct{}{}
+		err := work()
+		if err != nil {
+			j.fail(err) // before the method Now can write again
+		}
+		<-j.writeLock
+		if err != nil {
+			return nil
 		}
 	}
 }
@@ -173,7 +182,7 @@ func (j *Journal) finishBatch() {
 func (j *Journal) startIdleTimer() {
 	if j.marked < j.logEnd && !j.idleSet {
 		j.idleSet = true // later writes do not reset the timer: onIdle checks their time
-		j.idle.Reset(j.c.IdleAfter)
+		j.idle.Reset(j.sharing.idleAfter())
 	}
 	j.lastWriteAt = time.Since(j.start)
 }
@@ -182,11 +191,14 @@ func (j *Journal) startIdleTimer() {
 // mark proves that the log was durable up to there. If there was a write in the meantime, onIdle
 // sets the timer again.
 func (j *Journal) onIdle() error {
-	if left := j.lastWriteAt + j.c.IdleAfter - time.Since(j.start); left > 0 {
+	if left := j.lastWriteAt + j.sharing.idleAfter() - time.Since(j.start); left > 0 {
 		j.idle.Reset(left)
 		return nil
 	}
 	j.idleSet = false
+	if j.sharing.isDirty {
+		return nil // the shared log proves it, and its checkpoint writes the mark
+	}
 	return j.writeMark()
 }
 
@@ -218,6 +230,9 @@ func (j *Journal) writeNext(ws []vsr.Write) (n int, err error) {
 	case vsr.WriteRecord:
 		return 1, j.replaceRecord(w)
 	case vsr.WriteChunk:
+		if err := j.sharing.flushDeferred(); err != nil {
+			return 0, err
+		}
 		for n < len(ws) && ws[n].Kind == vsr.WriteChunk {
 			if err := j.staging.chunk(j, &ws[n]); err != nil {
 				return 0, err
@@ -226,6 +241,9 @@ func (j *Journal) writeNext(ws []vsr.Write) (n int, err error) {
 		}
 		return n, nil
 	case vsr.WriteSeal:
+		if err := j.sharing.flushDeferred(); err != nil {
+			return 0, err
+		}
 		return 1, j.staging.seal(j, w)
 	case vsr.WriteTrim:
 		j.trim(w)
@@ -281,26 +299,19 @@ func (j *Journal) nextMark() mark {
 	return mark{pos: j.at, synced: j.logEnd, before: j.tail, boot: j.bootCount, record: j.record.Number}
 }
 
-// flush writes and syncs the batch.
+// flush makes the batch durable.
 func (j *Journal) flush() error {
 	b := &j.batch
-	n := b.finish()
 	began := time.Now()
-	wrote, err := j.cur.f.WritevAt(b.bufs, int64(b.pos-j.cur.base))
-	if err == nil && wrote != n {
-		err = fmt.Errorf("%d of %d bytes were written", wrote, n)
-	}
-	if err == nil {
-		err = j.sync(j.cur.f)
-	}
+	next, err := j.sharing.store(b)
 	if err != nil {
 		return err
 	}
 	j.c.Synced(time.Since(began))
 	j.flushes.Add(1)
-	j.wrote.Add(uint64(n))
+	j.wrote.Add(next - b.pos)
 	j.marked = j.logEnd
-	j.logEnd, j.at, j.tail = b.next, b.pos+uint64(n), b.tail
+	j.logEnd, j.at, j.tail = b.next, next, b.tail
 	j.left.Store(int64(j.cur.end() - j.at))
 	if len(b.recs) == 0 {
 		j.marked = j.logEnd // the batch was only a mark, which proves that the whole log is durable
@@ -326,8 +337,10 @@ func (j *Journal) writeMark() error {
 	if j.c.Memory || j.marked >= j.logEnd || j.hasFailed() {
 		return nil
 	}
-	if j.at+block > j.cur.end() && !j.nextSegment() {
-		return nil
+	if j.at+markSize > j.cur.end() {
+		if err := j.sharing.flushDeferred(); err != nil || !j.nextSegment() {
+			return err
+		}
 	}
 	j.batch.begin(j.nextMark())
 	if err := j.flush(); err != nil {
@@ -347,7 +360,10 @@ func (j *Journal) ensureRoom(n uint64) error {
 	if n > j.c.segmentSize()-2*block {
 		return errTooLarge
 	}
-	for j.cur == nil || j.at+roundUp(n, block) > j.cur.end() {
+	for j.cur == nil || j.at+n > j.cur.end() {
+		if err := j.sharing.flushDeferred(); err != nil {
+			return err
+		}
 		j.roomWanted.Store(n)
 		if j.nextSegment() {
 			continue

@@ -220,6 +220,7 @@ var (
 		{"a removal", []memfs.Kind{memfs.Remove}, ""},
 		{"a snapshot's file", changes, "snap"},
 		{"a log's record", changes, "record"},
+		{"the shared log", changes, "shared-log"},
 		{"a node's record", changes, ".json"},
 	}
 	verbs = map[memfs.Kind]string{

@@ -16,6 +16,7 @@ import (
 func damage() []world.Kind {
 	return []world.Kind{
 		{Kind: plan.Kind{Name: "rot", OneIn: 3, Most: 4, Shortest: 50 * time.Millisecond, Longest: 5 * time.Second}, Do: rot},
+		{Kind: plan.Kind{Name: "shared log lost", OneIn: 5, Most: 2, Shortest: 50 * time.Millisecond, Longest: 5 * time.Second}, Do: loseSharedLog},
 		{Kind: plan.Kind{Name: "empty disk", OneIn: 10, Most: 2, Shortest: 50 * time.Millisecond, Longest: 10 * time.Second}, Do: wipe},
 	}
 }
@@ -49,6 +50,23 @@ func rot(ctx context.Context, w *world.World, r *rand.Rand) {
 			c.Rot(r, plan.OneOf(r, files...), nil)
 		}
 	}
+	<-ctx.Done()
+}
+
+// loseSharedLog crashes a node, and takes away some or all of the writes that only its shared log has.
+func loseSharedLog(ctx context.Context, w *world.World, r *rand.Rand) {
+	const head, frames = world.DataDir + "/shared-log.head", world.DataDir + "/shared-log/frames"
+	c := badDisk(w)
+	if c == nil || c.Disk.FS().Bytes(head) == nil {
+		return
+	}
+	defer drawCrash(r).hit(w, c, "")()
+	c.Disk.Harm()
+	file := plan.OneOf(r, head, frames)
+	content := c.Disk.FS().Bytes(file)
+	kept := plan.OneOf(r, 0, r.IntN(len(content)+1))
+	w.Say("fault", "%s on %s is cut from %d to %d bytes", file, c.Name, len(content), kept)
+	c.Disk.FS().Put(file, content[:kept])
 	<-ctx.Done()
 }
 

@@ -37,6 +37,9 @@ type Setup struct {
 	PluginDelay time.Duration
 	// LogFileBytes is the size of a journal's files while its log is short. The least is 16 KiB.
 	LogFileBytes int64
+	// SharedLogBytes and SharedLogActive are FileBytes and ActiveMin of sharedlog.Config.
+	SharedLogBytes  int64
+	SharedLogActive int
 
 	Heartbeat, Election, StallAfter, ReplaceAfter time.Duration
 	BalanceLeaders, ManualUpgrade                 bool
@@ -103,6 +106,7 @@ func drawSetup(r *rand.Rand, engines []Engine) Setup {
 		s.Level = 0
 	}
 	s.PluginDelay = OneOf(r, 0, Spread(r, 10*time.Microsecond, time.Millisecond))
+	s.SharedLogBytes, s.SharedLogActive = OneOf[int64](r, 64<<10, 256<<10, 1<<20), OneOf(r, 1, 1, 2, 0)
 	return s
 }
 

@@ -18,7 +18,7 @@ const (
 var (
 	// damage matches the ways to say that the node's own disk has lost something.
 	damage = regexp.MustCompile(`(record|snapshot|log|log store|\.json) is damaged|damaged (on this disk|entr|file is)|are damaged|an entry cannot be read|` +
-		`damaged: |(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|copy of this replica's disk`)
+		`damaged: |(/\S+ is gone)|is missing from|disk was (wiped|rolled back)|or was wiped|as wiped|is an old copy|end of the log is unknown|copy of this replica's disk`)
 	// copied matches the ways to say that the node's own data directory is a copy.
 	copied = regexp.MustCompile(`its replicas stay closed|this data directory is a copy|each seen a state of the other`)
 	// quotation matches a line that may pass on what another node has said.

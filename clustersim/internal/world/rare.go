@@ -24,6 +24,9 @@ var rareLines = map[string]string{
 	"vsr fetches an entry that it cannot read":  "an entry cannot be read",
 	"a damaged record is found":                 "a record is damaged",
 	"a damaged snapshot is passed over":         "a snapshot is damaged",
+	"a start applies the shared log":            "the shared log is applied",
+	"the shared log fails":                      "the shared log is out of use",
+	"a log loses its end with the shared log":   "the end of the log is unknown",
 	"a torn note is dropped":                    "is torn or damaged",
 	"a file is restored from its copy":          "restored from its copy",
 	"a snapshot cannot be written":              "snapshot failed",
@@ -52,6 +55,7 @@ var rareLines = map[string]string{
 var rareMetrics = map[string]string{
 	"raft installs a snapshot":           "diarchy_raft_snapshots_installed_total",
 	"vsr installs a snapshot":            "diarchy_vsr_snapshots_installed_total",
+	"the shared log has a checkpoint":    "diarchy_shared_log_checkpoints_total",
 	"vsr drops a message":                "diarchy_vsr_messages_dropped_total",
 	"vsr changes its view":               "diarchy_vsr_view",
 	"a follower begins a read":           "diarchy_follower_reads_total",

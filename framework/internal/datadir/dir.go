@@ -18,6 +18,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
 // The package doc has the layout.
@@ -45,6 +46,8 @@ type Dir struct {
 	path string
 	log  *slog.Logger
 	held io.Closer // the lock; nil while this process does not have it
+
+	sharedLog *sharedlog.Log // nil unless a node runs in this process
 }
 
 // At returns a data directory on a file system, nil for the real one.

@@ -244,9 +244,16 @@ func (r *recovery) useOriginal() {
 // prepare recovers a copy of the replica in the directory "draft", and writes the report. It
 // returns the record of the recovered replica.
 func (r *recovery) prepare(ctx context.Context, draft string) (Record, error) {
+	deferred, err := readBacklog(r.dir, r.c.Engines)
+	if err != nil {
+		return Record{}, err
+	}
 	unreadable, err := r.dir.copyReplica(ctx, r.source, draft, r.record.eraIDs())
 	if err != nil {
 		return Record{}, fmt.Errorf("copy the replica, which needs room for its log and snapshots: %w", err)
+	}
+	if err := deferred.applyTo(draft); err != nil {
+		return Record{}, err
 	}
 	record := r.record
 	record.Group.Incarnation = catalogue.NextIncarnation(record.Group.Incarnation, r.peers)

@@ -30,6 +30,7 @@ type nodeMetrics struct {
 	left, reserve, era, switching, copied                     series
 	narrowLink, onProbation, gossipBlocked                    series
 	survivesZones, standbyLag, split, clusterProblem          series
+	sharedWrites, sharedSyncs, checkpoints, sharedFailing     series
 }
 
 type series struct {
@@ -43,6 +44,9 @@ func newNodeMetrics(c *Config, problems *problemCache) *nodeMetrics {
 		all = append(all, prometheus.NewDesc("diarchy_"+name, help, labels, nil))
 		return series{all[len(all)-1], prometheus.GaugeValue}
 	}
+	counter := func(name, help string, labels ...string) series {
+		return series{gauge(name, help, labels...).desc, prometheus.CounterValue}
+	}
 	m := &nodeMetrics{
 		cfg: c, problems: problems,
 
@@ -52,8 +56,8 @@ func newNodeMetrics(c *Config, problems *problemCache) *nodeMetrics {
 		running:   gauge("replica_running", "1 while this node's replica runs, 0 while it is stopped.", "group"),
 		problem:   gauge("replica_problem", "1 while this node's replica reports a problem; 'diarchy group status' describes it.", "group"),
 		hasLeader: gauge("group_has_leader", "1 while this node's replica knows a leader.", "group"),
-		changes:   series{gauge("leader_changes_total", "Changes of leader that this node's replica has seen.", "group").desc, prometheus.CounterValue},
-		elections: series{gauge("elections_won_total", "How often this node's replica has become the leader without a handover.", "group").desc, prometheus.CounterValue},
+		changes:   counter("leader_changes_total", "Changes of leader that this node's replica has seen.", "group"),
+		elections: counter("elections_won_total", "How often this node's replica has become the leader without a handover.", "group"),
 
 		last:          gauge("log_last_position", "Position of the newest entry stored on this replica.", "group"),
 		commit:        gauge("log_commit_position", "Position of the newest entry known to be committed.", "group"),
@@ -86,6 +90,11 @@ func newNodeMetrics(c *Config, problems *problemCache) *nodeMetrics {
 		copied:   gauge("copy_conflict", "1 while the node counts as an old copy of itself, has lately met one, or cannot store the marks that tell them apart."),
 		split:    gauge("cluster_split", "1 while former nodes, a silent standby, or nodes with the same gossip settings run a second cluster."),
 		level:    gauge("feature_level", "The cluster's feature level, as this node knows it."),
+
+		sharedWrites:  counter("shared_log_writes_total", "Writes of replicas that the node's shared log has made durable."),
+		sharedSyncs:   counter("shared_log_syncs_total", "Syncs of the shared log for those writes."),
+		checkpoints:   counter("shared_log_checkpoints_total", "How often the shared log has had its writes stored in the replicas' own logs."),
+		sharedFailing: gauge("shared_log_failing", "1 while a failure keeps the shared log from taking writes, or from being emptied."),
 
 		narrowLink:    gauge("link_narrow", "1 while this node finds that its link to another is narrow.", "node"),
 		onProbation:   gauge("probation_seconds", "How much longer a node is on probation, as far as this node knows.", "node"),
@@ -127,6 +136,7 @@ func (m *nodeMetrics) Collect(out chan<- prometheus.Metric) {
 	for id, ahead := range m.cfg.Others.Heard.Clocks() {
 		send(m.clock, ahead.Seconds(), v.NodeName(id))
 	}
+	m.collectSharedLog(send)
 	m.collectNetwork(send)
 	for _, p := range m.problems.scrape() {
 		send(m.clusterProblem, 1, p.Name, string(p.Severity))
@@ -237,6 +247,14 @@ func (m *Monitor) RegisterMetrics(r prometheus.Registerer) (unregister func()) {
 		return func() {}
 	}
 	return func() { r.Unregister(metrics) }
+}
+
+func (m *nodeMetrics) collectSharedLog(send func(series, float64, ...string)) {
+	s := m.cfg.SharedLog.Stats()
+	send(m.sharedWrites, float64(s.Writes))
+	send(m.sharedSyncs, float64(s.Syncs))
+	send(m.checkpoints, float64(s.Checkpoints))
+	send(m.sharedFailing, oneIf(s.Err != nil))
 }
 
 // collectNetwork describes this node's links, and what it knows of the other nodes' outages.

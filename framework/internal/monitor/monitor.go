@@ -23,6 +23,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
 // ClusterHealth surveys all nodes, and returns what 'diarchy status' shows.
@@ -57,6 +58,7 @@ type Config struct {
 	Probation    *probation.Watch
 	Links        *links.Monitor
 	Replicas     *supervisor.Supervisor
+	SharedLog    *sharedlog.Log
 	Survey       *survey.Surveyor
 	Catalogue    *metadata.Client
 	Registration *registration.Registrar

@@ -50,7 +50,7 @@ func (r *Replica) config(record datadir.Record, fsys storage.FS, dir string) (re
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.OriginalLimits(), FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,
 		Heartbeat: r.cfg.Heartbeat, Election: r.cfg.Election, Snapshots: r.cfg.Snapshots, Queues: r.cfg.Queues, Neighbours: r.neighbours, TempBudget: r.cfg.Room.Temp,
 		MachineBudget: r.cfg.Room.Machines,
-		StallAfter:    r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, Now: r.cfg.Now,
+		StallAfter:    r.cfg.StallAfter, MachineStallAfter: r.cfg.MachineStallAfter, DiskFaults: r.cfg.DiskFaults, SharedLog: r.cfg.SharedLog, Now: r.cfg.Now,
 		ClusterTime: func(now time.Time) (time.Time, bool) {
 			now, ok := r.cfg.RollCall.ClusterTime(now, cmp.Or(r.Live(), r.closing.Load()))
 			return now, ok && r.cfg.RollCall.Witness(id, info.Incarnation) == "" && !r.isOut()

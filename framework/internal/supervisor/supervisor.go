@@ -23,6 +23,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -42,6 +43,7 @@ type Config struct {
 	Heartbeat, Election           time.Duration
 	StallAfter, MachineStallAfter time.Duration
 	DiskFaults                    *engine.DiskFaults
+	SharedLog                     *sharedlog.Log
 	Snapshots                     replica.SnapshotPolicy
 	Queues                        replica.QueueLimits
 	Helm                          *helm.Config

@@ -66,6 +66,9 @@ func (sv *Surveyor) Self() service.NodeInfo {
 	if sv.cfg.DroppedLogLines != nil {
 		info.DroppedLogLines = sv.cfg.DroppedLogLines()
 	}
+	if err := sv.cfg.SharedLog.Stats().Err; err != nil {
+		info.SharedLogErr = err.Error()
+	}
 	if sv.cfg.Secrets != nil {
 		info.Secrets = sv.cfg.Secrets()
 	}

@@ -25,6 +25,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
 // Config is what a Surveyor needs of its node. framework.NodeConfig documents the settings.
@@ -54,6 +55,7 @@ type Config struct {
 	Probation *probation.Watch
 	Links     *links.Monitor
 	Replicas  *supervisor.Supervisor
+	SharedLog *sharedlog.Log
 	Running   context.Context // ends when the node begins to close
 }
 

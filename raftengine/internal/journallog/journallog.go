@@ -82,6 +82,7 @@ func Config(c *engine.Config, dir string, fsys journal.FS, log *slog.Logger) jou
 	return journal.Config{
 		Dir: dir, FS: fsys, Cluster: c.Cluster, Group: c.Group.ID, Replica: vsr.ID(max(1, xxhash.Sum64String(string(c.Self)))), Node: string(c.Self), Plain: true, Short: c.ShortOfDisk, MayGrow: c.MayGrow,
 		PipelineMax: 1, BatchBytesMax: logstore.EntryBytesMax, SegmentBytes: journalFileBytes, SegmentFirst: journalFirstBytes, Logger: log,
+		SharedLog: c.SharedLog(),
 	}
 }
 

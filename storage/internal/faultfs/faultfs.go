@@ -1,27 +1,27 @@
-package journal
+// Package faultfs injects the faults of a failing disk into the files of journals and of the shared log.
+package faultfs
 
 import (
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/internal/optional"
 )
 
-// Faults simulates a failing disk. Store is called before each write that needs new
-// disk space, Sync before each sync. If one of them returns an error, the write or sync
-// fails with that error.
+// Faults is journal.Faults.
 type Faults interface {
 	Store() error
 	Sync() error
 }
 
-// WithFaults returns fsys with these faults.
-func WithFaults(fsys FS, faults Faults) FS { return &faultyFS{fsys, faults} }
+// Wrap returns fsys with these faults.
+func Wrap(fsys storage.Files, faults Faults) storage.Files { return &faultyFS{fsys, faults} }
 
 type faultyFS struct {
-	FS
+	storage.Files
 	faults Faults
 }
 
-func (f *faultyFS) OpenFile(name string, flag int) (File, error) {
-	file, err := f.FS.OpenFile(name, flag)
+func (f *faultyFS) OpenFile(name string, flag int) (storage.File, error) {
+	file, err := f.Files.OpenFile(name, flag)
 	if err != nil {
 		return nil, err
 	}
@@ -32,24 +32,24 @@ func (f *faultyFS) SyncDir(dir string) error {
 	if err := f.faults.Sync(); err != nil {
 		return err
 	}
-	return f.FS.SyncDir(dir)
+	return f.Files.SyncDir(dir)
 }
 
 func (f *faultyFS) AvoidCopies(dir string) {
-	if a, ok := f.FS.(optional.CopyAvoider); ok {
+	if a, ok := f.Files.(optional.CopyAvoider); ok {
 		a.AvoidCopies(dir)
 	}
 }
 
 func (f *faultyFS) Overwrites(name string) optional.Overwriting {
-	if a, ok := f.FS.(optional.CopyAvoider); ok {
+	if a, ok := f.Files.(optional.CopyAvoider); ok {
 		return a.Overwrites(name)
 	}
 	return optional.InPlace
 }
 
 type faultyFile struct {
-	File
+	storage.File
 	faults Faults
 }
 
