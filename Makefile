@@ -211,7 +211,11 @@ BENCH := $(GO) test -run '^$$' -benchtime 1x -timeout 180m -bench
 bench-limit: ## the engines, other libraries, and a program that replicates without a protocol
 	cd tools/bench-limit && GODEBUG=madvdontneed=0 $(BENCH) '^BenchmarkTable' .
 
-bench: bench-limit ## and the tables of raft, groups and plugins; BENCH_ROUNDS and BENCH_ROUND lengthen it
+bench-groups: ## the same callers on 1 to 128 groups, beside dragonboat; BENCH_GROUPS='-iops 100 -groups 30' throttles three processes
+	CGO_ENABLED=0 $(GO) build -o bin/diarchy ./cmd/diarchy
+	cd tools/bench-limit && $(GO) run ./groups -diarchy $(CURDIR)/bin/diarchy $(BENCH_GROUPS)
+
+bench: bench-limit bench-groups ## and the tables of raft, groups and plugins; BENCH_ROUNDS and BENCH_ROUND lengthen it
 	$(BENCH) '^BenchmarkTable' ./raftengine
 	$(BENCH) '^BenchmarkTable' ./framework/replica
 	$(BENCH) '^BenchmarkTable' ./plugins
