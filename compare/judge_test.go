@@ -47,7 +47,7 @@ func TestSentences(t *testing.T) {
 		{"clear", planted.Two, quiet, compare.Costs, "", []string{"vsr takes the least CPU", "raft takes"}},
 		{"clear", planted.Two, quiet, compare.Rates, "", []string{"vsr keeps up with 20,000 operations a second, raft with 5,000."}},
 		{"clear", planted.Two, quiet, compare.Outages, "kill-leader", []string{"vsr acknowledges writes again after 0.", ", raft after 1.", "times as long ("}},
-		{"clear", planted.Two, quiet, compare.Outages, "kill-follower", []string{"No engine stops", "compared with before the fault: raft 8"}},
+		{"clear", planted.Two, quiet, compare.Outages, "kill-follower", []string{"always acknowledged within", "in any round, compared with before the fault: raft 8"}},
 		{"seen once", planted.Two, quiet, compare.Recoveries, "", []string{"vsr", "by its log and as a new replica"}},
 		{"equal", twins, quiet, compare.Throughput, "", []string{"are equal in throughput at 1 and 64 clients: no difference beyond the noise, 1.0"}},
 		{"noisy", twins, noisy, compare.Throughput, "", []string{"No clear winner between", "in throughput", "the noise hides differences of up to"}},

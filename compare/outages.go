@@ -45,6 +45,60 @@ func (f Fault) Kept() []float64 {
 	return out
 }
 
+// A stall is at least stallTicks in a row with less than stallShare of the usual answers. With fewer than stallAnswers in
+// a usual Tick, that could be chance.
+const stallTicks, stallShare, stallAnswers = 2, 0.25, 20
+
+// Stalls returns the times at which answers nearly stopped, apart from the round's Gaps. Some may precede the fault.
+func (r FaultRound) Stalls() (out []Pause) {
+	var before []int64
+	for _, t := range r.Timeline {
+		if t.AtS+tickS <= 0 {
+			before = append(before, t.Done)
+		}
+	}
+	slices.Sort(before)
+	if len(before) == 0 || before[len(before)/2] < stallAnswers || r.FirstWriteS < 0 {
+		return nil
+	}
+	least := stallShare * float64(before[len(before)/2])
+	for from := 0; from < len(r.Timeline); from++ {
+		to := from
+		for to < len(r.Timeline) && float64(r.Timeline[to].Done) < least {
+			to++
+		}
+		if to-from >= stallTicks && from > 0 { // at the beginning, the clients connect
+			stall := Pause{r.Timeline[from].AtS, r.Timeline[to-1].AtS + tickS}
+			touches := func(gap Pause) bool { return stall.FromS <= gap.ToS+tickS && gap.FromS <= stall.ToS }
+			if !slices.ContainsFunc(r.Gaps(), touches) {
+				out = append(out, stall)
+			}
+		}
+		from = to
+	}
+	return out
+}
+
+// laterStalls describes the longest stall after the fault. It returns "" if there was none.
+func (f Fault) laterStalls() string {
+	var longest Pause
+	rounds := 0
+	for _, r := range f.Rounds {
+		later := slices.DeleteFunc(r.Stalls(), func(p Pause) bool { return p.FromS < 0 })
+		rounds += min(len(later), 1)
+		for _, p := range later {
+			if p.ToS-p.FromS > longest.ToS-longest.FromS {
+				longest = p
+			}
+		}
+	}
+	if rounds == 0 {
+		return ""
+	}
+	return fmt.Sprintf(" In %d of %s, %s also stalled: for %s, from %s after the fault.",
+		rounds, plural(len(f.Rounds), "round"), f.Engine, figure.Seconds(longest.ToS-longest.FromS), figure.Seconds(longest.FromS))
+}
+
 func (j judge) outages() []Finding {
 	var out []Finding
 	for _, f := range j.Faults {
@@ -62,7 +116,7 @@ func (j judge) outage(name string) Finding {
 	out := Finding{Topic: Outages, Name: name}
 	var entries []entry
 	var kept, dead, outlasted []string
-	longest := 0.0
+	longest, stalls := 0.0, ""
 	for _, f := range j.Faults {
 		if f.Name != name || j.wrong[f.Engine] || len(f.Rounds) == 0 {
 			continue
@@ -76,7 +130,8 @@ func (j judge) outage(name string) Finding {
 			outlasted = append(outlasted, fmt.Sprintf("on %s in %d of %s", f.Engine, n, plural(len(f.Rounds), "round")))
 		}
 		entries = append(entries, entry{f.Engine, seconds})
-		kept = append(kept, fmt.Sprintf("%s %s", f.Engine, figure.Percent(Typical(f.Kept()))))
+		kept = append(kept, fmt.Sprintf("%s %s", f.Engine, figure.Percent(slices.Min(f.Kept()))))
+		stalls += f.laterStalls()
 		longest = max(longest, slices.Max(seconds))
 	}
 	if s, ok := rank(name, entries, true); ok {
@@ -87,7 +142,10 @@ func (j judge) outage(name string) Finding {
 		out.Text = "No engine without errors was tested here."
 	case len(entries) == 0:
 	case longest < j.Work.OutageMinS():
-		out.Text = fmt.Sprintf("No engine stops: the next write is acknowledged within %s. Lowest throughput, compared with before the fault: %s.", figure.Seconds(longest), figure.List(kept))
+		out.Text = fmt.Sprintf("The next write is always acknowledged within %s.", figure.Seconds(longest))
+		if stalls == "" {
+			out.Text += " Lowest throughput in any round, compared with before the fault: " + figure.List(kept) + "."
+		}
 	case trialNamed(name).slows:
 		out.Text = inOrder("has only slow writes ", "for ", entries, out.Standings)
 	case trialNamed(name).summed:
@@ -95,6 +153,7 @@ func (j judge) outage(name string) Finding {
 	default:
 		out.Text = inOrder("acknowledges writes again ", "after ", entries, out.Standings)
 	}
+	out.Text += stalls
 	if len(outlasted) > 0 {
 		out.Text += " Writes went on only when the fault was ended " + figure.List(outlasted) + "."
 	}

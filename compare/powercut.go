@@ -43,6 +43,16 @@ const (
 	powerCutTakes = 4 * time.Second
 )
 
+// PowerCutMethod says in a few sentences how the PowerCuts were made and judged.
+func (r *Result) PowerCutMethod() []string {
+	return []string{
+		fmt.Sprintf("Each round starts %s in one process, on simulated disks whose syncs take %s. %d clients write for %s.",
+			plural(r.Work.voters(), "new node"), figure.Seconds(cutSync.Seconds()), cutClients, figure.Seconds(cutAfter.Seconds())),
+		"Then the disks of all nodes fail at the same moment, under load, and lose all that was not synced. The nodes restart.",
+		"Every acknowledged write is checked: the restarted log must reach beyond its position. A sample is also read back, and checked for linearizability.",
+	}
+}
+
 // whyNoPowerCut returns "" if the contestant's durability can be tested.
 func (x Contestant) whyNoPowerCut() string {
 	switch p := x.local; {

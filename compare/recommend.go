@@ -22,6 +22,8 @@ type Recommendation struct {
 	// Text is the answer in a few sentences. Reasons have the figures behind it, and what speaks against it.
 	Text    string   `json:"text"`
 	Reasons []string `json:"reasons,omitempty"`
+	// Why names the figure that speaks most for Engine, and the rule. It is "" if there was no choice.
+	Why string `json:"why,omitempty"`
 	// Figures and Notes have the content of Reasons for display: the figures of all engines as a table, and the rest as sentences.
 	Figures []Figure `json:"figures,omitempty"`
 	Notes   []string `json:"notes,omitempty"`
@@ -77,7 +79,8 @@ func Recommend(r *Result) Recommendation {
 	if len(r.Problems) > 0 {
 		out.Text += " But see the reasons to doubt the figures."
 	}
-	out.Figures, out.Notes = j.figures(), slices.Concat(j.layoutReasons(places), notes)
+	out.Why = whyChosen(level, names, criteria)
+	out.Figures, out.Notes = j.figures(), slices.Concat(j.layoutReasons(places), uncounted(criteria), notes)
 	out.Reasons = slices.Concat(reasons(out.Engine, criteria), out.Notes)
 	out.Commands = j.commands(out.Leader)
 	return out
@@ -119,17 +122,63 @@ func (j judge) figures() (out []Figure) {
 		}
 	}
 	for _, c := range j.criteria(names) {
-		f := Figure{Name: c.name, Values: make([]string, len(j.Engines))}
-		for _, e := range c.entries {
-			f.Values[position(j.Result, e.engine)] = c.value(e)
-			isLevel := func(o entry) bool { return o.engine != e.engine && c.clearlyBehind(o.engine, e.engine) == 1 }
-			if len(c.entries) > 1 && !slices.ContainsFunc(c.entries, isLevel) {
-				f.Ahead = e.engine
-			}
+		out = append(out, j.figureOf(c))
+		if len(c.equal) > 0 {
+			out = append(out, j.figureOf(criterion{name: "The same with equal timeouts (does not count)", show: c.show, floor: c.floor, entries: c.equal}))
 		}
-		out = append(out, f)
 	}
 	return append(out, j.durability()...)
+}
+
+func (j judge) figureOf(c criterion) Figure {
+	f := Figure{Name: c.name, Values: make([]string, len(j.Engines))}
+	for _, e := range c.entries {
+		f.Values[position(j.Result, e.engine)] = c.value(e)
+		isLevel := func(o entry) bool { return o.engine != e.engine && c.clearlyBehind(o.engine, e.engine) == 1 }
+		if len(c.entries) > 1 && !slices.ContainsFunc(c.entries, isLevel) {
+			f.Ahead = e.engine
+		}
+	}
+	return f
+}
+
+// whyChosen names the criterion in which the first of the level engines has its greatest lead. If that engine is alone,
+// only leads beyond the noise count.
+func whyChosen(level, names []string, criteria []criterion) string {
+	engine, rivals, lead := level[0], names, criterion.clearlyBehind
+	text := "Why " + engine + ": no other engine's greatest disadvantage is smaller."
+	if len(level) > 1 {
+		rivals = level[1:]
+		lead = func(c criterion, rival, engine string) float64 { return c.behindBest(rival) / c.behindBest(engine) }
+		text = "Why " + engine + ": no figure that counts puts it clearly ahead of " + figure.Either(rivals) + ", so the means decide."
+	}
+	most, best := 1.0, ""
+	for _, c := range criteria {
+		c.aside = ""
+		for _, rival := range rivals {
+			if times := lead(c, rival, engine); times > most {
+				most, best = times, c.figures()
+			}
+		}
+	}
+	if best == "" {
+		return ""
+	}
+	return text + " Its greatest lead: " + best + "."
+}
+
+// uncounted explains the figures that are shown, but have no say.
+func uncounted(criteria []criterion) (out []string) {
+	for _, c := range criteria {
+		if len(c.entries) > 1 && slices.ContainsFunc(c.entries, func(e entry) bool { return Typical(e.rounds) < c.floor }) {
+			out = append(out, "Pauses of less than "+c.show(c.floor)+" count as equally good.")
+			break
+		}
+	}
+	if slices.ContainsFunc(criteria, func(c criterion) bool { return len(c.equal) > 0 }) {
+		out = append(out, "The figures with equal timeouts do not count, because the recommended group runs with its engine's own timeouts.")
+	}
+	return out
 }
 
 // bestMeasured returns the engines that have the most figures, and the others. An engine must not win because it broke

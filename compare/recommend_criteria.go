@@ -25,6 +25,8 @@ type criterion struct {
 	failed map[string]string
 	// aside follows the figures in brackets.
 	aside string
+	// equal has the entries with equal timeouts, which are shown but do not count.
+	equal []entry
 }
 
 // failedBy is the disadvantage of an engine that failed a criterion. It is beyond any ratio of figures.
@@ -115,7 +117,8 @@ func (j judge) criteria(names []string) (out []criterion) {
 		}
 	}
 	for _, c := range all {
-		c.entries = slices.DeleteFunc(c.entries, func(e entry) bool { return !slices.Contains(names, e.engine) || Typical(e.rounds) <= 0 })
+		unwanted := func(e entry) bool { return !slices.Contains(names, e.engine) || Typical(e.rounds) <= 0 }
+		c.entries, c.equal = slices.DeleteFunc(c.entries, unwanted), slices.DeleteFunc(c.equal, unwanted)
 		if len(c.entries) > 0 {
 			out = append(out, c)
 		}
@@ -167,6 +170,7 @@ func (j judge) faultCriterion(k *faultKind) criterion {
 		}
 	}
 	if equal, _ := j.outageTimes(k.name + EqualTimeouts); equal != "" {
+		c.equal = j.outageEntries(k.name + EqualTimeouts)
 		c.aside = strings.TrimPrefix(EqualTimeouts, ", ") + ": " + equal
 	}
 	return c

@@ -252,3 +252,63 @@ func TestLayoutAsABaseline(t *testing.T) {
 		}
 	}
 }
+
+func TestRecommendationSaysWhy(t *testing.T) {
+	f := &figures{}
+	f.throughput("a", 100, 190, 120)
+	f.throughput("b", 200, 110, 170)
+	f.outage("a", "kill-leader", 0.03, 0.03, 0.03)
+	f.outage("b", "kill-leader", 0.06, 0.06, 0.06)
+	f.outage("a", "kill-leader"+EqualTimeouts, 0.04, 0.04, 0.04)
+	f.outage("b", "kill-leader"+EqualTimeouts, 0.25, 0.26, 0.27)
+	got := Recommend(&f.Result)
+	if !strings.HasSuffix(got.Why, "so the means decide. Its greatest lead: at 64 clients, operations a second are 155 with b and 132 with a.") {
+		t.Error(got.Why)
+	}
+	if last := got.Figures[len(got.Figures)-1]; got.Engine != "b" || last.Ahead != "a" || !strings.Contains(last.Name, "equal timeouts") {
+		t.Errorf("%s is recommended, and the last figure is %+v", got.Engine, last)
+	}
+	if notes := strings.Join(got.Notes, " "); !strings.Contains(notes, "equal timeouts do not count") || !strings.Contains(notes, "less than 0.10 s") {
+		t.Error(notes)
+	}
+	f.outage("a", "cut-leader", 1, 1, 1)
+	f.outage("b", "cut-leader", 3, 3, 3)
+	if why := Recommend(&f.Result).Why; !strings.HasPrefix(why, "Why a: no other") || !strings.Contains(why, "1.0 s with a and 3.0 s with b") {
+		t.Error(why)
+	}
+}
+
+func TestSampleIsExplained(t *testing.T) {
+	f := &figures{}
+	f.throughput("a", 100)
+	f.Loads[0].Rounds[0].Done = 50
+	got := judge{Result: &f.Result}.promises().Text
+	if !strings.HasPrefix(got, "Of 50 operations in all rounds, a sample of 1 was checked") || !strings.Contains(got, "too slow for all") {
+		t.Error(got)
+	}
+}
+
+func TestStallAfterTheFailoverIsNotHidden(t *testing.T) {
+	for _, c := range []struct {
+		from int // the first of four ticks without answers; the fault is at tick 20
+		want string
+	}{
+		{31, "within 40 ms. In 1 of 2 rounds, a also stalled: for 0.40 s, from 1.1 s after the fault."},
+		{20, "before the fault: a 0 %."}, // the failover itself
+		{5, "before the fault: a 0 %."},
+	} {
+		f := &figures{}
+		round := &f.outage("a", "kill-leader", 0.04, 0.03).Rounds[0]
+		round.Dip = 1
+		for i := range 50 {
+			tick := Tick{AtS: float64(i-20) * tickS, Done: 100}
+			if c.from <= i && i < c.from+4 {
+				tick.Done = 0
+			}
+			round.Timeline = append(round.Timeline, tick)
+		}
+		if got := (judge{Result: &f.Result}).outage("kill-leader").Text; !strings.HasSuffix(got, c.want) {
+			t.Errorf("from tick %d: %s", c.from, got)
+		}
+	}
+}

@@ -83,7 +83,7 @@ var faultColumns = []column[Fault]{
 func Table(w io.Writer, r, baseline *Result) error {
 	t := &table{}
 	advice := Recommend(r)
-	t.paragraph("Recommendation: " + advice.Text)
+	t.paragraph("Recommendation: " + advice.Text + " " + advice.Why)
 	for _, note := range advice.Notes {
 		t.paragraph("- " + note)
 	}

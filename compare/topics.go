@@ -20,6 +20,8 @@ func (j judge) promises() Finding {
 		text += " Their figures are not compared."
 	case len(all) == 0:
 		text = "No load was run, so nothing was checked."
+	case slices.ContainsFunc(all, func(w Where) bool { return w.Checked > 0 && int64(w.Checked) < w.Done }):
+		text += " That check is too slow for all operations. The other writes were checked only for a log position of their own."
 	}
 	return Finding{Topic: Promises, Text: text, Bad: bad}
 }
@@ -41,7 +43,7 @@ func Checked(all []Where) (text string, bad bool) {
 	slices.Sort(unsure)
 	count := figure.Whole(checked) + " operations checked: "
 	if checked < done {
-		count = figure.Whole(checked) + " of " + figure.Whole(done) + " operations checked: "
+		count = "Of " + figure.Whole(done) + " operations in all rounds, a sample of " + figure.Whole(checked) + " was checked: "
 	}
 	switch {
 	case len(broken) > 0:

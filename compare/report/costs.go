@@ -1,7 +1,6 @@
 package report
 
 import (
-	"fmt"
 	"slices"
 
 	"github.com/diarchy/diarchy/compare"
@@ -13,23 +12,27 @@ type cost struct {
 	title, note string
 	parts       []func(compare.Cost) *float64
 	words       func(float64) string
+	// isJudged is true for the cost that the section's sentence compares at every load.
+	isJudged bool
 }
 
+const perOperation = "per operation"
+
 var costs = []cost{
-	{"CPU time", "leader, followers, state machines; from dark to pale", []func(compare.Cost) *float64{
+	{"CPU time", perOperation, []func(compare.Cost) *float64{
 		func(c compare.Cost) *float64 { return c.LeaderCPUus },
 		func(c compare.Cost) *float64 { return c.FollowersCPUus },
 		func(c compare.Cost) *float64 { return c.MachinesCPUus },
-	}, figure.Micros},
-	one("fsyncs", "", figure.Short, func(c compare.Cost) *float64 { return c.Fsyncs }),
-	one("Bytes to disk", "", figure.Bytes, func(c compare.Cost) *float64 { return c.DiskBytes }),
-	one("Bytes on the wire", "", figure.Bytes, func(c compare.Cost) *float64 { return c.WireBytes }),
-	one("Allocations", "", figure.Short, func(c compare.Cost) *float64 { return c.Allocs }),
-	one("Memory", "total of the largest node", figure.Bytes, func(c compare.Cost) *float64 { return c.RSSBytes }),
+	}, figure.Micros, true},
+	one("Syncs", perOperation, figure.Short, func(c compare.Cost) *float64 { return c.Fsyncs }),
+	one("Bytes to disk", perOperation, figure.Bytes, func(c compare.Cost) *float64 { return c.DiskBytes }),
+	one("Bytes on the wire", perOperation, figure.Bytes, func(c compare.Cost) *float64 { return c.WireBytes }),
+	one("Allocations", perOperation, figure.Short, func(c compare.Cost) *float64 { return c.Allocs }),
+	one("Memory", "of the largest node", figure.Bytes, func(c compare.Cost) *float64 { return c.RSSBytes }),
 }
 
 func one(title, note string, words func(float64) string, of func(compare.Cost) *float64) cost {
-	return cost{title, note, []func(compare.Cost) *float64{of}, words}
+	return cost{title, note, []func(compare.Cost) *float64{of}, words, false}
 }
 
 // typical returns the typical value of each part of a cost, and the sum of these values. It uses
@@ -48,33 +51,41 @@ func (c cost) typical(l compare.Load) (parts []float64, whole float64) {
 	return parts, whole
 }
 
-// costs shows the costs of an operation at the load with the most clients, where costs matter most.
+// costs shows the CPU time at every load, and the other costs at the load with the most clients, where they matter most.
 // It ignores the loads with a fixed rate.
 func (p *page) costs() []section {
 	loads := p.sorted(false)
 	if len(loads) == 0 {
 		return nil
 	}
-	at := loads[len(loads)-1].At()
-	loads = slices.DeleteFunc(loads, func(l compare.Load) bool { return l.At() != at })
-	says := p.finding(compare.Costs, "").Text
-	s := section{ID: "cost", Title: "Cost per operation", Says: says, Halves: true,
-		Note: fmt.Sprintf("Per operation, for all nodes together, at %s. Shorter is better.", at)}
+	var places []string
+	for _, l := range loads {
+		places = append(places, l.At())
+	}
+	places = slices.Compact(places)
+	s := section{ID: "cost", Title: "Costs", Says: p.finding(compare.Costs, "").Text, Halves: true,
+		Note: "Shorter is better. Costs per operation are for all nodes together. CPU time, from dark to pale: leader, followers, state machines."}
 	for _, c := range costs {
-		var rows []bar
-		for _, l := range loads {
-			if parts, whole := c.typical(l); whole > 0 {
-				rows = append(rows, bar{p.marked(l.Engine), engineInk(p.engine(l.Engine)), parts, c.words(whole), p.wrong[l.Engine]})
-			}
+		shown := places[len(places)-1:]
+		if c.isJudged {
+			shown = places
 		}
-		if len(rows) > 0 {
-			s.Pictures = append(s.Pictures, barPicture(half, c.title, c.note, c.title+" per operation. "+says, rows))
+		for _, at := range shown {
+			var rows []bar
+			for _, l := range loads {
+				if parts, whole := c.typical(l); whole > 0 && l.At() == at {
+					rows = append(rows, bar{p.marked(l.Engine), engineInk(p.engine(l.Engine)), parts, c.words(whole), p.wrong[l.Engine]})
+				}
+			}
+			if note := c.note + " at " + at; len(rows) > 0 {
+				s.Pictures = append(s.Pictures, barPicture(half, c.title, note, c.title+" "+note+". "+s.Says, rows))
+			}
 		}
 	}
 	if len(s.Pictures) == 0 {
 		return nil
 	}
-	return []section{p.checked(s, func(w compare.Where) bool { return w.At == at })}
+	return []section{p.checked(s, p.at(false))}
 }
 
 var ways = []struct{ way, title string }{

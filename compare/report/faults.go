@@ -81,17 +81,19 @@ func (t timeline) gaps() []compare.Pause {
 
 func (t timeline) Plot(c draw.Canvas, p *plot.Plot) {
 	x, y := p.Transforms(&c)
-	for _, gap := range t.gaps() {
-		from, to := gap.FromS, gap.ToS
-		c.FillPolygon(inkGap, []vg.Point{{X: x(from), Y: c.Min.Y}, {X: x(to), Y: c.Min.Y}, {X: x(to), Y: c.Max.Y}, {X: x(from), Y: c.Max.Y}})
+	bands := func(k ink, all []compare.Pause) {
+		for _, band := range all {
+			from, to := x(band.FromS), x(band.ToS)
+			c.FillPolygon(k, []vg.Point{{X: from, Y: c.Min.Y}, {X: to, Y: c.Min.Y}, {X: to, Y: c.Max.Y}, {X: from, Y: c.Max.Y}})
+		}
 	}
+	bands(inkGrid, t.Stalls())
+	bands(inkGap, t.gaps())
 	line := make([]vg.Point, 0, len(t.Timeline))
 	half := (t.Timeline[1].AtS - t.Timeline[0].AtS) / 2
 	for i, tick := range t.Timeline {
 		line = append(line, vg.Point{X: x(tick.AtS + half), Y: min(y(t.perSecond(i)), c.Max.Y)})
 	}
-	area := append([]vg.Point{{X: line[0].X, Y: c.Min.Y}}, line...)
-	c.FillPolygon(t.ink.shade(3), append(area, vg.Point{X: line[len(line)-1].X, Y: c.Min.Y}))
 	c.StrokeLines(draw.LineStyle{Color: t.ink, Width: 1.75}, line)
 	t.marks(c, x)
 }
@@ -190,7 +192,14 @@ func gapWords(r compare.FaultRound) string {
 	if r.FirstWriteS < 0 {
 		return "no write afterwards"
 	}
-	return "no write for " + figure.Seconds(r.FirstWriteS) + " in this round"
+	text := "next write after " + figure.Seconds(r.FirstWriteS)
+	if r.PauseFromS > 0 || len(r.Pauses) > 0 {
+		text = "no write for " + figure.Seconds(r.FirstWriteS)
+	}
+	if n := len(r.Stalls()); n > 0 {
+		text += ", " + counted(n, "stall")
+	}
+	return text
 }
 
 // evenTicks places ticks at round numbers and equal distances. most is the largest number of

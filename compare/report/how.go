@@ -59,17 +59,20 @@ func (p *page) operation(id, title string, of func(compare.Explanation) *compare
 		}
 		scene, count := *of(e), map[diagram.Kind]int{}
 		for _, step := range scene.Steps {
-			count[step.Kind]++
+			if slices.Contains(scene.Lanes, diagram.Lane{Node: step.Node, Role: diagram.Leader}) { // the others' steps may come after the result
+				count[step.Kind]++
+			}
 		}
 		scene.Title = e.Engine + ": " + strings.ToLower(title)
 		s.scenes = append(s.scenes, scene)
-		parts = append(parts, fmt.Sprintf("%s used %s and %s", e.Engine, counted(count[diagram.Message], "message"), counted(count[diagram.Sync], "sync")))
+		parts = append(parts, fmt.Sprintf("the leader of %s sent %s and made %s", e.Engine, counted(count[diagram.Message], "message"), counted(count[diagram.Sync], "sync")))
 	}
 	if len(parts) == 0 {
 		return nil
 	}
-	s.Says = "Until the client had its result, " + strings.Join(parts, "; ") + "."
-	s.Note = "A single client, and otherwise no load. A typical one of several operations is shown."
+	s.Says = "For " + strings.ToLower(title) + ", " + strings.Join(parts, "; ") + "."
+	s.Note = "A single client, and otherwise no load. A typical one of several operations is shown, until the client has its result. " +
+		"The leader waits only for a majority, so it is chance whether the last answer is in the picture."
 	return []section{s.withScenes()}
 }
 
@@ -96,8 +99,8 @@ func (f tracedFailover) phases() []float64 {
 }
 
 func (p *page) failover(fault string) []section {
-	s := section{ID: "failover-" + notInIDs.ReplaceAllString(fault, "-"), Title: "Failover: " + p.Result.Title(fault)}
-	s.Table = &table{Head: slices.Concat([]string{""}, phaseNames, []string{"in all", "seen by clients", "election messages", "election syncs", "each traced failover"})}
+	s := section{ID: "failover-" + notInIDs.ReplaceAllString(fault, "-"), Title: "Steps of a failover: " + p.Result.Title(fault)}
+	s.Table = &table{Head: slices.Concat([]string{""}, phaseNames, []string{"in all", "election messages", "election syncs", "each traced failover"})}
 	var all []tracedFailover
 	var rows []bar
 	for _, e := range p.Explanations {
@@ -115,16 +118,17 @@ func (p *page) failover(fault string) []section {
 			totals = append(totals, figure.Micros(r.TotalUS()))
 		}
 		s.Table.Rows = append(s.Table.Rows, p.row("", e.Engine, figure.Micros(f.DetectionUS), figure.Micros(f.ElectionUS), figure.Micros(f.FirstCommitUS),
-			figure.Micros(f.TotalUS()), figure.Micros(f.ClientsUS), fmt.Sprint(f.Messages), fmt.Sprint(f.Syncs), strings.Join(totals, ", ")))
+			figure.Micros(f.TotalUS()), fmt.Sprint(f.Messages), fmt.Sprint(f.Syncs), strings.Join(totals, ", ")))
 		if len(f.Reasons) > 0 {
-			s.Points = append(s.Points, fmt.Sprintf("In %s, a follower %s.", e.Engine, strings.Join(f.Reasons, ". It then ")))
+			s.Points = append(s.Points, fmt.Sprintf("After %s, a follower of %s %s.", strings.TrimSuffix(fault, compare.EqualTimeouts), e.Engine, strings.Join(f.Reasons, ". It then ")))
 		}
+		s.Points = append(s.Points, p.unknownMessages(e.Engine, f.Scene)...)
 	}
 	if len(all) == 0 {
 		return nil
 	}
 	s.Says = whySooner(all)
-	s.Points = append(s.Points, p.contradictions(fault, all)...)
+	s.Points = slices.Concat(p.measured(fault), p.contradictions(fault, all), s.Points)
 	s.Lead = wideAndNarrow(func(w vg.Length) template.HTML {
 		return barPicture(w, "", "from left to right: "+strings.Join(phaseNames, ", "), s.Says, rows)
 	})
@@ -132,6 +136,20 @@ func (p *page) failover(fault string) []section {
 		"when a follower first asks for a new leader. The election or view change ends when there is one. " +
 		"The first commit includes the time in which the clients find that leader."
 	return []section{s.withScenes()}
+}
+
+// measured recalls the figures of the measured rounds, which differ from the traced ones.
+func (p *page) measured(fault string) []string {
+	var parts []string
+	for _, f := range p.Faults {
+		if seconds, never := f.Outage(); f.Name == fault && never == 0 && len(seconds) > 0 {
+			parts = append(parts, figure.Seconds(compare.Typical(seconds))+" with "+f.Engine)
+		}
+	}
+	if len(parts) == 0 {
+		return nil
+	}
+	return []string{"These traced failovers are separate runs, so their times differ from those of the measured rounds: " + figure.List(parts) + "."}
 }
 
 // contradictions warns if the measured rounds rank two engines the other way round.
@@ -165,7 +183,7 @@ func whySooner(all []tracedFailover) string {
 		return fmt.Sprintf("The longest phase of %s is the %s: %s of %s.", fast.engine, phaseNames[longest], figure.Micros(fast.phases()[longest]), figure.Micros(fast.TotalUS()))
 	}
 	if slow.TotalUS() <= alike*fast.TotalUS() {
-		return fmt.Sprintf("The engines failed over about equally fast, in %s to %s.", figure.Micros(fast.TotalUS()), figure.Micros(slow.TotalUS()))
+		return "The engines failed over about equally fast, in " + between(figure.Micros(fast.TotalUS()), figure.Micros(slow.TotalUS())) + "."
 	}
 	phase, most := 0, math.Inf(-1)
 	for i := range phaseNames {

@@ -47,9 +47,9 @@ func TestPageSaysWhyEnginesDiffer(t *testing.T) {
 	check(t, "explained", page)
 	for _, want := range []string{
 		"vsr failed over sooner than raft, mostly because its election took 5.0 ms instead of 90 ms.",
-		"In raft, a follower suspects.",
+		"After kill-leader, a follower of raft suspects.", "2.0 copies per operation. A copy has 200 B",
 		"at 10 clients, raft sends 400 B of commands and 120 B of headers; vsr sends 400 B of commands and 24 B of headers.",
-		"In raft, each Accept has 150 B of headers with a batch of 1.0. Each further command in the batch adds about 50 B.",
+		"In raft, each Accept has 150 B of headers when it carries 1 command. Each further command in the same message adds about 50 B.",
 		"n1→n2 <Accept>", "etcd is missing here, or shown only in part: the engine reports no trace.",
 	} {
 		if !strings.Contains(visibleText(page), want) {
@@ -76,6 +76,40 @@ func TestSimilarFailoversHaveNoWinner(t *testing.T) {
 	got := whySooner([]tracedFailover{{compare.Failover{DetectionUS: 50_000}, "a"}, {compare.Failover{ElectionUS: 55_000}, "b"}})
 	if !strings.Contains(got, "about equally fast") {
 		t.Error(got)
+	}
+}
+
+func TestPageExplainsItsFiguresOnce(t *testing.T) {
+	r := planted.Result(planted.Two, planted.Options{Clients: []int{1, 64}, Faults: []string{"kill-leader", "kill-leader" + compare.EqualTimeouts}, Rounds: 2})
+	r.Problems = []string{"others use 13 % of the CPU"}
+	for i, e := range r.Engines {
+		r.Engines[i].Settings = map[string]string{"engine": e.Name}
+		x := explained(e.Name, 50_000, 4000, 2)
+		x.Write.Lanes[0].Role = diagram.Leader
+		x.Write.Steps = append(x.Write.Steps, diagram.Step{Kind: diagram.Message, Node: "n2", Peer: "n1", At: 50, End: 60, Text: "Notice"})
+		x.Failovers[0].Rounds[1].Scene = *x.Write
+		x.Failovers = append(x.Failovers, compare.TracedFailovers{Fault: "kill-leader" + compare.EqualTimeouts, Rounds: x.Failovers[0].Rounds})
+		r.Explanations = append(r.Explanations, x)
+		r.PowerCuts = append(r.PowerCuts, compare.PowerCut{Engine: e.Name, Rounds: []compare.PowerCutRound{{Done: 1234}}})
+	}
+	page, err := Page(r, nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, want := range []string{
+		"Why vsr:", "No acknowledged write was lost when all nodes lost power.", "the disks of all nodes fail",
+		"In vsr, suspect_after becomes 500 ms", "A killed leader's port", "Red band", "The median of the traced failovers",
+		"a follower of raft suspects", "a Notice tells", "the leader of raft sent 1 message and", "names of its fields",
+		"CPU time per operation at 1 client", "CPU time per operation at 64 clients", "Memory of the largest node",
+	} {
+		if n := strings.Count(visibleText(page), want); n != 1 {
+			t.Errorf("the page says %q %d times", want, n)
+		}
+	}
+	for want, times := range map[string]int{`class="legend"`: 1, "13\u00a0%": 1, "separate runs, so their times": 2, "ms to 55": 0, noteMark: 0} {
+		if n := bytes.Count(page, []byte(want)); n != times {
+			t.Errorf("the page has %q %d times, expected %d", want, n, times)
+		}
 	}
 }
 

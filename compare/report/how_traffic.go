@@ -3,6 +3,7 @@ package report
 import (
 	"cmp"
 	"fmt"
+	"math"
 	"slices"
 	"strings"
 
@@ -55,14 +56,26 @@ func (p *page) traffic() []section {
 		s.Table.Rows = append(s.Table.Rows, p.trafficRows(l)...)
 	}
 	s.Table.grouped()
+	s.Points = p.copies(loads[len(loads)-1])
 	for _, e := range p.Explanations {
 		if text := headersOf(e.Engine, loads); text != "" {
-			s.Points = append(s.Points, text)
+			s.Points = append(s.Points, strings.TrimSpace(text+" "+p.notesOn(e.Engine).format))
 		}
 	}
 	s.Note = "All replicas together. Headers are all bytes but the commands. Rare kinds of message count only in the sums. " +
 		"TCP, TLS, gossip and other groups are not counted."
 	return []section{s}
+}
+
+// copies explains why an operation's bytes of commands are not the size of a write.
+func (p *page) copies(l tracedLoad) []string {
+	m, ok := l.carrier()
+	if !ok {
+		return nil
+	}
+	return []string{fmt.Sprintf("Each follower gets a copy of each write, and none of a read: %s copies per operation. "+
+		"A copy has %s, because the command wraps the %s of data with a key or other fields.",
+		figure.Short(l.each(m.Commands)), figure.Bytes(float64(m.PayloadBytes)/float64(m.Commands)), figure.Bytes(float64(p.Work.SizeBytes)))}
 }
 
 // rare is the share of messages and of bytes below which a kind gets no row.
@@ -127,9 +140,9 @@ func headersOf(engine string, loads []tracedLoad) string {
 	}
 	slices.SortFunc(all, func(a, b trace.Messages) int { return cmp.Compare(batch(a), batch(b)) })
 	small, large := all[0], all[len(all)-1]
-	text := fmt.Sprintf("In %s, each %s has %s of headers with a batch of %s", engine, small.Name, figure.Bytes(overhead(small)), figure.Short(batch(small)))
+	text := fmt.Sprintf("In %s, each %s has %s of headers when it carries %s", engine, small.Name, figure.Bytes(overhead(small)), counted(int(math.Round(batch(small))), "command"))
 	if more := batch(large) - batch(small); more >= 1 {
-		text += fmt.Sprintf(". Each further command in the batch adds about %s", figure.Bytes(max(overhead(large)-overhead(small), 0)/more))
+		text += fmt.Sprintf(". Each further command in the same message adds about %s", figure.Bytes(max(overhead(large)-overhead(small), 0)/more))
 	}
 	return text + "."
 }

@@ -107,16 +107,23 @@ type panel struct {
 	above             vg.Length // extra space for labels, between the plot and the texts above it
 }
 
+// noteMark separates a title from its note. They are one text element, so that the browser places the note: its font may be
+// wider than the one that was measured.
+const noteMark = "\ue000"
+
+var markedNote = regexp.MustCompile(noteMark + `([^<]*)`)
+
 // write draws the words above a panel.
 func (p panel) write(c draw.Canvas) {
 	at := vg.Point{X: c.Min.X, Y: c.Max.Y - 1}
 	title := words(p.ink, normal, true, draw.XLeft, draw.YTop)
-	c.FillText(title, at, p.title)
-	if p.title != "" {
-		at.X += title.Width(p.title) + 8
-	}
 	unit := words(inkQuiet, small, false, draw.XRight, draw.YTop)
-	c.FillText(words(inkQuiet, normal, false, draw.XLeft, draw.YTop), at, shortenNote(p.note, c.Max.X-at.X-unit.Width(p.unit)-8))
+	note := shortenNote(p.note, c.Max.X-at.X-title.Width(p.title)-unit.Width(p.unit)-16)
+	if p.title == "" {
+		c.FillText(words(inkQuiet, normal, false, draw.XLeft, draw.YTop), at, note)
+	} else {
+		c.FillText(title, at, p.title+noteMark+note)
+	}
 	c.FillText(unit, vg.Point{X: c.Max.X, Y: at.Y}, p.unit)
 }
 
@@ -165,6 +172,7 @@ func renderPanels(width vg.Length, says string, panels ...panel) template.HTML {
 	svg = svg[strings.Index(svg, ">")+1:]
 	svg = inkMark.ReplaceAllStringFunc(svg, inkName)
 	svg = plainFont.Replace(svg)
+	svg = markedNote.ReplaceAllString(svg, `<tspan class="aside" dx="4"> $1</tspan>`)
 	head := fmt.Sprintf(`<svg role="img" aria-label="%s" viewBox="0 0 %.0f %.0f" style="max-width:%.0fpx">`, html.EscapeString(says), width, height, width)
 	return template.HTML(head + svg) //nolint:gosec // the canvas escapes the texts in svg, and EscapeString the label
 }

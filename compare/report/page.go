@@ -121,10 +121,12 @@ func (p *page) build() {
 	p.Promises = p.finding(compare.Promises, "")
 	p.Problems = p.problems()
 	p.Advice = compare.Recommend(p.Result)
-	for _, make := range []func() []section{p.layout, p.loads, p.rates, p.againstLeast, p.latencies, p.faults, p.costs, p.recoveries} {
+	for _, make := range []func() []section{p.layout, p.loads, p.rates, p.againstLeast, p.latencies, p.faults, p.powerCuts, p.costs, p.recoveries} {
 		p.Sections = append(p.Sections, make()...)
 	}
 	p.howItWorks()
+	sayOnce(p.Sections)
+	sayOnce(p.How)
 	p.Facts = p.facts()
 	p.Command = command(p.Result.Command)
 }
@@ -184,7 +186,8 @@ func (p *page) loads() []section {
 		return nil
 	}
 	s := section{ID: "throughput", Title: "Throughput against latency", Says: says, Pictures: []template.HTML{picture},
-		Note:  "Further right and lower is better. Each point is a number of clients that each wait for an answer before the next operation.",
+		Note: "Further right and lower is better. Each point is a number of clients that each wait for an answer before the next operation. " +
+			"Unclear: the difference is within the noise between rounds, or too small to matter.",
 		Table: p.loadTable(false)}
 	return []section{p.checked(s, p.at(false))}
 }
@@ -247,10 +250,13 @@ func (p *page) faults() []section {
 			continue
 		}
 		s := section{ID: "fault-" + notInIDs.ReplaceAllString(f.Name, "-"), Title: "Fault: " + p.Result.Title(f.Name), Says: f.Text, Table: p.faultTable(f.Name)}
+		s.Points = p.faultPoints(f.Name)
 		picture := wideAndNarrow(func(w vg.Length) template.HTML { return p.timelines(w, f.Name, f.Text) })
 		if picture != "" {
 			s.Pictures = []template.HTML{picture}
-			s.Note = "All engines have the same scales. The most typical of the rounds is shown. Shaded: no write was acknowledged."
+			s.Note = "Each chart shows the round whose time without writes is nearest to the mean. Red band: no write was acknowledged for " +
+				figure.Seconds(p.Work.OutageMinS()) + " or more. Grey band: a stall, with less than a quarter of the usual answers. " +
+				"The table covers all rounds. Its throughput is that of a tenth of a second, compared with before the fault."
 			if model := (compare.Fault{Name: f.Name}).Model(); model != "" {
 				s.Note += " This fault is a model. " + model
 			}
@@ -311,7 +317,7 @@ func (p *page) facts() []fact {
 		{"Rounds", p.rounds()},
 		{"Processor", fmt.Sprintf("%s, %d cores, %s busy before", h.CPU, h.Cores, figure.Percent(h.Busy))},
 		{"Memory", figure.Bytes(float64(h.MemoryBytes))},
-		{"Disk", fmt.Sprintf("%s; fsync %s, slowest hundredth %s", h.Filesystem, figure.Micros(h.FsyncP50us), figure.Micros(h.FsyncP99us)) + p.addedSync()},
+		{"Disk", fmt.Sprintf("%s; sync %s, slowest hundredth %s", h.Filesystem, figure.Micros(h.FsyncP50us), figure.Micros(h.FsyncP99us)) + p.addedSync()},
 		{"System", fmt.Sprintf("%s, kernel %s, %s", h.OS, h.Kernel, h.Go)},
 		{"Version", strings.TrimSpace(h.Version + " " + strings.TrimPrefix(h.Commit, "unknown"))},
 		{"When", p.Started.Format("2 January 2006, 15:04 MST") + ", for " + figure.Seconds(p.TookS)},
@@ -372,14 +378,17 @@ func (p *page) rounds() string {
 }
 
 // unit matches a number with its unit, to keep them on one line.
-var unit = regexp.MustCompile(`(\d) (%|(?:µs|ms|s|times|clients?)\b)`)
+var unit = regexp.MustCompile(`(\d) (%|(?:µs|ms|s|B|[KMG]iB|times|clients?)\b)`)
+
+// Unbroken keeps each number of a text on one line with its unit.
+func (*page) Unbroken(text string) string { return unit.ReplaceAllString(text, "$1\u00a0$2") }
 
 // nameBegan and nameGoesOn match the text before and after a part of a longer name, such as a site's.
 var nameBegan, nameGoesOn = regexp.MustCompile(`[\w.-]$`), regexp.MustCompile(`^\.?[\w-]`)
 
 // Colored returns a sentence as HTML with the engines' names in their colours.
 func (p *page) Colored(text string) template.HTML {
-	text = unit.ReplaceAllString(text, "$1\u00a0$2")
+	text = p.Unbroken(text)
 	var names []string
 	for _, e := range p.Engines {
 		if e.Name != "" {

@@ -79,11 +79,11 @@ func (t *table) Of(n int) string {
 func (r row) Wide() int { return 1 + len(r.Cells) }
 
 func (p *page) loadTable(open bool) *table {
-	share, of := "of the best", p.ofBest
+	share, of := "of the highest", p.ofBest
 	if open {
 		share, of = "of the rate", ofRate
 	}
-	t := &table{Head: []string{"", "", "ops/s", "rounds", share, "p50", "p99", "p99.9", "longest", "errors"}}
+	t := &table{Head: []string{"", "", "ops/s", "range of the rounds", share, "p50", "p99", "p99.9", "longest", "errors"}}
 	for _, l := range p.sorted(open) {
 		typical := func(f func(compare.Round) float64) string {
 			return figure.Micros(compare.Typical(l.Believed(f)))
@@ -106,7 +106,7 @@ func (p *page) loadTable(open bool) *table {
 }
 
 // ofBest returns a load's throughput relative to the fastest engine without wrong answers,
-// with the confidence interval.
+// and says if the noise could explain the difference.
 func (p *page) ofBest(l compare.Load) string {
 	perSecond := func(r compare.Round) float64 { return r.PerSecond }
 	best := l
@@ -120,13 +120,13 @@ func (p *page) ofBest(l compare.Load) string {
 	case p.wrong[l.Engine]:
 		return ""
 	case best.Engine == l.Engine:
-		return "best"
+		return "100 %"
 	}
 	r := compare.RatioOf(l.Believed(perSecond), best.Believed(perSecond))
-	if r.Outcome() == compare.TooFew {
+	if o := r.Outcome(); o == compare.TooFew || o == compare.Different {
 		return figure.Percent(r.Times)
 	}
-	return fmt.Sprintf("%s (%.0f to %.0f)", figure.Percent(r.Times), 100*r.Low, 100*r.High)
+	return figure.Percent(r.Times) + ", unclear"
 }
 
 // ofRate returns the share of the offered rate that was reached.
@@ -134,12 +134,20 @@ func ofRate(l compare.Load) string {
 	return figure.Percent(compare.Typical(l.Believed(l.Reached)))
 }
 
-// spread returns the number of rounds and the greatest deviation from their mean.
+// spread returns the lowest and the highest figure of the rounds.
 func spread(rounds []float64) string {
 	if len(rounds) < 2 {
-		return "one"
+		return ""
 	}
-	return fmt.Sprintf("%d, ±%s", len(rounds), figure.Deviation(rounds, compare.Typical(rounds)))
+	return between(figure.Short(slices.Min(rounds)), figure.Short(slices.Max(rounds)))
+}
+
+// between returns a range, or one figure if its ends look the same.
+func between(low, high string) string {
+	if low == high {
+		return low
+	}
+	return low + " to " + high
 }
 
 func failed(l compare.Load) string {
@@ -153,7 +161,7 @@ func failed(l compare.Load) string {
 }
 
 func (p *page) faultTable(name string) *table {
-	t := &table{Head: []string{"", "next write after", "shortest to longest", "lowest throughput", "below 90 % for", "errors", "retries"}}
+	t := &table{Head: []string{"", "next write after", "shortest to longest", "lowest throughput in any round", "below 90 % for", "errors", "retries"}}
 	if (compare.Fault{Name: name}).IsSummed() {
 		t.Head[1] = "without writes for"
 	}
@@ -166,7 +174,7 @@ func (p *page) faultTable(name string) *table {
 			after, span := "never", ""
 			if len(seconds) > 0 {
 				after = figure.Seconds(compare.Typical(seconds))
-				span = figure.Seconds(slices.Min(seconds)) + " to " + figure.Seconds(slices.Max(seconds))
+				span = between(figure.Seconds(slices.Min(seconds)), figure.Seconds(slices.Max(seconds)))
 				if never > 0 {
 					span += fmt.Sprintf(", %d × never", never)
 				}
@@ -179,7 +187,7 @@ func (p *page) faultTable(name string) *table {
 					errors += n
 				}
 			}
-			t.Rows = append(t.Rows, p.row("", e.Name, after, span, figure.Percent(compare.Typical(f.Kept())),
+			t.Rows = append(t.Rows, p.row("", e.Name, after, span, figure.Percent(slices.Min(f.Kept())),
 				figure.Seconds(compare.Typical(dips)), figure.Whole(errors), figure.Whole(retries)))
 			t.Rows[len(t.Rows)-1].Shares = f.Shares()
 		}
