@@ -14,6 +14,7 @@ import (
 	"runtime"
 	"runtime/metrics"
 	"sync"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -38,6 +39,7 @@ var sources = []struct {
 	{"timers", raceTimers},
 	{"maps", rangeOverMaps},
 	{"collections", outliveCollections},
+	{"retries", retryWithoutWaiting},
 	{"process", func(out io.Writer) { fmt.Fprint(out, os.Getpid()) }},
 }
 
@@ -67,6 +69,20 @@ func collectIfNoisy() {
 	if *noise > 0 {
 		runtime.GC()
 	}
+}
+
+var lastChannel chan struct{}
+
+// retryWithoutWaiting ends only if the goroutine loses its turn.
+func retryWithoutWaiting(out io.Writer) {
+	runtime.Gosched() // a new turn
+	var done atomic.Bool
+	go done.Store(true)
+	tries := 0
+	for ; !done.Load(); tries++ {
+		lastChannel = make(chan struct{})
+	}
+	fmt.Fprint(out, tries)
 }
 
 func raceGoroutines(out io.Writer) {

@@ -29,7 +29,7 @@ var commonEdits = []edit{
 
 	// A select starts its timers in the order of their channels' addresses. Order channels by age instead.
 	{"runtime/chan.go", "\tlock mutex\n", "\tlock mutex; replayAge uintptr\n", 1},
-	{"runtime/chan.go", "lockInit(&c.lock, lockRankHchan)", "@; replay.channels++; c.replayAge = replay.channels", 1},
+	{"runtime/chan.go", "lockInit(&c.lock, lockRankHchan)", "@; c.replayAge = replayOnMakeChannel()", 1},
 	{"runtime/select.go", "sortkey() uintptr {", "@ if true { return c.replayAge };", 1},
 
 	// Whose turn it is.
