@@ -173,6 +173,9 @@ func (j *Journal) shutdown() error {
 	j.register(false)
 	close(j.quit)
 	j.background.Wait()
+	if !j.hasFailed() {
+		j.removeObsolete() // the janitor may have ended before it saw them
+	}
 	j.writeExecuted()
 	j.executedFile.close()
 	detachErr := j.sharing.close()
