@@ -66,7 +66,7 @@ func (g *Group) CheckMembersCanChange(s *State) error {
 		return nil
 	}
 	way := fmt.Sprintf("switch it to another engine first, which needs all its members (see 'diarchy group engine --help'); "+
-		"if one is permanently gone, save the group with 'diarchy group snapshot save %s FILE', and restore that into a new group", g.Name)
+		"if one is permanently gone, stop the group's writers, save it with 'diarchy group snapshot save %s FILE', and restore that into a new group", g.Name)
 	if g.System {
 		way = "to run it on other nodes, restore a backup of the cluster into a new one (see 'diarchy backup --help')"
 	}

@@ -36,6 +36,11 @@ func caseDivergence(c *cluster) {
 		}
 		return bad.g.Status().Machine.State == "quarantined"
 	})
+	if c.s.Driver.Features.NoTransfer && bad.g.EngineStatus().Role == engine.RoleLeader {
+		bad.isolate() // it cannot hand over, so the operator forces an election
+		c.leader(bad)
+		bad.heal()
+	}
 	c.write(put(1))
 	if _, err := bad.g.Query(context.Background(), service.ReadQuery{Data: getQuery("x"), Consistency: service.Stale}); !errors.Is(err, engine.ErrMachineDown) {
 		c.t.Errorf(mark.Unsafe+"a quarantined replica answers a read: %v", err)

@@ -40,7 +40,7 @@ func (e *examination) mentionRestore(p *service.Problem) {
 	if e.System {
 		mention(p, "restore a backup into a new cluster: see '%s'", "diarchy backup --help")
 	} else {
-		mention(p, "run '%s', and restore that into a new group", e.command("snapshot save", "FILE"))
+		mention(p, "stop its writers, run '%s', and restore that into a new group", e.command("snapshot save", "FILE"))
 	}
 }
 

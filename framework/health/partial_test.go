@@ -14,7 +14,7 @@ func TestAdviceForAPartialEngineCanBeFollowed(t *testing.T) {
 		edit    edit
 		says    string
 	}{
-		{"Lfx", nil, "run 'diarchy group snapshot save g FILE', and restore that into a new group"},
+		{"Lfx", nil, "stop its writers, run 'diarchy group snapshot save g FILE', and restore that into a new group"},
 		{"Lf-", takenOver("disk"), "run 'diarchy group snapshot save g FILE'"},
 		{"Lfx", func(s *catalogue.State, _ Reports) { s.Groups[0].System = true }, "restore a backup into a new cluster"},
 		{"Lfx", ofC(func(s *service.ReplicaStatus) { s.Err = NoEngine }), "start the node with a binary that has the engine"},

@@ -118,7 +118,7 @@ func (h *History) Verify(t T, what string, within time.Duration) {
 	ops := h.operations()
 	_, info := porcupine.CheckOperationsVerbose(model, ops, within) // only this slower check returns the data for a drawing
 	path := filepath.Join(t.ArtifactDir(), "history.html")
-	t.Errorf("%s: the history of %d operations is %s; it is drawn in %s", what, len(ops), verdict, path)
+	t.Errorf("%s: the history of %d operations is %s; it is drawn in %s, which 'go test' keeps with -artifacts", what, len(ops), verdict, path)
 	if err := porcupine.VisualizePath(model, info, path); err != nil {
 		t.Errorf("draw the history: %v", err)
 	}
