@@ -105,7 +105,8 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		out.Zones, problems = zonesOf(s, out.Nodes, out.Groups), append(problems, nodesWithoutZone(s)...)
 	}
 	out.Standby, out.LeaderZones = standbySummary(s, out.Groups), s.LeaderZones
-	out.Problems = merge(slices.Concat(lostProblems(s, sv, out.Groups), secondClusterProblems(sv), problems, trustProblems(s, sv), unscheduledProblems(s, sv), outProblems(s)))
+	problems = slices.Concat(lostProblems(s, sv, out.Groups), secondClusterProblems(sv), problems, trustProblems(s, sv), unscheduledProblems(s, sv), outProblems(s))
+	out.Problems = merge(problems, out.Groups)
 	out.Well = len(out.Problems) == 0 || out.Problems[0].Severity == service.Note
 	return out
 }
@@ -179,13 +180,20 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 var ofOneMachine = []string{"notice-failed", "overloaded", "skipped", "snapshots-fail", "timers-fail", backupUnloadable, keyRemoved, libraryUnsafe}
 
 // merge makes one problem of all with the same cause, and puts the worst first.
-func merge(all []service.Problem) []service.Problem {
+func merge(all []service.Problem, groups []service.GroupSummary) []service.Problem {
 	type kind struct{ name, node, text string }
+	hasFixedMembers := map[string]bool{}
+	for i := range groups {
+		hasFixedMembers[groups[i].Name] = groups[i].FixedMembers
+	}
 	out, index, covered, risks := []service.Problem{}, map[kind]int{}, map[kind]bool{}, map[int]int{}
 	for _, p := range limitDetails(all) {
 		k := kind{name: p.Name, node: p.Node}
 		if slices.Contains(ofOneMachine, p.Name) || slices.Contains(ofPlacement, p.Name) || hasDetails(&p) {
 			k.text = p.Text // it names the group, or its zones
+		}
+		if len(p.Groups) == 1 && hasFixedMembers[p.Groups[0]] {
+			k.text = p.Text // other groups need other advice
 		}
 		for _, s := range p.Covers {
 			if covered[kind{name: s.Name, node: s.Node}] = true; p.Node == "" && s.Node != "" {
@@ -210,8 +218,8 @@ func merge(all []service.Problem) []service.Problem {
 			}
 		}
 	}
-	for i, groups := range risks {
-		out[i].Text += ". Until then, one more loss stops " + someOfThese(groups, len(out[i].Groups))
+	for i, count := range risks {
+		out[i].Text += ". Until then, one more loss stops " + someOfThese(count, len(out[i].Groups))
 	}
 	out = slices.DeleteFunc(out, func(p service.Problem) bool { return len(p.Groups) == 0 && covered[kind{name: p.Name, node: p.Node}] })
 	slices.SortStableFunc(out, worstFirst)

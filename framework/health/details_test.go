@@ -17,7 +17,7 @@ func TestNoGroupGetsTheDetailsOfAnother(t *testing.T) {
 				all = append(all, service.Problem{Name: name, Groups: []string{group}, Text: text})
 			}
 		}
-		got := merge(all)
+		got := merge(all, nil)
 		if len(got) != 2+2*detailedGroupsMax || len(got[0].Groups) != 300 {
 			t.Fatalf("%s: %d problems", name, len(got))
 		}

@@ -37,3 +37,13 @@ func TestAdviceForAPartialEngineCanBeFollowed(t *testing.T) {
 		}
 	}
 }
+
+func TestAdviceForFixedMembersIsNotMergedWithOthers(t *testing.T) {
+	gone := func(group, advice string) service.Problem {
+		return service.Problem{Name: "gone", Node: "n3", Groups: []string{group}, Text: advice}
+	}
+	got := merge([]service.Problem{gone("p", "restore"), gone("r", "refill"), gone("system", "refill")}, []service.GroupSummary{{Name: "p", FixedMembers: true}})
+	if len(got) != 2 || got[1].Text != "refill" || len(got[1].Groups) != 2 {
+		t.Errorf("merged to %+v", got)
+	}
+}
