@@ -72,9 +72,10 @@ import "embed"
 //go:embed server/internal/*/*[^s]t.go
 //go:embed server/page/*[^t].go server/page/*[^s]t.go server/page/*[^e]st.go
 //go:embed storage/*[^t].go
-//go:embed storage/internal/optional/*[^t].go
+//go:embed storage/internal/*/*[^t].go
 //go:embed storage/journal/*[^t].go storage/journal/*[^s]t.go
 //go:embed storage/memfs/*[^t].go storage/memfs/*[^s]t.go
+//go:embed storage/sharedlog/*[^t].go storage/sharedlog/*[^s]t.go
 //go:embed vsrengine/*[^t].go vsrengine/*[^s]t.go vsrengine/*[^t]est.go
 //go:embed vsrengine/journal/*[^t].go
 //go:embed vsrengine/journal/memfs/*[^t].go

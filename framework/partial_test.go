@@ -219,6 +219,7 @@ func TestLeaderOfAPartialEngineDoesNotGiveWay_extended(t *testing.T) {
 		r.must(err)
 		r.propose(r.nodes[0], "notes", "one")
 		leader := slices.IndexFunc([]int{0, 1, 2}, func(i int) bool { return r.leads(i, "notes") })
+		r.transfer(SystemGroup, (leader+1)%3) // that group would give way
 		r.narrow(leader, 30_000)
 		for began := time.Now(); time.Since(began) < time.Minute; {
 			_, err := r.nodes[leader].Propose(r.ctx(5*time.Second), "notes", Command{Data: make([]byte, 8000)})

@@ -31,7 +31,7 @@ const folders = `
 	plugins/fsmpb plugins/internal/wire plugins/plugintest plugins/sdk
 	raftengine raftengine/internal/*
 	server server/internal/* server/page
-	storage storage/internal/optional storage/journal storage/memfs
+	storage storage/internal/* storage/journal storage/memfs storage/sharedlog
 	vsrengine vsrengine/journal vsrengine/journal/memfs vsrengine/vsr vsrengine/wire
 `
 
