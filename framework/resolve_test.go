@@ -109,7 +109,7 @@ func TestHaltedGroupIsUpgradedThroughAnyNode(t *testing.T) {
 		o.lack(followers[0].name, "plugin:notes@2")
 		for machine, says := range map[string]string{
 			"plugin:notes":   "dies on command 2 as well",
-			"plugin:notes@2": followers[0].name + " cannot change to it",
+			"plugin:notes@2": followers[0].name + " rejected the new version",
 			"plugin:notes@3": "there is no machine plugin:notes@3",
 		} {
 			err := followers[1].ResolveDropping(r.ctx(20*time.Second), "orders", Resolution{At: 2, Upgrade: machine}, nil)

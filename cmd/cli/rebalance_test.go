@@ -35,14 +35,14 @@ func TestZonesFromTheCommandLine_extended(t *testing.T) {
 	shows("rebalance --auto off", "automatic moves are off")
 	shows("group create orders --node n1 --node n2 --node n3", "orders")
 	shows("status", "All is well", "the group is pinned",
-		`(?m)^a +2 of 2 +no: needed by orders`, `(?m)^b +1 of 1 +yes`, "1 loss, but not zone a")
+		`(?m)^a +2 of 2 +no: needed by orders`, `(?m)^b +1 of 1 +yes`, "1 voter, but not zone a")
 	shows("group status orders", `the group is pinned \(tied\) to its nodes\n`)
 	shows("rebalance --dry-run", `left out: orders \(it is tied`)
 	shows("group untie orders", "is not tied")
 	shows("status", `warning +\[needs-zone\] orders: the loss of zone a stops`, `\$ diarchy rebalance`)
 	shows("rebalance --dry-run", `orders +n[12] +n4 +0 B +to survive`, "nothing was changed", "--auto on")
 	shows("rebalance", "made, which copied|nothing to move")
-	shows("status", "All is well", `(?m)^orders .* 1 loss, or 1 zone`)
+	shows("status", "All is well", `(?m)^orders .* 1 voter, or 1 zone`)
 	shows("rebalance -o json", `"moves": \[\]`)
 	for _, wrong := range []string{"rebalance --auto yes", "rebalance --auto on --dry-run"} {
 		if out, code := diarchy(t, strings.Fields(wrong)...); code != exitUsage {

@@ -209,7 +209,7 @@ func printGroups(w io.Writer, groups []service.GroupSummary) error {
 		rows = append(rows, []string{g.Name, g.Engine, orDash(g.Leader), votersText(g.Health), survivesText(g.Health), orDash(strings.Join(unfit, ", "))})
 	}
 	if len(rows) > 0 {
-		if err := writeTable(w, []string{"GROUP", "ENGINE", "LEADER", "VOTERS THAT WORK", "SURVIVES", "NOT FIT"}, rows); err != nil {
+		if err := writeTable(w, []string{"GROUP", "ENGINE", "LEADER", "HEALTHY VOTERS", "FAILURE TOLERANCE", "REPLICA PROBLEMS"}, rows); err != nil {
 			return err
 		}
 	}
@@ -222,7 +222,7 @@ func printGroups(w io.Writer, groups []service.GroupSummary) error {
 	return nil
 }
 
-// votersText says how many voters work.
+// votersText says how many voters are healthy.
 func votersText(h service.GroupHealth) string {
 	if h.Voters < h.Wanted {
 		return fmt.Sprintf("%d of %d (%d wanted)", h.Working, h.Voters, h.Wanted)
@@ -232,17 +232,12 @@ func votersText(h service.GroupHealth) string {
 
 // survivesText says how many more voters a group can lose, and which zones.
 func survivesText(h service.GroupHealth) string {
+	if !h.Serves {
+		return "unavailable"
+	}
+	text := countOf(h.Survives, "voter")
 	switch {
-	case !h.Serves:
-		return "does not serve"
 	case h.Survives == 0:
-		return "no further failure"
-	}
-	text := fmt.Sprintf("%d losses", h.Survives)
-	if h.Survives == 1 {
-		text = "1 loss"
-	}
-	switch {
 	case h.SurvivesZones > 0:
 		text += ", or " + countOf(h.SurvivesZones, "zone")
 	case len(h.NeedsZones) > 0:

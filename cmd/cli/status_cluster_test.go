@@ -112,10 +112,10 @@ func TestClusterFitsOnOneScreen(t *testing.T) {
 		groups, ill int
 		want        []string // in this order
 	}{
-		{2, 0, []string{"All is well: 1 node, 2 groups", "yes", "g000", "3 of 3", "1 loss", "g001"}},
-		{2, 1, []string{"1 problem:", "critical  [x] g001: it hurts", "$ diarchy mend g001", "diarchy explain x", "no: needed by g001", "g001", "does not serve", "n2 disk hangs", "g000"}},
+		{2, 0, []string{"All is well: 1 node, 2 groups", "yes", "g000", "3 of 3", "1 voter", "g001"}},
+		{2, 1, []string{"1 problem:", "critical  [x] g001: it hurts", "$ diarchy mend g001", "diarchy explain x", "no: needed by g001", "g001", "unavailable", "n2 disk hangs", "g000"}},
 		{1000, 0, []string{"All is well", "1000 groups without a problem"}},
-		{1000, 900, []string{"900 problems", "and 894 more", "g102 and 897 more", "g999", "g100", "no further failure", "and 890 more with problems", "100 groups without a problem"}},
+		{1000, 900, []string{"900 problems", "and 894 more", "g102 and 897 more", "g999", "g100", "0 voters", "and 890 more with problems", "100 groups without a problem"}},
 	} {
 		var out bytes.Buffer
 		if err := printCluster(&out, clusterOf(c.groups, c.ill)); err != nil || strings.Count(out.String(), "\n") > 35 {

@@ -24,7 +24,7 @@ type language struct {
 
 var (
 	inGo = &language{
-		examples: "Commands in the result of Open",
+		examples: "the field Commands of the state machine's Config, or of fsm.Opened if it has none",
 		remedies: map[cause]string{
 			theClock:  "use c.When() for the time of a command",
 			timeZone:  "c.When() is in UTC; do not convert it to another time zone",

@@ -115,6 +115,9 @@ func (out *groupView) replicas(v *view, g *groupState) {
 			r.Condition = string(service.Unreachable)
 		}
 		r.Bad = r.Condition != "" && r.Condition != string(service.Fit) && r.Condition != string(service.Capturing)
+		if r.Condition == string(service.Fit) {
+			r.Condition = "healthy"
+		}
 		if !known {
 			r.Words, r.Applied = "this replica has not reported yet", "unknown"
 			out.Replicas = append(out.Replicas, r)
@@ -139,7 +142,7 @@ func (out *groupView) replicas(v *view, g *groupState) {
 // detail says more about a replica that answers: mostly the state of its machine.
 func detail(r *service.ReplicaStatus) string {
 	m := &r.Machine
-	words := "machine " + m.State
+	words := "state machine " + m.State
 	if m.Halted != nil && m.State == "halted" {
 		words = "halted at " + m.Halted.What()
 	}

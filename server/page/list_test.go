@@ -51,7 +51,7 @@ func TestGroupPageShowsAnExpiredCertificate(t *testing.T) {
 		src.health.Problems = append(src.health.Problems, service.Problem{Name: "certificate-expired", Severity: service.Warning, Node: node, Text: node})
 	}
 	got := text(whole(t, Config{Source: src}, "/?group=orders"))
-	if want := "1 warning 3 of 3 voters working, can lose 0 [certificate-expired] n-b"; !strings.Contains(got, want) {
+	if want := "1 warning 3 of 3 voters healthy, failure tolerance 0 [certificate-expired] n-b"; !strings.Contains(got, want) {
 		t.Errorf("%q is missing: %s", want, got)
 	}
 }

@@ -116,6 +116,10 @@ func TestPageContent(t *testing.T) {
 			func(*planted) {},
 			[]string{"All is well", "Led by n-a , term 4", "applied 3,000", "running", "all others", "n-a, n-b and n-c"}, []string{"1 problem"},
 		},
+		"a healthy replica": {
+			func(p *planted) { p.groups[0].Replicas[1].Condition = service.Fit },
+			[]string{"healthy state machine running"}, []string{" fit "},
+		},
 		"no leader": {
 			func(p *planted) {
 				p.groups[0].Leader = ""
@@ -142,7 +146,7 @@ func TestPageContent(t *testing.T) {
 				p.groups[0].Replicas[1].Condition = service.DiskHangs
 				p.groups[0].Health = service.GroupHealth{Serves: true, Voters: 3, Working: 2, Problems: []service.Problem{{Text: "it hangs", Command: "diarchy node drain n-b"}}}
 			},
-			[]string{"disk hangs", "2 of 3 voters working, can lose 0", "it hangs diarchy node drain n-b"}, []string{"All is well"},
+			[]string{"disk hangs", "2 of 3 voters healthy, failure tolerance 0", "it hangs diarchy node drain n-b"}, []string{"All is well"},
 		},
 		"a change of leader": {
 			func(p *planted) {

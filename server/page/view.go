@@ -146,7 +146,7 @@ func groupFacts(h *service.GroupHealth) string {
 	case !h.Serves:
 		return fmt.Sprintf("%d of %s working, takes no commands", h.Working, plural(h.Voters, "voter"))
 	}
-	return fmt.Sprintf("%d of %s working, can lose %d", h.Working, plural(h.Voters, "voter"), h.Survives)
+	return fmt.Sprintf("%d of %s healthy, failure tolerance %d", h.Working, plural(h.Voters, "voter"), h.Survives)
 }
 
 // colours is the number of engine colours in page.css.

@@ -65,7 +65,7 @@ func rejectedBy(node string, err error) error {
 	if kind.Happened != engine.No {
 		kind = engine.ErrInvalid
 	}
-	return kind.Because("node %s does not take the program: %s; nothing was changed", node, err)
+	return kind.Because("node %s rejected the build: %s; nothing was changed", node, err)
 }
 
 // distribute has the group's nodes take a build from this one, and returns those that have it. For a new group it

@@ -134,7 +134,7 @@ func refusedUpgrade(node string, err error) error {
 	if engine.HappenedOf(err) == engine.No && engine.AsError(err).Code != engine.CodeInvalid {
 		return err
 	}
-	return refusedBy(node, "cannot change to it", err)
+	return refusedBy(node, "rejected the new version, so the group cannot change to it", err)
 }
 
 // tryOnMembers makes every member try the machine. The machine must have the same name and

@@ -94,7 +94,7 @@ func (r *restorer) deploy(ctx context.Context, from string, to service.GroupSpec
 	}
 	for node, why := range rep.Refused {
 		if err == nil && len(rep.Nodes) < to.Replicas {
-			return fmt.Errorf("node %s does not take the program: %s", node, why)
+			return fmt.Errorf("node %s rejected the build: %s", node, why)
 		}
 	}
 	return err

@@ -227,7 +227,7 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	}
 	if errors.Is(err, engine.ErrUnsupported) && mayChange {
 		if why := r.upgrade(ctx, g.GroupSpec); why != nil {
-			return failed(g.Name, fmt.Errorf("%w. The backup's machine is %s, and the group cannot change to it: %w. "+
+			return failed(g.Name, fmt.Errorf("%w. The backup's state machine is %s, and upgrading the group to it failed: %w. "+
 				"The group has no data: if only its present machine is in the way, destroy the group and restore again", err, g.Machine, why))
 		}
 		out.Why = fmt.Sprintf("it runs %s now, which wrote its data", g.Machine)
