@@ -10,6 +10,7 @@ import "embed"
 //
 //go:embed go.mod go.sum LICENSE server/page/*.html server/page/*.css server/page/*.js
 //go:embed client/*[^t].go client/*[^s]t.go
+//go:embed client/clientotel/*[^t].go
 //go:embed client/clientpb/*[^t].go client/clientpb/*[^s]t.go
 //go:embed clustertest/*[^t].go clustertest/*[^_]test.go
 //go:embed framework/*[^t].go framework/*[^s]t.go
@@ -68,6 +69,7 @@ import "embed"
 //go:embed plugins/sdk/*[^t].go
 //go:embed raftengine/*[^t].go raftengine/*[^s]t.go raftengine/*[^t]est.go
 //go:embed raftengine/internal/*/*[^t].go raftengine/internal/*/*[^s]t.go
+//go:embed raftengine/raftfsm/*[^t].go raftengine/raftfsm/*[^s]t.go
 //go:embed server/*[^t].go server/*[^s]t.go
 //go:embed server/internal/*/*[^s]t.go
 //go:embed server/page/*[^t].go server/page/*[^s]t.go server/page/*[^e]st.go

@@ -37,7 +37,8 @@ func followPages(t *testing.T, language string) {
 func TestReadmeMachine_extended(t *testing.T) {
 	t.Parallel()
 	r := newReader(t, "go")
-	r.run("diarchy plugin new seats", "")
+	checkout, _ := filepath.Abs("../..") // whose packages are compiled already
+	r.run("diarchy plugin new seats --source "+shellQuoted(checkout), "")
 	r.follow(readme(t))
 }
 

@@ -14,6 +14,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/diarchy/diarchy/internal/app/library"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
@@ -91,10 +92,13 @@ func programAt(ctx context.Context, path, into string, goFlags ...string) (strin
 		_, err := language.build(ctx, path, "", file)
 		return file, err
 	}
+	if err := library.Unpack(path); err != nil {
+		return "", err
+	}
 	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", into + string(filepath.Separator)}, goFlags, []string{"."})...)
 	build.Dir = path
 	if out, err := build.CombinedOutput(); err != nil {
-		return "", fmt.Errorf("build the Go program in %s: %w\n%s", path, err, strings.TrimSpace(string(out)))
+		return "", fmt.Errorf("build the Go program in %s: %w\n%s%s", path, err, strings.TrimSpace(string(out)), library.Advice(path))
 	}
 	made, err := os.ReadDir(into)
 	if err == nil && len(made) != 1 {

@@ -19,8 +19,8 @@ import (
 const pluginNewLong = `Write the project of a new plugin: a state machine with two commands, a Makefile, a README
 and tests. The tests check the results, the rules for replicated state machines, and a
 cluster of three nodes on both engines. The project builds and passes its tests; change it
-from there. A project in Python or TypeScript has a copy of the package diarchy, and tests
-that need no cluster.
+from there. A project in Go has the SDK in one archive, which you commit. One in Python or
+TypeScript has a copy of the package diarchy, and tests that need no cluster.
 
 With --state sql the state is a SQLite database: it may be larger than memory, it has
 migrations, and each command is a transaction.
@@ -62,7 +62,7 @@ func pluginNewCommand() *cobra.Command {
 	cmd.Flags().StringVar(&lang, "lang", "go", "the project's language: go, python or typescript")
 	cmd.Flags().StringVar(&state, "state", "memory", "where the state machine keeps its state: memory, or sql for a SQLite database")
 	cmd.Flags().StringVar(&o.Dir, "dir", "", "where to write the project: an empty or new directory (default ./NAME)")
-	cmd.Flags().StringVar(&o.Source, "source", "", "a checkout of Diarchy to build with (default: this binary's version, or the checkout it was built from)")
+	cmd.Flags().StringVar(&o.Source, "source", "", "a checkout of Diarchy to build with (default: this binary's SDK, with which the project builds on any computer)")
 	return cmd
 }
 

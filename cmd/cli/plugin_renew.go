@@ -12,21 +12,27 @@ import (
 	"github.com/diarchy/diarchy/internal/release"
 )
 
-const pluginRenewLong = `Replace a project's copy of the SDK, DIR/diarchy, with the one in this binary.
-Builds use that copy, so run this after an upgrade of Diarchy, then test and deploy.
+const pluginRenewLong = `Replace a project's copy of the SDK with the one in this binary. Builds use that copy, so run
+this after an upgrade of Diarchy, then test, commit and deploy.
 
-The former copy moves to DIR/.diarchy-old-*. In Go, go.mod and go.sum get the library's
-dependencies.`
+In Go, the copy is DIR/` + library.ArchiveName + `, and go.mod and go.sum get its dependencies. A project
+whose go.mod takes Diarchy from a missing directory gets that archive too.
+
+A copy in DIR/diarchy, as in Python and TypeScript, moves to DIR/.diarchy-old-*, which Git ignores.`
 
 func pluginRenewCommand() *cobra.Command {
 	return &cobra.Command{
 		Use: "renew DIR", Short: "Update a project's copy of the SDK", Long: pluginRenewLong,
 		Example: "  diarchy plugin renew .", Args: exactly("DIR"),
 		RunE: func(cmd *cobra.Command, args []string) error {
+			if p := packedIn(args[0]); p != nil {
+				return renewArchive(cmd, args[0], p)
+			}
 			c := libraryIn(args[0])
 			if c == nil {
 				return usagef("%s is no project with a copy of Diarchy's library: update a module, an installed package or a checkout "+
-					"with go get, npm or git", args[0])
+					"with go get, npm or git. To give a project in Go a copy in place of its checkout, first run "+
+					"'go mod edit -dropreplace github.com/diarchy/diarchy'", args[0])
 			}
 			if c.IsCurrent() {
 				return done(cmd, map[string]any{"changed": false}, "%s is up to date", c.Dir())
@@ -40,6 +46,26 @@ func pluginRenewCommand() *cobra.Command {
 				c.Dir(), release.This(), stepAfterRenewal(args[0]), former)
 		},
 	}
+}
+
+func renewArchive(cmd *cobra.Command, project string, p *library.Packed) error {
+	wasCurrent := p.IsCurrent()
+	if err := p.Renew(); err != nil {
+		return fmt.Errorf("%s was not renewed: %w", p.File(), err)
+	}
+	if wasCurrent {
+		return done(cmd, map[string]any{"changed": false}, "%s is up to date", p.File())
+	}
+	return done(cmd, map[string]any{"changed": true, "archive": p.File()},
+		"%s has the library of Diarchy %s: %stest the project, commit that file with go.mod and go.sum, and deploy",
+		p.File(), release.This(), stepAfterRenewal(project))
+}
+
+func packedIn(project string) *library.Packed {
+	if _, isInterpreted := languageOf(project); isInterpreted {
+		return nil
+	}
+	return library.PackedIn(project, module.Source)
 }
 
 func stepAfterRenewal(project string) string {
@@ -62,7 +88,7 @@ func libraryIn(project string) *library.Copy {
 // libraryWarning returns "" unless a build of the project would lack this binary's library.
 func libraryWarning(project string) string {
 	command := library.GoGet(project, release.This().Version)
-	if c := libraryIn(project); c != nil && !c.IsCurrent() {
+	if c, p := libraryIn(project), packedIn(project); c != nil && !c.IsCurrent() || p != nil && !p.IsCurrent() {
 		command = "diarchy plugin renew " + shellQuoted(project)
 	}
 	if command == "" {

@@ -14,6 +14,8 @@ import (
 	"runtime/debug"
 	"strings"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/app/library"
 )
 
 // An origin describes where a project gets Diarchy from.
@@ -22,35 +24,31 @@ type origin struct {
 	version  string // the version to require
 	// replace is the directory that replaces this version, "" for none.
 	replace string
-	// copied holds the files of Diarchy that are copied into the project, by path.
-	copied map[string][]byte
+	// archive is the content of the project's archive of Diarchy, nil for none.
+	archive []byte
 	// readme explains how to get Diarchy from elsewhere. It is added to README.md.
 	readme string
 }
 
-// copyDir is the project's directory for its copy of Diarchy.
-const copyDir = "diarchy"
-
-// originOf chooses the first available of these: the requested checkout; the published
-// version that this program was installed from; the checkout that it was built from;
-// the published version of its release; the copy of the source in this program.
+// originOf chooses the first available of these: the requested checkout; the published version that this program was
+// installed from, or that of its release; an archive of the source in this program; the checkout that it was built from.
+// A project with a checkout builds on one computer only.
 func originOf(o Options) (origin, error) {
 	if o.Source != "" {
 		return givenCheckout(o.Source)
 	}
-	version, installed := builtFrom()
-	if !installed {
-		if dir := ownCheckout(); dir != "" {
-			return checkout(dir)
-		}
-		version = cmp.Or(version, o.Version)
-	}
-	if version != "" {
-		if found, err := published(version); err == nil {
+	if version, installed := builtFrom(); installed || o.Version != "" {
+		if found, err := published(cmp.Or(version, o.Version)); err == nil {
 			return found, nil
 		}
 	}
-	return carried(o.Module)
+	if o.Module != nil {
+		return carried(o.Module)
+	}
+	if dir := ownCheckout(); dir != "" {
+		return checkout(dir)
+	}
+	return origin{}, errors.New("found neither a published version of Diarchy nor the checkout that this program was built from: name a checkout with --source DIR")
 }
 
 // builtFrom returns the version of Diarchy that the go command recorded in this
@@ -105,13 +103,10 @@ func moduleIn(source fs.FS) (origin, error) {
 const checkoutReadme = `
 ## go.mod
 
-Diarchy comes from the checkout with which this project was created; ` + "`go.mod`" + ` names its directory. To build the project on
-another computer, either run ` + "`go mod vendor`" + ` and copy the project with the new directory ` + "`vendor/`" + `, or name a checkout there:
-` + toCheckout
+Diarchy comes from a checkout, whose directory ` + "`go.mod`" + ` names. So the project builds only on this computer. To make it build anywhere:
 
-const toCheckout = `
-1. ` + "`go mod edit -replace " + diarchy + "=PATH/TO/CHECKOUT`" + `
-2. ` + "`go mod tidy`" + `
+    go mod edit -dropreplace ` + diarchy + `
+    diarchy plugin renew .
 `
 
 // checkout returns the origin for a project that uses the checkout of Diarchy in dir.
@@ -151,27 +146,25 @@ func isDiarchy(dir string) bool {
 const carriedReadme = `
 ## go.mod
 
-` + "`" + copyDir + "/`" + ` is a copy of the parts of Diarchy that this project needs, because no published version was available when the
-project was created. It builds on any computer. To use a checkout of Diarchy instead, remove the directory and run:
-` + toCheckout
+` + "`" + library.ArchiveName + "`" + ` has the parts of Diarchy that this project needs. Commit it. ` + "`go.mod`" + ` uses it from ` + "`.diarchy/`" + `, which Git ignores.
+` + "`make`" + ` and the ` + "`diarchy`" + ` commands unpack it there. To run ` + "`go`" + ` first, in a new clone or after the archive has changed:
 
-// carried returns the origin for a project with its own copy of Diarchy. The argument "module" is
+    tar -xzf ` + library.ArchiveName + `
+
+` + "`diarchy plugin renew .`" + ` replaces the archive with that of your ` + "`diarchy`" + ` binary. To use a checkout of Diarchy instead:
+
+    go mod edit -replace ` + diarchy + `=PATH/TO/CHECKOUT
+    go mod tidy
+`
+
+// carried returns the origin for a project with its own archive of Diarchy. The argument "module" is
 // Diarchy's source code, which is embedded in this program.
 func carried(module fs.FS) (origin, error) {
-	if module == nil {
-		return origin{}, errors.New("found neither a published version of Diarchy nor the checkout that this program was built from: name a checkout with --source DIR")
-	}
 	found, err := moduleIn(module)
 	if err != nil {
 		return origin{}, err
 	}
-	found.replace, found.readme, found.copied = "./"+copyDir, carriedReadme, map[string][]byte{}
-	err = fs.WalkDir(module, ".", func(path string, e fs.DirEntry, err error) error {
-		if err != nil || e.IsDir() || strings.HasSuffix(path, "_test.go") {
-			return err
-		}
-		found.copied[filepath.Join(copyDir, filepath.FromSlash(path))], err = fs.ReadFile(module, path)
-		return err
-	})
+	a, err := library.ArchiveOf(module)
+	found.replace, found.readme, found.archive = a.Dir(), carriedReadme, a.Bytes()
 	return found, err
 }

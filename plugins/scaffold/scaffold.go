@@ -11,13 +11,14 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"maps"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/internal/app/library"
 )
 
 //go:embed project/*.go project/machine/*.go project/Makefile project/README.md project/.gitignore
@@ -46,9 +47,8 @@ type Options struct {
 	// Version is the release of the running diarchy command, such as "v0.1.0"; "" if it is
 	// not a release. It matters only if the go command recorded no version in the program.
 	Version string
-	// Module is Diarchy's own source code. It is copied into the project if Diarchy is
-	// available neither as a published version nor as a checkout. See the module's root
-	// package.
+	// Module is Diarchy's own source code. The project gets an archive of it, unless there is
+	// a Source or a published version. See the module's root package.
 	Module fs.FS
 }
 
@@ -120,13 +120,19 @@ func render(o Options, from origin) (map[string][]byte, error) {
 // module adds go.mod and go.sum. They list Diarchy's own dependencies with their
 // versions, so that the go command need not look them up.
 func module(o Options, from origin, files map[string][]byte) {
-	maps.Copy(files, from.copied)
+	if from.archive != nil {
+		files[library.ArchiveName] = from.archive
+	}
 	files["go.sum"] = from.sum
 	files["README.md"] = append(files["README.md"], from.readme...)
 	version := regexp.MustCompile(`(?m)^go .*$`).Find(from.mod)
 	text := fmt.Sprintf("module %s\n\n%s\n\nrequire %s %s\n\n", modulePrefix+o.Name, version, diarchy, from.version)
 	if from.replace != "" {
-		text += fmt.Sprintf("// README.md explains how to take Diarchy from elsewhere.\nreplace %s => %s\n\n", diarchy, quoted(from.replace))
+		comment := "README.md explains how to take Diarchy from elsewhere."
+		if from.archive != nil {
+			comment = "If this directory is missing, run: tar -xzf " + library.ArchiveName
+		}
+		text += fmt.Sprintf("// %s\nreplace %s => %s\n\n", comment, diarchy, quoted(from.replace))
 	}
 	text += "// Diarchy's dependencies, from its own go.mod. 'go mod tidy' removes those that this project does not need.\nrequire (\n"
 	for _, m := range regexp.MustCompile(`(?m)^\t(\S+ v\S+)`).FindAllSubmatch(from.mod, -1) {
@@ -167,6 +173,9 @@ func write(dir string, files map[string][]byte) error {
 		if err = errors.Join(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, b, 0o644)); err != nil {
 			break
 		}
+	}
+	if err == nil && files[library.ArchiveName] != nil {
+		err = library.Unpack(dir)
 	}
 	if err == nil {
 		return nil

@@ -74,16 +74,8 @@ func TestCopyOfDiarchyRunsTheTestCluster_long(t *testing.T) {
 }
 
 func projectWithCopy(t *testing.T, sql bool) string {
-	from, err := carried(diarchysource.Source)
+	dir, err := New(Options{Name: "orders", SQL: sql, Dir: filepath.Join(t.TempDir(), "orders"), Module: diarchysource.Source})
 	if err != nil {
-		t.Fatal(err)
-	}
-	files, err := render(Options{Name: "orders", SQL: sql}, from)
-	if err != nil {
-		t.Fatal(err)
-	}
-	dir := filepath.Join(t.TempDir(), "orders")
-	if err := write(dir, files); err != nil {
 		t.Fatal(err)
 	}
 	return dir
@@ -91,6 +83,15 @@ func projectWithCopy(t *testing.T, sql bool) string {
 
 func checkCopyOfDiarchy(t *testing.T, sql bool) {
 	dir := projectWithCopy(t, sql)
+	if sql { // as in a clone
+		if err := os.RemoveAll(filepath.Join(dir, ".diarchy")); err != nil {
+			t.Fatal(err)
+		}
+		if out, err := exec.Command("make", "-C", dir, "sdk").CombinedOutput(); err != nil {
+			t.Fatalf("%v: %s", err, out)
+		}
+	}
+	runGo(t, dir, "list", "-deps", diarchy+"/raftengine/raftfsm", diarchy+"/client/clientotel") // the template does not import these
 	// All packages must be found, and Diarchy's packages must come from the copy.
 	packages := runGo(t, dir, "list", "-deps", "-test", "-f", "{{with .Module}}{{.Path}} {{.Dir}}{{end}}", "./...")
 	service := runGo(t, dir, "list", "-deps", diarchy+"/client", "./machine")
@@ -99,7 +100,7 @@ func checkCopyOfDiarchy(t *testing.T, sql bool) {
 			t.Errorf("a service that imports the state machine links %s", heavy)
 		}
 	}
-	if !strings.Contains(packages, diarchy+" "+filepath.Join(dir, copyDir)+"\n") {
+	if !strings.Contains(packages, diarchy+" "+filepath.Join(dir, ".diarchy")) {
 		t.Errorf("Diarchy does not come from the project:\n%s", packages)
 	}
 	if strings.Contains(packages, "go-sqlite3") != sql {

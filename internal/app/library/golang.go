@@ -24,12 +24,10 @@ func InGo(project string, source fs.FS) *Copy {
 		return nil
 	}
 	files := map[string][]byte{}
-	_ = fs.WalkDir(source, ".", func(name string, e fs.DirEntry, _ error) error { // embedded files cannot fail
-		if !e.IsDir() && !strings.HasSuffix(name, "_test.go") {
-			files[dirName+"/"+name], _ = fs.ReadFile(source, name)
-		}
-		return nil
-	})
+	ours, _ := ArchiveOf(source) // embedded files cannot fail
+	for name, content := range ours {
+		files[dirName+"/"+name] = content
+	}
 	return In(project, files)
 }
 
@@ -64,19 +62,16 @@ func required(mod *modfile.File, path string) string {
 	return ""
 }
 
-// raiseRequirements gives a project in Go the dependencies of the new library, and lowers none of its own.
-func (c *Copy) raiseRequirements() error {
-	text := c.files[dirName+"/go.mod"]
-	if text == nil {
-		return nil
-	}
-	ours, err := modfile.Parse("go.mod", text, nil)
+// raiseRequirements returns a project's go.mod with the dependencies of a library, and adds their sums to its go.sum.
+// It lowers none of the project's own.
+func raiseRequirements(project string, libraryMod, librarySum []byte) (*modfile.File, error) {
+	ours, err := modfile.Parse("go.mod", libraryMod, nil)
 	if err != nil {
-		return err
+		return nil, err
 	}
-	mod, err := readMod(c.project)
+	mod, err := readMod(project)
 	if err != nil {
-		return err
+		return nil, err
 	}
 	if mod.Go == nil || version.Compare("go"+mod.Go.Version, "go"+ours.Go.Version) < 0 {
 		err = mod.AddGoStmt(ours.Go.Version)
@@ -88,21 +83,22 @@ func (c *Copy) raiseRequirements() error {
 			err = errors.Join(err, mod.AddRequire(r.Mod.Path, r.Mod.Version))
 		}
 	}
-	if err = errors.Join(err, c.addSums()); err != nil {
-		return err
-	}
-	mod.SortBlocks()
-	mod.Cleanup()
-	return replaceFile(filepath.Join(c.project, "go.mod"), modfile.Format(mod.Syntax))
+	return mod, errors.Join(err, addSums(project, librarySum))
 }
 
-func (c *Copy) addSums() error {
-	name := filepath.Join(c.project, "go.sum")
+func writeMod(project string, mod *modfile.File) error {
+	mod.SortBlocks()
+	mod.Cleanup()
+	return replaceFile(filepath.Join(project, "go.mod"), modfile.Format(mod.Syntax))
+}
+
+func addSums(project string, sums []byte) error {
+	name := filepath.Join(project, "go.sum")
 	have, err := os.ReadFile(name)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	lines := bytes.FieldsFunc(slices.Concat(c.files[dirName+"/go.sum"], have), func(r rune) bool { return r == '\n' || r == '\r' })
+	lines := bytes.FieldsFunc(slices.Concat(sums, have), func(r rune) bool { return r == '\n' || r == '\r' })
 	slices.SortFunc(lines, bytes.Compare)
 	return replaceFile(name, append(bytes.Join(slices.CompactFunc(lines, bytes.Equal), []byte("\n")), '\n'))
 }

@@ -1,5 +1,8 @@
-// Package library compares and renews the copy of Diarchy's library that 'diarchy plugin new' puts into a project. A build
-// takes that copy, so a fix in the library reaches a state machine only after a renewal. Read library.go first.
+// Package library unpacks, compares and renews the copy of Diarchy's library that 'diarchy plugin new' puts into a project.
+// A build takes that copy, so a fix in the library reaches a state machine only after a renewal.
+//
+// Read library.go first: its Copy is a directory that the project commits, as in Python and TypeScript. The library for Go
+// has about a thousand files, so a new project commits one archive (archive.go, packed.go).
 package library
 
 import (
@@ -62,16 +65,23 @@ func (c *Copy) Renew() (former string, _ error) {
 		return "", err
 	}
 	staged, former := filepath.Join(aside, "new"), filepath.Join(aside, dirName)
-	defer os.Remove(aside) // only if it is empty
+	defer func() {
+		if !exists(former) {
+			_ = os.RemoveAll(aside)
+		}
+	}()
 	defer os.RemoveAll(staged)
-	for name, content := range c.files {
-		path := filepath.Join(staged, name)
-		if err := cmp.Or(os.MkdirAll(filepath.Dir(path), 0o755), os.WriteFile(path, content, 0o644)); err != nil {
+	if err := cmp.Or(writeFiles(staged, c.files, 0o644), os.WriteFile(filepath.Join(aside, ".gitignore"), []byte(ignoreAll), 0o644)); err != nil {
+		return "", err
+	}
+	if libraryMod := c.files[dirName+"/go.mod"]; libraryMod != nil {
+		mod, err := raiseRequirements(c.project, libraryMod, c.files[dirName+"/go.sum"])
+		if err == nil {
+			err = writeMod(c.project, mod)
+		}
+		if err != nil {
 			return "", err
 		}
-	}
-	if err := c.raiseRequirements(); err != nil {
-		return "", err
 	}
 	if err := os.Rename(c.Dir(), former); err != nil {
 		return "", err

@@ -39,6 +39,7 @@ func TestRenewalKeepsWhatIsTheOwners(t *testing.T) {
 		filepath.Join(dir, "go.mod"):             {"go 1.26.0", "old v1.2.0", "ahead v1.9.0", "new v1.2.0", usesCopy},
 		filepath.Join(dir, "go.sum"):             {"new\nown\nshared\n"},
 		filepath.Join(former, "diarchy/gone.go"): {"edited"},
+		filepath.Join(former, ".gitignore"):      {"*\n"},
 	} {
 		for _, part := range parts {
 			if text, err := os.ReadFile(name); !strings.Contains(string(text), part) {

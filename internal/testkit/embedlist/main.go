@@ -15,7 +15,7 @@ import (
 
 // folders have the packages that a plugin and its tests import.
 const folders = `
-	client client/clientpb
+	client client/clientotel client/clientpb
 	clustertest
 	framework framework/catalogue framework/engine framework/enginekit framework/eras framework/health framework/internal/*
 	framework/nodetest framework/peer framework/peerpb framework/plan framework/programs framework/replica
@@ -29,7 +29,7 @@ const folders = `
 	internal/base/system/race internal/base/text/bytesize internal/base/text/display internal/base/text/rewind
 	internal/testkit/eventually internal/testkit/memnet internal/testkit/noderig internal/testkit/onethread
 	plugins/fsmpb plugins/internal/wire plugins/plugintest plugins/sdk
-	raftengine raftengine/internal/*
+	raftengine raftengine/internal/* raftengine/raftfsm
 	server server/internal/* server/page
 	storage storage/internal/* storage/journal storage/memfs storage/sharedlog
 	vsrengine vsrengine/journal vsrengine/journal/memfs vsrengine/vsr vsrengine/wire

@@ -1,11 +1,11 @@
 DIARCHY ?= diarchy
 
-.PHONY: build test verify dev
+.PHONY: build test verify dev sdk
 
-build: ## build the plugin, ./yourplugin
+build: sdk ## build the plugin, ./yourplugin
 	go build -o yourplugin .
 
-test: ## run all tests, also in a local cluster
+test: sdk ## run all tests, also in a local cluster
 	go vet ./...
 	go test ./...
 
@@ -14,3 +14,6 @@ verify: ## check that the machine is deterministic and survives crashes
 
 dev: ## run the plugin in a local cluster of three nodes, on both engines
 	$(DIARCHY) dev --plugin .
+
+sdk: ## unpack Diarchy's library, if go.mod takes it from the archive
+	@for dir in $$(grep -o '\./\.diarchy/[0-9a-f]*' go.mod); do test -d $$dir || tar -xzf diarchy-sdk.tar.gz; done
