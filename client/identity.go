@@ -14,6 +14,17 @@ import (
 // such an address names the client's cluster, and nodes of other clusters refuse it. Only the nodes
 // at Config.Addresses say which cluster that is. They may name a new one, as after a restore.
 
+// ClusterID returns the id of the cluster at [Config.Addresses], as a node there has last named it. It sends no request.
+// It returns "" before [Client.Connect] or the first command, and if the node has no cluster yet or runs an early release.
+func (c *Client) ClusterID() string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.cluster == pb.NoCluster {
+		return ""
+	}
+	return c.cluster
+}
+
 // introduce sets the headers that say who sends a request to this node, and for which cluster. It returns the
 // incarnation that it has named.
 func (n *node) introduce(h http.Header) (incarnation string) {

@@ -1,8 +1,10 @@
 package cli
 
 import (
+	"bytes"
 	"cmp"
 	"context"
+	"encoding/json"
 	"fmt"
 	"net"
 	"slices"
@@ -56,6 +58,58 @@ func (t *target) nameNode(cmd *cobra.Command) {
 	if len(t.addrs) > 1 {
 		fmt.Fprintf(cmd.ErrOrStderr(), "On the node at %s:\n", t.addr)
 	}
+}
+
+// namesItsCluster has the commands that change or destroy a group's code or data. Their cluster often comes from variables
+// that a shell has kept, so the command line does not show it.
+var namesItsCluster = []string{
+	"deploy", "backup restore", "consumer delete", "consumer skip",
+	"group accept", "group destroy", "group rebuild", "group resolve", "group revert", "group snapshot restore", "group upgrade",
+}
+
+// The annotations in which nameCluster leaves its cluster, and their fields in JSON.
+const (
+	clusterField = "cluster"
+	addressField = "address"
+)
+
+// nameCluster says which cluster a command of namesItsCluster is about to change. For JSON, see withCluster.
+func (t *target) nameCluster(cmd *cobra.Command) {
+	if _, path, _ := strings.Cut(cmd.CommandPath(), " "); !slices.Contains(namesItsCluster, path) {
+		return
+	}
+	if cmd.Annotations == nil {
+		cmd.Annotations = map[string]string{}
+	}
+	cmd.Annotations[clusterField], cmd.Annotations[addressField] = t.ClusterID(), t.addr
+	if !jsonOutput(cmd) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "cluster %s at %s\n", cmp.Or(t.ClusterID(), "without an id"), t.addr)
+	}
+}
+
+// withCluster adds what nameCluster has found to an object for JSON, or to each object of a list.
+func withCluster(cmd *cobra.Command, value any) any {
+	if cmd.Annotations[addressField] == "" {
+		return value
+	}
+	var text bytes.Buffer
+	printJSON(&text, value)
+	var list []json.RawMessage
+	if json.Unmarshal(text.Bytes(), &list) == nil {
+		named := make([]any, len(list))
+		for i := range list {
+			named[i] = withCluster(cmd, list[i])
+		}
+		return named
+	}
+	var fields map[string]json.RawMessage // so that large numbers stay exact
+	if json.Unmarshal(text.Bytes(), &fields) != nil {
+		return value
+	}
+	for _, name := range []string{clusterField, addressField} {
+		fields[name], _ = json.Marshal(cmd.Annotations[name])
+	}
+	return fields
 }
 
 // nextAddressAfter is how long an address may be silent before the next one is tried as well.

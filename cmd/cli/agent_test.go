@@ -319,7 +319,7 @@ func TestCommands(t *testing.T) {
 		{"kv put x z --group extra", 0, `revision 2`},
 		{"group snapshot restore extra " + dir + "/backup --confirm extra", 0, `group extra is restored`},
 		{"kv get x --group extra", 0, `^y\n$`},
-		{"group snapshot restore extra " + dir + "/empty --confirm extra", 2, `not a backup.*nothing was changed`},
+		{"group snapshot restore extra " + dir + "/empty --confirm extra", 1, `not a backup.*nothing was changed`},
 		{"group destroy extra --confirm extra", 0, `group extra is destroyed`},
 		{"kv get x --group extra", 1, `no such group`},
 		{"group destroy system --confirm system", 1, `system`},

@@ -477,7 +477,7 @@ func restoreWith(cmd *cobra.Command, args []string, keysOf func() ([]backup.Iden
 			}
 		}
 		if jsonOutput(cmd) {
-			printJSON(cmd.OutOrStdout(), out)
+			printJSON(cmd.OutOrStdout(), withCluster(cmd, out))
 		}
 		t.reportRewound(ctx, cmd, restoredGroups(out)...)
 		if err != nil {

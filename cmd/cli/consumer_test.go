@@ -43,7 +43,7 @@ func TestConsumerCommands_extended(t *testing.T) {
 		{"consumer resume g mail", ""},
 		{"consumer list g -o json", `"events": 1,`},
 		{"consumer skip g mail", "Error: .* either"},
-		{"consumer skip g mail --all", "^dropped 1 event: "},
+		{"consumer skip g mail --all", "^cluster .*\ndropped 1 event: "},
 		{"consumer skip g mail --all -o json", `"dropped": 0,`},
 		{"consumer delete g mail", ""},
 		{"consumer delete g mail --force", "Error: .* no consumer"},

@@ -1,10 +1,8 @@
 package cli
 
 import (
-	"bytes"
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"maps"
@@ -25,9 +23,12 @@ import (
 
 const deployLong = `Build a state machine, sign it, send it to the nodes, and make a group run it.
 
-PATH is a project in Go, Python or TypeScript, or a built file. A group that does not exist is
-created. Any other is upgraded as by 'diarchy group upgrade', after a trial on its state, and
-one that is halted goes on with the new build. If anything fails, the old build keeps serving.
+PATH is a project in Go, Python or TypeScript, or a built file. It may also be a signed build from
+'diarchy plugin sign' or 'diarchy plugin fetch', which is sent unchanged and needs no --key.
+
+A group that does not exist is created. Any other is upgraded as by 'diarchy group upgrade',
+after a trial on its state, and one that is halted goes on with the new build. If anything fails,
+the old build keeps serving. The exit code is 1 if the build fails its trial.
 Without --timeout, an upgrade may take as long as it makes progress. Run the command again to
 finish an interrupted one.
 
@@ -60,6 +61,7 @@ func deployCommand() *cobra.Command {
 		Use: "deploy {PATH | --history | --back [BUILD] | --sign-again BUILD} --group GROUP", Short: "Ship a state machine to a group, with one command", Long: deployLong,
 		Example: "  diarchy deploy . --group orders --key ~/.ssh/id_ed25519\n" +
 			"  diarchy deploy . --group 'shop-*' --key ~/.ssh/id_ed25519\n" +
+			"  diarchy deploy orders.build --group orders\n" +
 			"  diarchy deploy --history --group orders\n  diarchy deploy --back --group orders",
 		Args: between(nil, []string{"PATH"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -89,7 +91,7 @@ func deployCommand() *cobra.Command {
 	upgradeFlags(cmd, &f.upgrade)
 	f.build.add(cmd)
 	fs.StringVar(&f.group, "group", "", "the group to deploy to, or a pattern of groups such as 'shop-*'")
-	fs.StringVar(&f.key, "key", "", "the SSH key that signs: a private key's file, or a public one's if ssh-agent has the key")
+	fs.StringVar(&f.key, "key", "", keyUsage)
 	fs.BoolVar(&f.history, "history", false, "list who has deployed which builds")
 	fs.BoolVar(&f.back, "back", false, "return to the build that ran before, or to BUILD")
 	fs.BoolVar(&f.allowDowngrade, "allow-downgrade", false, "deploy PATH even if its version is lower than the running one")
@@ -145,6 +147,8 @@ type deployment struct {
 	have client.Programs
 	// again is the command that finishes this run after an interruption, unless that is the same one.
 	again string
+	// wasSigned: the build comes with its signature.
+	wasSigned bool
 }
 
 func (d *deployment) say(format string, args ...any) {
@@ -163,24 +167,56 @@ func buildName(machine string) string { return strings.TrimPrefix(machine, servi
 
 func machineOfBuild(build string) string { return service.DeployedPrefix + buildName(build) }
 
-func (d *deployment) signedBuild(ctx context.Context, path string, systems []string) (head programs.Head, content []byte, _ error) {
+// prepare returns the signed build for a path, and for a group with these programs. For a project in Go, "otherwise" may
+// be the same build under the name of its directory, for nodes whose signers file was written for that.
+func (d *deployment) prepare(ctx context.Context, path string, have client.Programs) (b signedBuild, otherwise func() (signedBuild, error), _ error) {
+	if isSignedBuild(path) {
+		for _, flag := range []string{"key", "name", "version", "system"} {
+			if d.cmd.Flags().Changed(flag) {
+				return b, nil, usagef("%s is a signed build, which is sent unchanged: leave out --%s", path, flag)
+			}
+		}
+		d.wasSigned = true
+		b, err := readSignedBuild(path)
+		return b, nil, err
+	}
 	sign, err := signerOf(d.cmd, d.key)
 	if err != nil {
-		return head, nil, err
+		return b, nil, err
 	}
-	build, content, err := d.build.make(ctx, path, systems, d.say)
-	if err == nil {
-		head, err = sign(build)
+	built, err := d.build.make(ctx, path, have.Systems, d.say)
+	if err != nil {
+		return b, nil, err
 	}
-	return head, content, err
+	afterDir := *built
+	afterDir.Name = built.dirName
+	switch runs := programs.NameOf(have.Machine); {
+	case built.dirName == "" || runs == built.Name:
+	case runs == built.dirName:
+		d.say("the build keeps the name %s of its directory, because the group has it; from another directory, add --name %[1]s", runs)
+		built = &afterDir
+	default:
+		otherwise = func() (signedBuild, error) { return afterDir.signedBy(sign) }
+	}
+	b, err = built.signedBy(sign)
+	return b, otherwise, err
 }
 
 func (d *deployment) ship(ctx context.Context, path string) error {
-	head, content, err := d.signedBuild(ctx, path, d.have.Systems)
+	b, otherwise, err := d.prepare(ctx, path, d.have)
 	if err != nil {
 		return err
 	}
-	rep, err := d.send(ctx, programs.Bundle{Head: head, Content: bytes.NewReader(content)}) // also if it runs: nodes may have lost it
+	rep, err := d.send(ctx, b.bundle()) // also if it runs: nodes may have lost it
+	if denied := err; client.CodeOf(denied) == pb.CodeDenied && otherwise != nil {
+		d.say("the name %s was denied: trying that of the project's directory", b.Name)
+		if b, err = otherwise(); err == nil {
+			rep, err = d.send(ctx, b.bundle())
+		}
+		if client.CodeOf(err) == pb.CodeDenied || b.Name == "" {
+			err = denied
+		}
+	}
 	if err != nil {
 		return err
 	}
@@ -192,17 +228,17 @@ func (d *deployment) ship(ctx context.Context, path string) error {
 	if given := slices.DeleteFunc(d.forNewGroups, func(name string) bool { return !d.cmd.Flags().Changed(name) }); len(given) > 0 {
 		d.say("not used, because group %s exists: --%s", d.group, strings.Join(given, ", --"))
 	}
-	return d.change(ctx, head.Machine())
+	return d.change(ctx, b.Machine())
 }
 
 func (d *deployment) send(ctx context.Context, b programs.Bundle) (client.ProgramReport, error) {
 	d.say("sending %s (%s), signed by %s", buildName(b.Machine()), bytesText(b.Bytes()), b.Key())
 	rep, err := d.t.putProgram(ctx, d.group, b.Reader())
-	if client.CodeOf(err) == pb.CodeDenied && d.key == "" {
+	if client.CodeOf(err) == pb.CodeDenied && d.key == "" && !d.wasSigned {
 		err = fmt.Errorf("%w; without --key, the key is that of 'diarchy dev'", err)
 	}
 	if err != nil {
-		return rep, err
+		return rep, failedTrial(err)
 	}
 	d.say("it is on %s", strings.Join(rep.Nodes, ", "))
 	if len(rep.Absent) > 0 {
@@ -327,7 +363,7 @@ func (d *deployment) resume(ctx context.Context, from departure, at uint64, mach
 	}
 	d.say("group %s is halted at command %d: trying %s on its state and that command", d.group, at, buildName(machine))
 	if err := d.t.Group(d.group).UpgradeAtWith(ctx, at, machine, d.upgrade); err != nil {
-		return err
+		return failedTrial(err)
 	}
 	if err := d.awaitServing(ctx, machine); err != nil {
 		return err
@@ -378,26 +414,6 @@ func (d *deployment) resign(ctx context.Context, build string) error {
 		return err
 	}
 	return done(d.cmd, rep, "%s is signed by %s now", buildName(rep.Machine), rep.Key)
-}
-
-// fetchProgram returns a bundle whose head is that of the machine, whatever the node sends.
-func (t *target) fetchProgram(ctx context.Context, group, machine string) (programs.Bundle, error) {
-	var got boundedBuffer
-	if err := t.getProgram(ctx, group, machine, &got); err != nil {
-		return programs.Bundle{}, err
-	}
-	return programs.ReadMachine(bytes.NewReader(got), machine)
-}
-
-// A boundedBuffer has room for one bundle.
-type boundedBuffer []byte
-
-func (b *boundedBuffer) Write(p []byte) (int, error) {
-	if len(*b) > programs.BytesMax+1<<20 {
-		return 0, errors.New("it is longer than any program")
-	}
-	*b = append(*b, p...)
-	return len(p), nil
 }
 
 func (d *deployment) showHistory(context.Context, string) error {

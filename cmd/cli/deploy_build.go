@@ -15,8 +15,10 @@ import (
 	"strings"
 
 	"github.com/spf13/cobra"
+	"golang.org/x/mod/module"
 
 	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/internal/app/library"
 	"github.com/diarchy/diarchy/internal/base/system/shebang"
 	"github.com/diarchy/diarchy/sdks/python"
 	"github.com/diarchy/diarchy/sdks/typescript"
@@ -30,30 +32,43 @@ type buildFlags struct {
 
 func (f *buildFlags) add(cmd *cobra.Command) {
 	fs := cmd.Flags()
-	fs.StringVar(&f.name, "name", "", "the program's name in the signers file (default: that of the project or the file)")
+	fs.StringVar(&f.name, "name", "", "the program's name in the signers file (default: that of the project, its main package in Go, or the file)")
 	fs.StringVar(&f.version, "version", "", "the version in the build's name (default: the one in the project's source)")
 	fs.StringSliceVar(&f.systems, "system", nil, "also build a project in Go for this system, such as linux/arm64; may be repeated")
 }
 
 // A builder collects the files of a build.
 type builder struct {
-	programs.Build
-	content []byte
-	say     func(format string, args ...any)
+	unsigned
+	say func(format string, args ...any)
 }
 
 func (b *builder) add(system string, program []byte) {
 	b.Files, b.content = append(b.Files, programs.FileOf(system, program)), append(b.content, program...)
 }
 
-// make builds what is at a path, and returns its files one after the other. Equal sources and tools give an equal build.
-func (f *buildFlags) make(ctx context.Context, path string, systems []string, say func(string, ...any)) (programs.Build, []byte, error) {
+// An unsigned is a build with its files, one after the other.
+type unsigned struct {
+	programs.Build
+	content []byte
+	// dirName is the name that earlier releases gave the build, after its project's directory. It is "" if that is Name.
+	dirName string
+}
+
+func (u *unsigned) signedBy(sign signFunc) (signedBuild, error) {
+	head, err := sign(u.Build)
+	return signedBuild{head, u.content}, err
+}
+
+// make builds what is at a path. Equal sources and tools give an equal build, in any directory.
+func (f *buildFlags) make(ctx context.Context, path string, systems []string, say func(string, ...any)) (*unsigned, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
-		return programs.Build{}, nil, err
+		return nil, err
 	}
 	systems = slices.Compact(slices.Sorted(slices.Values(slices.Concat(systems, f.systems))))
-	b := &builder{Build: programs.Build{Name: filepath.Base(path), Language: programs.Native}, say: say}
+	b := &builder{say: say}
+	b.Build = programs.Build{Name: filepath.Base(path), Language: programs.Native}
 	if warning := libraryWarning(path); warning != "" {
 		say("%s", warning)
 	}
@@ -73,7 +88,10 @@ func (f *buildFlags) make(ctx context.Context, path string, systems []string, sa
 		err = b.compile(ctx, path, systems)
 	}
 	b.Name, b.Version = cmp.Or(f.name, pluginName(b.Name)), cmp.Or(f.version, b.Version)
-	return b.Build, b.content, err
+	if f.name != "" || b.dirName == b.Name {
+		b.dirName = ""
+	}
+	return &b.unsigned, err
 }
 
 // pack names the usual interpreter in the program, which nodes ignore, so that this computer's leaves no trace.
@@ -105,7 +123,10 @@ func (b *builder) compile(ctx context.Context, dir string, systems []string) err
 	if entries, _ := os.ReadDir(dir); !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return filepath.Ext(e.Name()) == ".go" }) {
 		return usagef("%s has no machine.py, no machine.ts and no file in Go: expected a project, or a built file", dir)
 	}
-	b.Version = versionInGo(dir)
+	if err := library.Unpack(dir); err != nil {
+		return err
+	}
+	b.Version, b.dirName = versionInGo(dir), pluginName(dir)
 	temp, err := os.MkdirTemp("", "diarchy-deploy-")
 	if err != nil {
 		return err
@@ -118,15 +139,28 @@ func (b *builder) compile(ctx context.Context, dir string, systems []string) err
 		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", out, ".")
 		build.Dir, build.Env = dir, append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED="+cmp.Or(os.Getenv("CGO_ENABLED"), "0"))
 		if said, err := build.CombinedOutput(); err != nil {
-			return fmt.Errorf("build the Go program in %s for %s: %w\n%s", dir, system, err, bytes.TrimSpace(said))
+			return fmt.Errorf("build the Go program in %s for %s: %w\n%s%s", dir, system, err, bytes.TrimSpace(said), library.Advice(dir))
 		}
 		program, err := os.ReadFile(out)
 		if err != nil {
 			return err
 		}
+		info, err := buildinfo.Read(bytes.NewReader(program))
+		if err != nil {
+			return usagef("%s is not a main package: name the directory that has the function main", dir)
+		}
+		b.Name = nameInGo(info.Path)
 		b.add(system, program)
 	}
 	return nil
+}
+
+// nameInGo returns the last element of a main package's import path, without a major version such as /v2.
+func nameInGo(importPath string) string {
+	if prefix, major, ok := module.SplitPathVersion(importPath); ok && strings.HasPrefix(major, "/") {
+		importPath = prefix
+	}
+	return importPath[strings.LastIndex(importPath, "/")+1:]
 }
 
 var versionField = regexp.MustCompile(`(?:fsm\.Opened|sqlite\.TypedConfig|(?:sqlite|typed)\.Config\[[^{]*\])\{[^}]*?\bVersion:\s*"([A-Za-z0-9][A-Za-z0-9._-]{0,63})"`)

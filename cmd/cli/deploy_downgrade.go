@@ -46,7 +46,7 @@ func (d departure) warnings(to string, isDryRun bool) []string {
 // refuse is the leader's check, for a dry run that has passed nodes of an earlier release.
 func (d departure) refuse(to string) error {
 	if err := versions.RefuseDowngrade(d.version, to); err != nil {
-		return &client.Error{Code: pb.CodeInvalid, Happened: client.No, Message: err.Error() + "; nothing was changed"}
+		return failedTrial(&client.Error{Code: pb.CodeInvalid, Happened: client.No, Message: err.Error() + "; nothing was changed"})
 	}
 	return nil
 }
@@ -67,7 +67,7 @@ func (d *deployment) guardOnEarlierNodes(ctx context.Context, from departure, ma
 	if client.CodeOf(err) == pb.CodeUnsupported { // a warning after the switch is all that is left
 		return nil
 	} else if err != nil {
-		return err
+		return failedTrial(err)
 	}
 	return from.refuse(up.GetVersion())
 }

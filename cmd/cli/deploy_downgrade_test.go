@@ -268,7 +268,7 @@ func refuseOlderBuild(t *testing.T, language, file, source, engine string, insta
 	expect(0, "created group", deploy("1", "--replicas", "1", "--engine", engine)...)
 	expect(0, `^7\n`, "propose", "wallet", `{"pay":{"amount":7}}`)
 	expect(0, "version 2", deploy("2")...)
-	expect(2, refusedDowngrade, deploy("1")...)
+	expect(1, refusedDowngrade, deploy("1")...)
 	expect(0, "nothing to do", deploy("2")...)
 	expect(0, `^700\n`, "propose", "wallet", `{"pay":{"amount":0}}`)
 	expect(0, migratesAgain, deploy("1", "--allow-downgrade")...)

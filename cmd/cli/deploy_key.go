@@ -26,6 +26,8 @@ import (
 	"github.com/diarchy/diarchy/internal/lab/dev"
 )
 
+const keyUsage = "the SSH key that signs: a private key's file, or a public one's if ssh-agent has the key"
+
 type signFunc = func(programs.Build) (programs.Head, error)
 
 func signWith(key ssh.Signer) signFunc {

@@ -151,12 +151,11 @@ func (r *rollout) makeBuild(ctx context.Context, groups []*rolloutGroup, path st
 	if err := first.look(ctx); err != nil {
 		return err
 	}
-	head, content, err := r.signedBuild(ctx, path, first.have.Systems)
+	b, _, err := r.prepare(ctx, path, first.have) // checkProgram allows only the name that the groups have
 	if err != nil {
 		return err
 	}
-	r.machine = head.Machine()
-	r.bundle = func() programs.Bundle { return programs.Bundle{Head: head, Content: bytes.NewReader(content)} }
+	r.machine, r.bundle = b.Machine(), b.bundle
 	return nil
 }
 
@@ -228,7 +227,7 @@ func (r *rollout) forGroup(group string, out io.Writer) *deployment {
 	cmd.Flags().AddFlagSet(r.cmd.Flags())
 	cmd.SetOut(out)
 	cmd.SetErr(groupLines{r, group})
-	return &deployment{deployFlags: &flags, cmd: cmd, t: r.t}
+	return &deployment{deployFlags: &flags, cmd: cmd, t: r.t, wasSigned: r.wasSigned}
 }
 
 // groupLines takes whole lines.

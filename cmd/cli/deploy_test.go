@@ -259,7 +259,7 @@ func TestDeployInPython_long_python(t *testing.T) {
 	install("letters", "", "letters.py", "SORRY = 'sorry'\n")
 	install("fast", "", "fast.abi3.so", "")
 	edit(t, source, "from dataclasses", "import fast\nfrom dataclasses")
-	s.deploy(2, "each node must have: fast 1.0.*No module named 'fast'.*nothing was changed", project)
+	s.deploy(1, "each node must have: fast 1.0.*No module named 'fast'.*nothing was changed", project)
 	edit(t, source, "import fast", "import words")
 	s.deploy(0, "with the libraries letters 1.0, words 1.0\n", project, "--dry-run")
 	s.shipAndLose("raft", []string{project}, func() []string {
@@ -274,7 +274,7 @@ func TestDeployInPython_long_python(t *testing.T) {
 	})
 	s.deploy(1, "crashes this very build", project)
 	edit(t, source, "KeyError", "ValueError")
-	s.deploy(2, "ValueError.*nothing was changed", project)
+	s.deploy(1, "ValueError.*nothing was changed", project)
 	edit(t, source, "ValueError", "Refused")
 	s.deploy(0, "nothing was changed", project, "--dry-run")
 	s.deploy(2, "--replay cannot begin", project, "--replay")

@@ -80,7 +80,7 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 		r, err = t.Group(group).RevertFrom(ctx, from)
 	}
 	if err != nil {
-		return err
+		return failedTrial(err)
 	}
 	if why := r.GetNotTried(); why != "" {
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the earlier state was restored without a trial:", why)

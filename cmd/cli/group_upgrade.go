@@ -61,6 +61,15 @@ func upgradeFlags(cmd *cobra.Command, o *client.UpgradeOptions) {
 	dropFieldFlag(cmd, &o.DropFields)
 }
 
+// failedTrial gives exit code 1 to a node's verdict on a build or a state. Its code is "invalid", which otherwise means
+// wrong usage. It returns other errors unchanged.
+func failedTrial(err error) error {
+	if client.CodeOf(err) != pb.CodeInvalid {
+		return err
+	}
+	return &exitError{exitRefused, err}
+}
+
 // upgradeGroup upgrades a group, or tries to, and prints how that went. It adds to the value for JSON, whose
 // "group" and "plugin" are the names to print.
 func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, from departure, machine string, o client.UpgradeOptions, value map[string]any) error {
@@ -70,7 +79,7 @@ func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, from depar
 		err = from.refuse(up.GetVersion())
 	}
 	if err != nil {
-		return err
+		return failedTrial(err)
 	}
 	warnings := up.GetTrial().GetWarnings()
 	if !up.GetTrial().GetMigrated() { // a database records which migrations have run
@@ -111,7 +120,7 @@ func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, from depar
 func resolveByUpgrade(ctx context.Context, cmd *cobra.Command, t *target, group string, at uint64, plugin string, drop []string) error {
 	from := departure{group: group, version: t.runningVersion(ctx, group)}
 	if err := t.Group(group).UpgradeAtDropping(ctx, at, "plugin:"+plugin, drop...); err != nil {
-		return err
+		return failedTrial(err)
 	}
 	warnings := from.warnings(t.runningVersion(ctx, group), false)
 	return done(cmd, map[string]any{"group": group, "at": at, "plugin": plugin, "warnings": warnings},

@@ -61,7 +61,7 @@ func writeTable(w io.Writer, headings []string, rows [][]string) error {
 // done prints a formatted line. With -o json it prints the value instead.
 func done(cmd *cobra.Command, value any, format string, args ...any) error {
 	if jsonOutput(cmd) {
-		printJSON(cmd.OutOrStdout(), value)
+		printJSON(cmd.OutOrStdout(), withCluster(cmd, value))
 		return nil
 	}
 	_, err := fmt.Fprintf(cmd.OutOrStdout(), format+"\n", args...)

@@ -35,8 +35,8 @@ func pluginCommand(stdio) *cobra.Command {
 			return printPlugin(cmd, p)
 		}),
 	}
-	return parent(&cobra.Command{Use: "plugin", Short: "Create, verify, replay and list plugins (state machines in their own processes)", Example: "  diarchy plugin new orders\n  diarchy plugin verify ./orders\n  diarchy plugin list"},
-		pluginNewCommand(), pluginRenewCommand(), pluginBuildCommand(),
+	return parent(&cobra.Command{Use: "plugin", Short: "Create, verify, sign, replay and list plugins (state machines in their own processes)", Example: "  diarchy plugin new orders\n  diarchy plugin verify ./orders\n  diarchy plugin list"},
+		pluginNewCommand(), pluginRenewCommand(), pluginBuildCommand(), pluginSignCommand(), pluginFetchCommand(),
 		pluginVerifyCommand(), pluginReplayCommand(), targetFlags(list), targetFlags(info))
 }
 

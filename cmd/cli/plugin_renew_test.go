@@ -24,7 +24,7 @@ func TestDeployWarnsOfAnOldLibraryUntilItIsRenewed(t *testing.T) {
 		for round, want := range []string{"The former copy is in", "up to date"} {
 			var said string
 			say := func(format string, args ...any) { said += fmt.Sprintf(format, args...) }
-			_, _, _ = new(buildFlags).make(t.Context(), dir, nil, say) // without a system, nothing is built
+			_, _ = new(buildFlags).make(t.Context(), dir, nil, say) // without a system, nothing is built
 			if strings.Contains(said, "diarchy plugin renew") != (round == 0) {
 				t.Errorf("%s, after %d renewals, deploy says %q", language, round, said)
 			}

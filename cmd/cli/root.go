@@ -104,7 +104,7 @@ func isUsage(err error) bool {
 // help page.
 func report(w io.Writer, cmd *cobra.Command, err error) {
 	if jsonOutput(cmd) {
-		printJSON(w, errorJSON(err))
+		printJSON(w, withCluster(cmd, errorJSON(err)))
 		return
 	}
 	fmt.Fprintf(w, "Error: %s%s%s\n", err, nextStep(err), runbookHint(err))
@@ -121,6 +121,12 @@ const rootLong = `Diarchy runs groups of replicated state machines on consensus 
   diarchy explain   show the runbook for a problem, an alert or an error code
   other commands    talk to a running node, by default at 127.0.0.1:7960`
 
+// rootExamples work in this order. 'dev' has a key-value group on each engine, so the others name one.
+const rootExamples = `  diarchy dev
+  diarchy kv put greeting hello --group kv-raft
+  diarchy kv get greeting --group kv-raft
+  diarchy group status kv-raft`
+
 // strconvNoise matches the part of a flag error that only repeats the flag's value.
 var strconvNoise = regexp.MustCompile(`strconv\.\w+: parsing "[^"]*": `)
 
@@ -128,7 +134,7 @@ var strconvNoise = regexp.MustCompile(`strconv\.\w+: parsing "[^"]*": `)
 func newRoot(io stdio) *cobra.Command {
 	root := &cobra.Command{
 		Use: "diarchy", Short: "Replicated state machines on consensus engines", Long: rootLong,
-		Example:       "  diarchy dev\n  diarchy agent -c node.hcl\n  diarchy kv put greeting hello",
+		Example:       rootExamples,
 		SilenceErrors: true, SilenceUsage: true, Version: release.This().Long(),
 	}
 	root.SetVersionTemplate("diarchy {{.Version}}\n")
@@ -205,7 +211,7 @@ func wrap(cmd *cobra.Command) {
 			return err
 		}
 		if err := body(cmd, args); err != nil {
-			return &failure{err}
+			return &failure{withTokenSource(cmd, err)}
 		}
 		return nil
 	}

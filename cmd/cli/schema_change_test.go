@@ -57,7 +57,7 @@ func TestSchemaChange_long(t *testing.T) {
 		upgrade := "group upgrade orders" + at + " --plugin orders@"
 		expect(0, `"count":3`, `propose orders {"add":{"item":"apples","count":3}}`+at)
 		expect(1, "FAULT: .* items.apples.count", upgrade+"wrong --dry-run")
-		expect(2, "apples.count.*nothing was changed", upgrade+"wrong")
+		expect(1, "apples.count.*nothing was changed", upgrade+"wrong")
 		expect(0, "1 of 1", upgrade+"2 --dry-run")
 		kept := expect(0, `kept in \w+:(.*)`, upgrade+"2")
 		expect(0, `"amount":2`, `propose orders {"take":{"item":"apples","count":1}}`+at)

@@ -226,7 +226,7 @@ func (t *target) restore(ctx context.Context, group string, backup io.Reader, o 
 		rep, err = t.Group(group).Restore(ctx, r, o)
 		return err
 	})
-	return rep, err
+	return rep, failedTrial(err)
 }
 
 // catalogueText says what was restored from a backup of the system group.

@@ -133,7 +133,7 @@ func (p sqlProject) operate(t *testing.T) {
 	var second string
 	apples := s.underLoad(func() {
 		migrate(failingStep)
-		s.deploy(2, "CHECK constraint failed.*nothing was changed", dir)
+		s.deploy(1, "CHECK constraint failed.*nothing was changed", dir)
 		migrate(goodStep)
 		s.deploy(0, "nothing was changed\nat the switch, commands will wait for [^\n]*\n0 of [1-9][0-9]* recent commands[^\n]*\n$", dir, "--dry-run")
 		second = s.deploy(0, "group orders runs.*is kept in [^\n]*\n$", dir)
@@ -179,11 +179,11 @@ func (p sqlProject) takeBack(t *testing.T) {
 	s.expect(0, "", "propose", "orders", addApple)
 	s.expect(0, "", "group", "snapshot", "save", "orders", s.file("backup"))
 	migrate("update items set count = 0")
-	s.deploy(2, `items.count \(1 of 1 values\).*--drop-field 'items.count'; nothing was changed`, dir)
+	s.deploy(1, `items.count \(1 of 1 values\).*--drop-field 'items.count'; nothing was changed`, dir)
 	s.deploy(0, "commands will wait[^\n]*\n[^\n]* recent commands[^W]*$", dir, "--drop-field", "count", "--dry-run") // without a WARNING
 	s.deploy(0, "is kept in", dir, "--drop-field", "count")
 	s.expect(0, "", "propose", "orders", `{"add":{"item":"pears","count":1}}`)
-	s.deploy(2, "migration 2 is missing.*diarchy group revert orders", "--back")
+	s.deploy(1, "migration 2 is missing.*diarchy group revert orders", "--back")
 	s.expect(2, "runs 1 step on it again.*--confirm", "group", "snapshot", "restore", "orders", s.file("backup"))
 	s.expect(2, `discards 1 command\.`, "group", "revert", "orders")
 	s.expect(0, "has returned to", "group", "revert", "orders", "--confirm", "orders")

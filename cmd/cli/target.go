@@ -32,7 +32,7 @@ var clientVariables = []string{
 func targetFlags(cmd *cobra.Command) *cobra.Command {
 	f := cmd.PersistentFlags()
 	f.String("addr", "", "client address of a node, `HOST:PORT`; of several, separated by commas, the first that answers is used (DIARCHY_ADDR; default "+config.DefaultClient+")")
-	f.String("token-file", "", "file with the access token (DIARCHY_TOKEN_FILE; or the token itself in DIARCHY_TOKEN)")
+	f.String("token-file", "", "file with the access token (DIARCHY_TOKEN_FILE; or the token itself in DIARCHY_TOKEN, which overrides that variable)")
 	f.String("ca-file", "", "certificate authority that signed the node's certificate; turns TLS on (DIARCHY_CA_FILE)")
 	f.String("cert-file", "", "client certificate (DIARCHY_CERT_FILE)")
 	f.String("key-file", "", "private key of the client certificate (DIARCHY_KEY_FILE)")
@@ -102,6 +102,9 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 	if token == "" && sources.TokenFile != "" {
 		fmt.Fprintf(cmd.ErrOrStderr(), "warning: %s has no token: it is empty, or has only comments\n", sources.TokenFile)
 	}
+	if overridesTokenFile(cmd) {
+		fmt.Fprintln(cmd.ErrOrStderr(), "warning: DIARCHY_TOKEN and DIARCHY_TOKEN_FILE are both set; using DIARCHY_TOKEN")
+	}
 	security, reload, err := sources.TLS(scheme == "https")
 	switch {
 	case errors.Is(err, credentials.ErrNoAuthority):
@@ -132,6 +135,34 @@ func credentialsOf(cmd *cobra.Command) credentials.Sources {
 	c := &s.Certs
 	c.CA, c.Cert, c.Key = cmp.Or(flag("ca-file"), c.CA), cmp.Or(flag("cert-file"), c.Cert), cmp.Or(flag("key-file"), c.Key)
 	return s
+}
+
+// overridesTokenFile reports whether a command sends DIARCHY_TOKEN although DIARCHY_TOKEN_FILE has another token.
+// One of the two is then probably left over from work on another cluster.
+func overridesTokenFile(cmd *cobra.Command) bool {
+	used, file := credentialsOf(cmd).Token, os.Getenv("DIARCHY_TOKEN_FILE")
+	if used == "" || file == "" {
+		return false
+	}
+	other, _ := credentials.Sources{TokenFile: file}.ReadToken()
+	return other != used
+}
+
+// An overriddenToken is a node's refusal of DIARCHY_TOKEN, where the user may have meant DIARCHY_TOKEN_FILE.
+type overriddenToken struct{ error }
+
+func (e *overriddenToken) Unwrap() error { return e.error }
+
+func (e *overriddenToken) Error() string {
+	return e.error.Error() + "; the token came from DIARCHY_TOKEN, which overrides DIARCHY_TOKEN_FILE: to use the file, run 'unset DIARCHY_TOKEN'"
+}
+
+// withTokenSource adds to a refusal which of two tokens was sent.
+func withTokenSource(cmd *cobra.Command, err error) error {
+	if code := client.CodeOf(err); (code == pb.CodeUnauthenticated || code == pb.CodeDenied) && overridesTokenFile(cmd) {
+		return &overriddenToken{err}
+	}
+	return err
 }
 
 // reach connects to a node, and fails at once if none can be reached. Without this
@@ -198,6 +229,7 @@ func follow(cmd *cobra.Command, f func(ctx context.Context, t *target) error) er
 		if err := t.connect(ctx, cmd); err != nil {
 			return err
 		}
+		t.nameCluster(cmd)
 		return f(ctx, t)
 	})
 }
@@ -238,6 +270,9 @@ func (r *repeatable) Unwrap() error { return r.error }
 
 // nextStep returns what the user can do about an error, to append to its message.
 func nextStep(err error) string {
+	if errors.As(err, new(*overriddenToken)) {
+		return ""
+	}
 	for _, s := range connectionFixes {
 		if errors.Is(err, s.cause) {
 			return "; " + s.fix

@@ -128,6 +128,23 @@ func TestErrorNamesTheFlagToChange(t *testing.T) {
 	}
 }
 
+func TestOverriddenTokenFileIsNamed(t *testing.T) {
+	t.Setenv("DIARCHY_ADDR", nodeInMemory(t, nil))
+	file := write(t, filepath.Join(t.TempDir(), "token"), "right\n")
+	t.Setenv("DIARCHY_TOKEN_FILE", file)
+	t.Setenv("DIARCHY_TOKEN", "of another cluster")
+	out, code := diarchy(t, "group", "list")
+	if warning, failure, _ := strings.Cut(out, "Error:"); code != 1 || !strings.Contains(warning, "using DIARCHY_TOKEN\n") ||
+		!strings.Contains(failure, "came from DIARCHY_TOKEN,") || strings.Contains(failure, "revoked") {
+		t.Errorf("exit code %d:\n%s", code, out)
+	}
+	out = must(t, "group", "list", "--token-file", file)
+	t.Setenv("DIARCHY_TOKEN", "right")
+	if out += must(t, "group", "list"); strings.Contains(out, "warning") {
+		t.Errorf("a warning about the flag, or about equal tokens:\n%s", out)
+	}
+}
+
 // Shell completion offers the existing groups, nodes and machines for each argument.
 func TestShellCompletion(t *testing.T) {
 	t.Setenv("DIARCHY_TOKEN", "right")

@@ -56,6 +56,7 @@ var timeoutLimits = map[string]string{
 
 	"backup from-sqlite":     limitsFetch,
 	"backup sqlite":          limitsFetch,
+	"plugin fetch":           limitsFetch,
 	"plugin replay":          limitsFetch,
 	"plugin verify":          limitsFetch,
 	"backup inspect":         limitsNothing,

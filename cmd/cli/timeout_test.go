@@ -41,7 +41,7 @@ var withoutQuorum = map[string]string{
 	"group upgrade": "g --plugin p", "kv cas": "k 0 v", "kv delete": "k", "kv get": "k", "kv put": "k v",
 	"lock": "l -- true", "node drain": "n3",
 	"node can-terminate": "n1 --wait", "node refill": "n3",
-	"plugin info": "p", "plugin replay": "g.backup deployed:g --signers signers", "plugin verify": "deployed:g --signers signers",
+	"plugin fetch": "g --out g.build", "plugin info": "p", "plugin replay": "g.backup deployed:g --signers signers", "plugin verify": "deployed:g --signers signers",
 	"propose": "g get+k", "query": "g list", "ready": "--wait", "standby set": "n3", "standby take-over": "--i-accept-loss",
 }
 
