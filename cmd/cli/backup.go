@@ -220,7 +220,7 @@ func printFiles(cmd *cobra.Command, s backup.Store) error {
 		if !f.Complete {
 			complete = "no"
 		}
-		loaded := cmp.Or(map[backup.Load]string{backup.Loaded: "yes", backup.Unloadable: "no"}[f.Load], "not tried")
+		loaded := cmp.Or(map[backup.Load]string{backup.Loaded: "yes", backup.Unloadable: "no", backup.Empty: "no data"}[f.Load], "not tried")
 		rows = append(rows, []string{files[i].Name, f.Taken.Format(time.RFC3339), f.Cluster, bytesText(f.Size), complete, loaded})
 	}
 	if dir, ok := s.(backup.Dir); ok {

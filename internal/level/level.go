@@ -149,6 +149,8 @@ const (
 	RaftPacked = 9
 	// SharedLog: a node's journals may have their newest writes only in the node's shared log.
 	SharedLog = 9
+	// EmptyBackups: a cluster whose groups were destroyed is still saved, and no node counts such a backup towards "keep".
+	EmptyBackups = 9
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -316,3 +316,29 @@ func TestAPlaceThatIsNotSharedIsRefused_extended(t *testing.T) {
 		}
 	})
 }
+
+func TestQuietGroupGetsAStateByAge_extended(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		const retention = time.Minute
+		for _, n := range r.nodes {
+			n.writer.SetRetention(retention)
+		}
+		r.propose("a", "b")
+		r.rest()
+		if states := r.states(); len(states) != 1 {
+			t.Fatalf("within the retention: %v", states)
+		}
+		pieces := r.keys("log")
+		time.Sleep(2 * retention)
+		r.must(r.archive().Prune(r.ctx, time.Now().Add(-retention), r.node().Groups))
+		if left := r.keys("log"); slices.ContainsFunc(pieces, func(key string) bool { return slices.Contains(left, key) }) {
+			t.Errorf("after twice the retention, %v are left of %v", left, pieces)
+		}
+		r.expect(service.Until{}, "a@1 b@1")
+		states := r.states()
+		time.Sleep(2 * retention)
+		if now := r.states(); !slices.Equal(now, states) {
+			t.Errorf("an idle group gets further states: %v, then %v", states, now)
+		}
+	})
+}

@@ -288,6 +288,9 @@ func (w *Writer) shipProgram(ctx context.Context, l Line, machine string, at eng
 // beginState ships a state in the background, if one is due.
 func (s *shipper) beginState(ctx context.Context, c *course) {
 	atLeast, due := c.stateDue(s.Pace, s.group.Status().Machine.UpgradedAt)
+	if now, isKnown := s.Node.Now(); !due && isKnown && c.hasAged(now, time.Duration(s.retention.Load())) {
+		atLeast, due = c.end.Position, true
+	}
 	if !due {
 		s.stateFailures = streak{} // another leader may have added it
 	}

@@ -1,8 +1,10 @@
 package archive
 
 import (
+	"cmp"
 	"context"
 	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -18,6 +20,8 @@ type tip struct {
 	// These count the pieces after that state, and setBack says that the group's time goes back in them.
 	count, bytes int64
 	setBack      bool
+	// since is the time of the first of these pieces that has one, or 0.
+	since int64
 	// overlap has the ends of the last two of these pieces that overlap. They had different writers.
 	overlap []service.LogPoint
 	// notes are the last (see lastNotes).
@@ -57,6 +61,7 @@ func (l Line) readTip(ctx context.Context) (*tip, error) {
 func (t *tip) add(p piece) {
 	if t.newest != nil && p.Position > t.newest.Position {
 		t.count, t.bytes = t.count+1, t.bytes+p.size
+		t.since = cmp.Or(t.since, p.Time)
 		t.setBack = t.setBack || p.Time < t.end.Time && p.after >= t.newest.Position
 		if t.count > 1 && p.after < t.end.Position {
 			t.overlap = []service.LogPoint{t.end, p.LogPoint}
@@ -147,4 +152,10 @@ func (t *tip) stateDue(pace Pace, upgradedAt engine.Position) (atLeast engine.Po
 		return t.end.Position, true
 	}
 	return (t.newest.Position+t.end.Position)/2 + 1, pace.outgrows(t.count, t.bytes, t.newest.size)
+}
+
+// hasAged reports whether a piece after the newest state is older than the retention, which is 0 if nothing is pruned. Only
+// a newer state lets Prune delete that piece, and whatever its commands have deleted from the state before.
+func (t *tip) hasAged(now time.Time, retention time.Duration) bool {
+	return retention > 0 && t.since != 0 && now.Sub(timeOf(t.since)) >= retention
 }

@@ -84,6 +84,7 @@ type Writer struct {
 	Logger  *slog.Logger
 
 	admission  atomic.Pointer[admission]
+	retention  atomic.Int64 // a time.Duration
 	pieceTurns chan struct{}
 	stateTurn  chan struct{} // only one, because each state takes its room on the disk
 	complained atomic.Pointer[time.Time]
@@ -133,6 +134,10 @@ type place struct{ open func() (Store, error) }
 func (w *Writer) Move(open func() (Store, error)) {
 	w.admission.Store(&admission{refusal: errNotYet, place: &place{open}})
 }
+
+// SetRetention says how far back the archive is kept, or with 0 that nothing is pruned. A quiet group then gets a state
+// so long after a command. It may be called at any time.
+func (w *Writer) SetRetention(d time.Duration) { w.retention.Store(int64(d)) }
 
 // Run writes until ctx ends, and then ships what is left. It returns late if a call to a disk hangs.
 func (w *Writer) Run(ctx context.Context) {

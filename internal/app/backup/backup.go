@@ -127,6 +127,8 @@ type SaveOptions struct {
 	// Try, unless it is nil, gets each group's archive. Unloadable has the groups that count as failed so far.
 	Try        Trial
 	Unloadable []service.UnloadableBackup
+
+	isEmptied bool // see Schedule.savesEmptied
 }
 
 // Save writes a backup of all groups to w. The state of each group is from some moment

@@ -87,7 +87,7 @@ func (c *cluster) GroupStatus(_ context.Context, name string) (service.GroupStat
 		return service.GroupStatus{}, engine.ErrNoSuchGroup
 	}
 	r := service.ReplicaStatus{Node: "n1", Reachable: true, Number: g.number, Applied: 9, Last: 9, Machine: service.MachineStatus{State: "running", Machine: g.Machine}}
-	r.ArchiveCheck = g.check
+	r.ArchiveCheck, r.Level = g.check, g.Level
 	if g.starting > 0 {
 		g.starting--
 		r.Number, r.Applied = 0, 0

@@ -31,12 +31,13 @@ type Load string
 
 // The outcomes, from the best to the worst.
 const (
+	Empty      Load = "empty"      // no group has data
 	Loaded     Load = "loaded"     // every group in it was loaded
 	Untried    Load = "untried"    // some group was not tried
 	Unloadable Load = "unloadable" // some group has failed
 )
 
-var loads = []Load{Loaded, Untried, Unloadable}
+var loads = []Load{Empty, Loaded, Untried, Unloadable}
 
 func (f File) markName() string { return f.Name + "." + string(f.Load) }
 
@@ -147,6 +148,11 @@ func (s *Summary) load() Load {
 		return Untried
 	}
 	return Loaded
+}
+
+// hasData reports whether a group other than the system group has executed a command.
+func (s *Summary) hasData() bool {
+	return slices.ContainsFunc(s.Saved, func(r GroupResult) bool { return r.Name != service.SystemGroup && r.Number > 0 })
 }
 
 type markContent struct {

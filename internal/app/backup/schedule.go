@@ -16,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // Schedule saves a cluster regularly. Every node has a Schedule, but only the node for
@@ -25,7 +26,7 @@ import (
 //
 // A cluster without data is not saved, because it may be a new cluster that replaces a lost one.
 // Its empty backup would be the newest in the store, and a restore would use it instead of the
-// lost cluster's last backup.
+// lost cluster's last backup. For the exception, see savesEmptied.
 type Schedule struct {
 	Cluster Cluster
 	Leads   func() bool
@@ -229,6 +230,24 @@ func (s *Schedule) isEmpty(ctx context.Context) bool {
 	return true
 }
 
+// savesEmptied reports whether a cluster without data is saved all the same, so that the backups of its destroyed groups
+// pass Keep.For. It must have backups already, and no group whose only data may be in them.
+func (s *Schedule) savesEmptied(ctx context.Context) bool {
+	if s.Keep.For == 0 {
+		return false
+	}
+	groups, err := s.Cluster.Groups(ctx)
+	if err != nil || slices.ContainsFunc(groups, func(g service.GroupInfo) bool { return g.RestoreFirst || g.Durability == "memory" }) {
+		return false
+	}
+	system, err := s.Cluster.GroupStatus(ctx, service.SystemGroup)
+	if err != nil || !slices.ContainsFunc(system.Replicas, func(r service.ReplicaStatus) bool { return r.Level >= level.EmptyBackups }) {
+		return false
+	}
+	files, err := listOf(ctx, s.store, tagOfGroups(groups), time.Now())
+	return err == nil && len(files) > 0
+}
+
 // runOnce saves the cluster, and deletes the backups that need not be kept. It returns the time
 // at which the next backup is due.
 func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
@@ -248,7 +267,7 @@ func (s *Schedule) runOnce(ctx context.Context) (time.Time, error) {
 	}
 	began, options := time.Now(), s.Save
 	got, err := watched(ctx, s, "list the groups", func(ctx context.Context) (saved, error) {
-		if s.isEmpty(ctx) {
+		if options.isEmptied = s.isEmpty(ctx); options.isEmptied && !s.savesEmptied(ctx) {
 			return saved{}, nil
 		}
 		f, sum, err := SaveTo(ctx, s.Cluster, s.store, options)

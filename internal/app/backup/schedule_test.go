@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 
@@ -220,6 +221,58 @@ func TestEmptyClusterIsNotSaved(t *testing.T) {
 			t.Errorf("got %s", got)
 		}
 	})
+}
+
+// TestRetentionAfterTheLastGroup: the only group is destroyed after two nights, and five more pass.
+func TestRetentionAfterTheLastGroup(t *testing.T) {
+	const twoNights, twoDays = "01 02", 47 * time.Hour
+	for name, c := range map[string]struct {
+		keep   Keep
+		change func(*cluster)
+		days   string
+	}{
+		"keep_for":           {Keep{For: twoDays}, nil, "06 07"},
+		"keep too":           {Keep{Last: 1, For: twoDays}, nil, "02 06 07"},
+		"only keep":          {Keep{Last: 2}, nil, twoNights},
+		"an older release":   {Keep{For: twoDays}, func(c *cluster) { c.groups["system"].Level-- }, twoNights},
+		"a group in memory":  {Keep{For: twoDays}, func(c *cluster) { c.add("cache", "").Durability = "memory" }, twoNights},
+		"a pending restore":  {Keep{For: twoDays}, func(c *cluster) { c.add("orders", "").RestoreFirst = true }, twoNights},
+		"a cluster replaced": {Keep{For: twoDays}, func(c *cluster) { c.groups["system"].ID[0]++ }, twoNights},
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				cl, dir := newCluster("orders"), Dir(t.TempDir())
+				cl.groups["system"].Level = level.EmptyBackups
+				var leads atomic.Bool
+				leads.Store(true)
+				defer scheduled(t, cl, dir, c.keep, &leads)()
+				time.Sleep(28 * time.Hour)
+				cl.mu.Lock()
+				delete(cl.groups, "orders")
+				if c.change != nil {
+					c.change(cl)
+				}
+				cl.mu.Unlock()
+				time.Sleep(5 * 24 * time.Hour)
+				synctest.Wait()
+				if got := strings.NewReplacer("200001", "", "T030000Z.backup", "").Replace(names(t, dir)); got != c.days {
+					t.Errorf("the backups are of the days %s, expected %s", got, c.days)
+				}
+			})
+		})
+	}
+}
+
+func TestSpanOfRetention(t *testing.T) {
+	const day = 24 * time.Hour
+	daily, _ := ParseSchedule("0 3 * * *")
+	for keep, want := range map[Keep]time.Duration{
+		{}: 0, {For: time.Hour}: day, {Last: 7}: 7 * day, {Last: 7, For: 30 * day}: 30 * day, {Last: 3000}: 3000 * day,
+	} {
+		if got := keep.Span(daily, time.Unix(0, 0).UTC()); got != want {
+			t.Errorf("%+v: %s, expected %s", keep, got, want)
+		}
+	}
 }
 
 // TestSilentLeader: a leader that never answers must not stop the backup for ever.

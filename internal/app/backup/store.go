@@ -6,10 +6,13 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
+	"math"
 	"os"
 	"path/filepath"
 	"slices"
 	"time"
+
+	"github.com/robfig/cron/v3"
 
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/app/archive"
@@ -79,6 +82,11 @@ func saveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summ
 	f := names.file(sum, info.Size())
 	if o.Try != nil {
 		f.Load = sum.load()
+	}
+	if o.isEmptied && f.Complete && f.Load != Unloadable && !sum.hasData() {
+		f.Load = Empty
+	}
+	if f.Load != "" {
 		if err := putMark(ctx, s, f, sum); err != nil {
 			return File{}, nil, fmt.Errorf("store the backup: %w", err)
 		}
@@ -119,12 +127,30 @@ type Keep struct {
 	For  time.Duration
 }
 
+// Span returns about how far back the backups of a schedule reach, or 0 if all are kept. It is at least the time
+// between two backups, because only these prune.
+func (k Keep) Span(times cron.Schedule, now time.Time) time.Duration {
+	if k == (Keep{}) {
+		return 0
+	}
+	const stepsMax = 1000
+	count := max(k.Last, 1)
+	steps, first := min(count, stepsMax), times.Next(now)
+	last := first
+	for range steps {
+		last = times.Next(last)
+	}
+	byCount := min(float64(last.Sub(first))*float64(count)/float64(steps), math.MaxInt64/2)
+	return max(k.For, time.Duration(byCount))
+}
+
 // expired returns the backups to delete. The newest complete backup always stays. An
 // incomplete backup is deleted if there is a newer complete backup, or a newer incomplete backup of
 // the same day.
 //
 // A backup that cannot be loaded does not count among those to keep. While a group counts as failed, all backups stay:
-// each has all groups, and any may have the last state of one that can be loaded.
+// each has all groups, and any may have the last state of one that can be loaded. An Empty backup does not count
+// towards Last either.
 func (k Keep) expired(files []File, now time.Time) []File {
 	if newestMarked(files).Load == Unloadable {
 		return nil
@@ -132,8 +158,16 @@ func (k Keep) expired(files []File, now time.Time) []File {
 	const day = 24 * time.Hour
 	var out []File
 	var lastDay time.Time // the day of the incomplete backup that the loop saw before this one
-	complete, incomplete := 0, 0
+	complete, incomplete, empty := 0, 0, 0
 	for _, f := range slices.Backward(files) {
+		young := k.For > 0 && now.Sub(f.Taken) < k.For
+		if f.Load == Empty && k.Last > 0 {
+			if complete+empty > 0 && !young {
+				out = append(out, f)
+			}
+			empty++
+			continue
+		}
 		count := &complete
 		if !f.Complete {
 			if complete > 0 || f.Taken.Truncate(day).Equal(lastDay) {
@@ -142,7 +176,6 @@ func (k Keep) expired(files []File, now time.Time) []File {
 			}
 			lastDay, count = f.Taken.Truncate(day), &incomplete
 		}
-		young := k.For > 0 && now.Sub(f.Taken) < k.For
 		if k != (Keep{}) && *count >= max(1, k.Last) && !young {
 			out = append(out, f)
 		}

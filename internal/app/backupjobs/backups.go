@@ -102,6 +102,7 @@ func (b *Jobs) Set(c config.Backup) error {
 	if c.Continuous {
 		s.Continuous = node.Cluster
 		b.startArchive(archiveStoreOf(s), archive.Pace{})
+		b.writer.SetRetention(s.Keep.Span(s.Times, time.Now().UTC()))
 	}
 	b.schedule.start(s.Run)
 	return nil
