@@ -327,10 +327,10 @@ func takeWaiters(from *pending.Table, steps []step) {
 func (a *applier) keep(s *step, resultsKnown bool) {
 	switch {
 	case s.verdict == sessions.Skipped:
-		a.st.sessions.Keep(s.session, s.seq, nil, a.batch.skipText) // if that crowds the table, the next result tells too
+		a.st.sessions.Keep(s.session, s.seq, a.st.time, nil, a.batch.skipText) // if that crowds the table, the next result tells too
 	case s.verdict == sessions.Execute && resultsKnown:
 		res := &a.batch.results[s.result]
-		if a.st.sessions.Keep(s.session, s.seq, res.Value, res.Err) {
+		if a.st.sessions.Keep(s.session, s.seq, a.batch.entries[s.result].Time, res.Value, res.Err) {
 			a.st.sessions.DropResults(a.cfg.shortOf(service.Memory)())
 		}
 	}

@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
@@ -105,6 +106,9 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		return nil, a.changeLimits(&d, at)
 	case codec.ControlConsumer:
 		return a.changeConsumer(&d, at)
+	case codec.ControlExpireResults:
+		dropResults(&a.execution, a.st.time-int64(sessions.ResultLifetime), at)
+		return nil, nil
 	case codec.ControlRecovered:
 		incarnation := d.Uvarint()
 		if d.Bad {

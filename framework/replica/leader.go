@@ -42,6 +42,8 @@ type leader struct {
 	peersAside   atomic.Pointer[[]service.Shortage] // the other members that stand aside, or nil
 	clockWarning atomic.Value                       // a string; "" unless this node's clock differs from the other voters'
 
+	expiry resultExpiry
+
 	consumerLeases  consumers.Leases
 	consumerStalls  consumers.Stalls
 	consumerBatches consumers.Batches
@@ -83,6 +85,7 @@ func (l *leader) round(ctx context.Context, s *engine.Status) time.Duration {
 	l.proposeIfHealthy(ctx, l.nextQuota())
 	l.proposeIfHealthy(ctx, l.nextLimits())
 	l.expireKeys(ctx)
+	l.expiry.consider(ctx, l)
 	if !upgrading {
 		l.timers.checks.consider(ctx, l, s)
 	}

@@ -199,7 +199,7 @@ func (a *applier) adoptState(info *statefile.Info, at engine.Position) error {
 		a.st.quota = info.Quota
 	}
 	a.setLimits(a.st.limits.After(info.Limits))
-	err := errors.Join(a.st.sessions.Decode(info.Sessions), a.st.keys.Load(info.Keys), a.st.consumers.Load(info.Consumers))
+	err := errors.Join(a.st.sessions.Decode(info.Sessions, info.Time), a.st.keys.Load(info.Keys), a.st.consumers.Load(info.Consumers))
 	info.Keys = nil                                             // the table has a copy
 	if a.st.newestEvent = info.NewestEvent; info.Calls == nil { // an earlier format does not tell
 		a.st.newestEvent = service.EventPosition{Number: info.Number, Tick: at, Count: service.AllOutputs}

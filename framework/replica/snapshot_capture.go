@@ -28,7 +28,7 @@ func (sn *snapshotter) capture(ctx context.Context, handover bool) (*statefile.P
 	if sn.machine == nil {
 		return nil, 0, engine.ErrMachineDown
 	}
-	table := sn.st.sessions.Append(nil, sessionResultsMax)
+	table := sn.st.sessions.Append(nil, sessionResultsMax, sn.st.level >= level.ResultLifetime)
 	if len(table) > statefile.InfoBytesMax/2 {
 		return nil, 0, engine.ErrUnsupported.Because("the session table has %d bytes, more than a snapshot can hold: lower limits.sessions or limits.session_window", len(table))
 	}

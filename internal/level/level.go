@@ -151,6 +151,8 @@ const (
 	SharedLog = 9
 	// EmptyBackups: a cluster whose groups were destroyed is still saved, and no node counts such a backup towards "keep".
 	EmptyBackups = 9
+	// ResultLifetime: snapshots have the times of the sessions' results, and a log entry drops old results of sessions and calls.
+	ResultLifetime = 9
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -8,7 +8,6 @@ import (
 	"maps"
 	"slices"
 	"sync"
-	"time"
 
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
@@ -53,7 +52,7 @@ func (c *call) bytes() int { return 160 + len(c.end.Value) + len(c.end.Err) }
 
 // A client that was cut off finds the end of its call for so long, unless newer ends need the room.
 const (
-	KeptFor   = 10 * time.Minute
+	KeptFor   = sessions.ResultLifetime
 	KeptBytes = 16 << 20
 )
 
@@ -180,6 +179,32 @@ func (t *Table) end(c *call, e End) {
 	c.end = e
 	t.add(c)
 	t.wake(c.number)
+}
+
+// hasOldAnswer is false for a call that has ended without bytes from the state machine.
+func (c *call) hasOldAnswer(isOld func(endTime int64) bool) bool {
+	return len(c.end.Value)+len(c.end.Err) > 0 && isOld(c.end.Time)
+}
+
+// HasAnswers reports whether ExpireAnswers would drop any.
+func (t *Table) HasAnswers(isOld func(endTime int64) bool) bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.ended, func(c *call) bool { return c.hasOldAnswer(isOld) })
+}
+
+// ExpireAnswers forgets the calls with old answers. They are unknown from then on.
+func (t *Table) ExpireAnswers(isOld func(endTime int64) bool) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.ended = slices.DeleteFunc(t.ended, func(c *call) bool {
+		if !c.hasOldAnswer(isOld) {
+			return false
+		}
+		t.endedBytes -= c.bytes()
+		delete(t.byNumber, c.number)
+		return true
+	})
 }
 
 func (t *Table) wake(number uint64) {

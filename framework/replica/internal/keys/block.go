@@ -63,6 +63,15 @@ func (b *block) record(i int) (Record, bool) {
 	return r, !results.Bad
 }
 
+// from returns a copy that lacks the records before the given one.
+func (b *block) from(first int) (rest block) {
+	for i := first; i < b.len(); i++ {
+		r, _ := b.record(i)
+		rest.add(&r)
+	}
+	return rest
+}
+
 // without returns a copy that lacks the oldest long results, with at least the given weight if there are so many.
 func (b *block) without(weight int) (next block) {
 	next.heads = make([]byte, 0, len(b.heads))

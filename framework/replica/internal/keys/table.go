@@ -174,14 +174,18 @@ func (t *Table) Usage() (count, percent int) {
 	return len(t.index), max(percent, min(100, 100*len(t.index)/t.limit))
 }
 
-// Capture returns the table's bytes without copying them: an uvarint with the number of expired records, and then the
-// heads and the results of each block. They stay valid while the table changes. An empty table has none.
+// Capture returns the table's bytes: an uvarint with the number of expired records among them, which only earlier releases
+// have left in, and then the heads and the results of each block. It copies only the first block.
+// They stay valid while the table changes. An empty table has none.
 func (t *Table) Capture() [][]byte {
 	if len(t.blocks) == 0 {
 		return nil
 	}
-	pieces := [][]byte{binary.AppendUvarint(nil, uint64(t.expired))}
-	for _, b := range t.blocks {
+	pieces := [][]byte{binary.AppendUvarint(nil, 0)}
+	for i, b := range t.blocks {
+		if i == 0 && t.expired > 0 {
+			b = b.from(t.expired)
+		}
 		pieces = append(pieces, slices.Clip(b.heads), slices.Clip(b.results))
 	}
 	return pieces

@@ -116,6 +116,16 @@ func TestOutageRevivesNoKeyAndChangesNoCapture(t *testing.T) {
 	}
 }
 
+func TestCaptureLacksExpiredResults(t *testing.T) {
+	table, old, young := New(service.Limits{KeySeconds: 2}), record(0, 'x', 0, 20), record(0, 'y', int64(time.Second), 20)
+	table.Add(old)
+	table.Add(young)
+	table.Expire(int64(2 * time.Second))
+	if b := bytes.Join(table.Capture(), nil); bytes.Contains(b, old.Value) || !bytes.Contains(b, young.Value) {
+		t.Errorf("got %q", b)
+	}
+}
+
 func FuzzLoad(f *testing.F) {
 	table := New(service.Limits{})
 	table.Add(record(1, 1, 1, 40))

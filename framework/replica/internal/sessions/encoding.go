@@ -21,11 +21,12 @@ const (
 const (
 	recordKept  = 1
 	recordKeyed = 2 // only from level.IdempotencyKeys on
+	recordTimed = 4 // only from level.ResultLifetime on
 )
 
 // Append writes the number of sessions, then the list of each owner, the longest first. A snapshot
 // has room for at most resultsMax bytes of results, so the first sessions may lose their results.
-func (t *Table) Append(b []byte, resultsMax int) []byte {
+func (t *Table) Append(b []byte, resultsMax int, withTimes bool) []byte {
 	b = binary.AppendUvarint(b, uint64(len(t.byID)))
 	results := 0
 	for _, s := range t.byID {
@@ -33,7 +34,7 @@ func (t *Table) Append(b []byte, resultsMax int) []byte {
 	}
 	for _, h := range slices.Concat(t.owners.sorted(), t.timed.sorted()) {
 		for s := h.oldest; s != nil; s = s.after {
-			b = s.appendTo(b, results <= resultsMax)
+			b = s.appendTo(b, results <= resultsMax, withTimes)
 			results -= s.resultBytes
 		}
 	}
@@ -41,8 +42,9 @@ func (t *Table) Append(b []byte, resultsMax int) []byte {
 }
 
 // appendTo writes id, flags, the owner if there is one, caller, timeout and name if one of them is set,
-// acked, next, the number of records, and the records. A record is seq, number, flags, its key if it has one, and the result if it is kept.
-func (s *Session) appendTo(b []byte, withResults bool) []byte {
+// acked, next, the number of records, and the records. A record is seq, number, flags, its key if it has one,
+// its time if the result can expire, and the result if it is kept.
+func (s *Session) appendTo(b []byte, withResults, withTimes bool) []byte {
 	b = append(b, s.ID[:]...)
 	isCaller := s.Caller != 0 || s.Timeout != 0 || s.Name != ""
 	b = append(b, codec.BoolByte(s.ordered)*sessionOrdered|codec.BoolByte(s.holding.owner != 0)*sessionOwned|codec.BoolByte(isCaller)*sessionCaller)
@@ -56,9 +58,13 @@ func (s *Session) appendTo(b []byte, withResults bool) []byte {
 		r := &s.records[i]
 		b = binary.AppendUvarint(b, r.seq)
 		b = binary.AppendUvarint(b, r.number)
-		b = append(b, codec.BoolByte(r.kept && withResults)*recordKept|codec.BoolByte(r.key != codec.KeyID{})*recordKeyed)
+		isTimed := withTimes && withResults && r.expires()
+		b = append(b, codec.BoolByte(r.kept && withResults)*recordKept|codec.BoolByte(r.key != codec.KeyID{})*recordKeyed|codec.BoolByte(isTimed)*recordTimed)
 		if r.key != (codec.KeyID{}) {
 			b = append(b, r.key[:]...)
+		}
+		if isTimed {
+			b = binary.LittleEndian.AppendUint64(b, uint64(r.time))
 		}
 		if r.kept && withResults {
 			b = codec.AppendBytes(b, r.value)
@@ -70,8 +76,8 @@ func (s *Session) appendTo(b []byte, withResults bool) []byte {
 
 var errBadSessions = errors.New("session table is damaged")
 
-// Decode fills an empty table with the bytes that Table.Append wrote.
-func (t *Table) Decode(b []byte) error {
+// Decode fills an empty table with the bytes that Table.Append wrote. Results without a time get that of the snapshot.
+func (t *Table) Decode(b []byte, snapshotTime int64) error {
 	d := codec.Decoder{Rest: b}
 	for range d.Count(16) {
 		s := &Session{}
@@ -85,10 +91,13 @@ func (t *Table) Decode(b []byte) error {
 		}
 		s.acked, s.next = d.Uvarint(), d.Uvarint()
 		for range d.Count(3) {
-			r := record{seq: d.Uvarint(), number: d.Uvarint()}
+			r := record{seq: d.Uvarint(), number: d.Uvarint(), time: snapshotTime}
 			has := d.Byte()
 			if has&recordKeyed != 0 {
 				copy(r.key[:], d.Take(len(r.key)))
+			}
+			if has&recordTimed != 0 {
+				r.time = int64(d.Uint64())
 			}
 			r.kept = has&recordKept != 0
 			if r.kept {

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
@@ -13,6 +14,9 @@ import (
 // This file keeps results for retries, and limits those that all sessions of a table keep together. Each
 // session's own limit is not enough: with the default limits they could keep 625 MiB. A retry whose result
 // was dropped gets ErrResultGone, so replicas need not drop the same results.
+
+// ResultLifetime is how long a result is kept for a retry, by the group's time.
+const ResultLifetime = 10 * time.Minute
 
 const (
 	// keptBytes is the least room for the results, unless the node is short of memory.
@@ -24,11 +28,11 @@ const (
 // Keep stores a copy of an executed command's result in the command's record, if the record still exists.
 // Then it drops the session's oldest results until the others fit. It reports whether it is time for
 // DropResults, which visits all sessions, and so runs less often in a large table.
-func (t *Table) Keep(s *Session, seq uint64, value []byte, err string) (crowded bool) {
+func (t *Table) Keep(s *Session, seq uint64, commandTime int64, value []byte, err string) (crowded bool) {
 	size := len(value) + len(err)
 	if at, found := s.find(seq); found && size <= t.resultMax {
 		r := &s.records[at]
-		r.kept, r.value, r.err = true, slices.Clone(value), err
+		r.kept, r.time, r.value, r.err = true, commandTime, slices.Clone(value), err
 		s.resultBytes += size
 		s.dropOldest(t.resultMax)
 	}
@@ -45,7 +49,7 @@ func (s *Session) Receipt(seq uint64, history engine.UUID) (service.Receipt, err
 	rec := &s.records[at]
 	if !rec.kept {
 		return service.Receipt{}, &engine.Error{Code: engine.CodeResultGone, Happened: engine.Yes, Index: rec.number, Duplicate: true,
-			Message: fmt.Sprintf("the command happened, as number %d; its result is no longer kept: it was over limits.session_result_bytes or the limit for all sessions, or a durable machine was started again", rec.number)}
+			Message: fmt.Sprintf("the command happened, as number %d; its result is no longer kept: it has expired or was purged, it was over limits.session_result_bytes or the limit for all sessions, or a durable machine was started again", rec.number)}
 	}
 	return service.Receipt{Token: service.Token{History: history, Number: rec.number}, Value: bytes.Clone(rec.value), Err: rec.err, Duplicate: true}, nil
 }
@@ -86,8 +90,32 @@ func (t *Table) DropResults(shortOfMemory bool) {
 // dropOldest drops the oldest results until the others fit into the given number of bytes.
 func (s *Session) dropOldest(bytesMax int) {
 	for i := 0; s.resultBytes > bytesMax; i++ {
-		old := &s.records[i]
-		s.resultBytes -= old.bytes()
-		old.kept, old.value, old.err = false, nil, ""
+		s.drop(&s.records[i])
+	}
+}
+
+func (s *Session) drop(r *record) {
+	s.resultBytes -= r.bytes()
+	r.kept, r.value, r.err = false, nil, ""
+}
+
+// HasResults reports whether ExpireResults would drop any.
+func (t *Table) HasResults(isOld func(commandTime int64) bool) bool {
+	for _, s := range t.byID {
+		if slices.ContainsFunc(s.records, func(r record) bool { return r.expires() && isOld(r.time) }) {
+			return true
+		}
+	}
+	return false
+}
+
+// ExpireResults drops old results. Their records stay, so that no retry is executed.
+func (t *Table) ExpireResults(isOld func(commandTime int64) bool) {
+	for _, s := range t.byID {
+		for i := range s.records {
+			if r := &s.records[i]; r.expires() && isOld(r.time) {
+				s.drop(r)
+			}
+		}
 	}
 }

@@ -16,7 +16,7 @@ func TestSessionsTogetherKeepLimitedResults(t *testing.T) {
 				t.Fatal(err)
 			}
 			s, _, _ := table.Admit(service.Session{ID: id, Seq: 1}, uint64(n))
-			if table.Keep(s, 1, result, "") {
+			if table.Keep(s, 1, 7, result, "") {
 				table.DropResults(short)
 			}
 			return s

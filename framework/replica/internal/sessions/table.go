@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // Table is the replicated memory that makes retries safe. It is determined by the
@@ -53,6 +54,7 @@ type record struct {
 	seq, number uint64
 	kept        bool        // value and err are still stored
 	key         codec.KeyID // zero without one
+	time        int64       // of the command; set if the result is kept
 	value       []byte
 	err         string
 }
@@ -61,6 +63,9 @@ type record struct {
 func (s *Session) Owner() service.Owner { return s.holding.owner }
 
 func (r *record) bytes() int { return len(r.value) + len(r.err) }
+
+// expires reports whether the record has a state machine's bytes. The sign that a call waits must last as long as the call.
+func (r *record) expires() bool { return r.bytes() > 0 && r.err != fsm.Later }
 
 // New returns an empty table.
 func New(l service.Limits) *Table {

@@ -101,10 +101,10 @@ func TestSessionTableAgainstAModel_extended(t *testing.T) {
 
 func decodedCopy(t *rapid.T, table *Table) *Table {
 	again := New(smallLimits)
-	if err := again.Decode(table.Append(nil, 1<<20)); err != nil {
+	if err := again.Decode(table.Append(nil, 1<<20, true), 0); err != nil {
 		t.Fatal(err)
 	}
-	if !bytes.Equal(again.Append(nil, 1<<20), table.Append(nil, 1<<20)) {
+	if !bytes.Equal(again.Append(nil, 1<<20, true), table.Append(nil, 1<<20, true)) {
 		t.Fatal("the decoded table differs")
 	}
 	return again
@@ -112,12 +112,12 @@ func decodedCopy(t *rapid.T, table *Table) *Table {
 
 func admitAgainst(t *rapid.T, model *tableModel, table *Table, c service.Session) {
 	want, allowed := model.use(c.ID, c.Owner)
-	before := table.Append(nil, 1<<20)
+	before := table.Append(nil, 1<<20, true)
 	s, v, err := table.Admit(c, 1)
 	switch {
 	case (v == Refused) != (err != nil), allowed == errors.Is(err, engine.ErrSessionExpired):
 		t.Fatal(v, err)
-	case !allowed && !bytes.Equal(before, table.Append(nil, 1<<20)):
+	case !allowed && !bytes.Equal(before, table.Append(nil, 1<<20, true)):
 		t.Fatal("a stranger has changed the table")
 	case v == Execute && want.executed[c.Seq]:
 		t.Fatalf("%+v is executed twice", c)
@@ -125,7 +125,7 @@ func admitAgainst(t *rapid.T, model *tableModel, table *Table, c service.Session
 		t.Fatalf("%+v is reported as a duplicate, but was never executed", c)
 	case v == Execute:
 		want.executed[c.Seq] = true
-		table.Keep(s, c.Seq, make([]byte, rapid.IntRange(0, 40).Draw(t, "result")), "")
+		table.Keep(s, c.Seq, int64(c.Seq), make([]byte, rapid.IntRange(0, 40).Draw(t, "result")), "")
 	}
 }
 
@@ -164,14 +164,14 @@ func FuzzSessionTable(f *testing.F) {
 	table := New(smallLimits)
 	_, _ = table.Open(service.SessionID{1}, service.SessionOptions{Owner: ann})
 	s, _, _ := table.Admit(service.Session{ID: service.SessionID{1}, Seq: 1}, 1)
-	table.Keep(s, 1, []byte("x"), "y")
-	f.Add(table.Append(nil, 1<<20))
+	table.Keep(s, 1, 7, []byte("x"), "y")
+	f.Add(table.Append(nil, 1<<20, true))
 	f.Add([]byte{0xff, 0xff, 0xff, 0xff, 0x0f})
 	f.Fuzz(func(t *testing.T, b []byte) {
 		table := New(smallLimits)
-		if table.Decode(b) == nil && len(b) > 1 {
+		if table.Decode(b, 0) == nil && len(b) > 1 {
 			again := New(smallLimits)
-			if err := again.Decode(table.Append(nil, 1<<20)); err != nil {
+			if err := again.Decode(table.Append(nil, 1<<20, true), 0); err != nil {
 				t.Fatal(err)
 			}
 		}
