@@ -269,6 +269,18 @@ func (g *Group) Shrink(ctx context.Context, node string) (*pb.ShrinkResponse, er
 	return unary(ctx, g.c, true, &pb.ShrinkRequest{Group: g.name, Node: node}, pb.DiarchyClient.Shrink)
 }
 
+// Purge removes from the nodes what the group's state machine has deleted, and with it the group's history: see
+// docs/operating/deleting-data.md. confirm must be the group's name. The response says where such data may remain.
+// A large state takes minutes. If the error says that it may have happened, the purge is incomplete: repeat it.
+func (g *Group) Purge(ctx context.Context, confirm string) (*pb.PurgeResponse, error) {
+	return unary(ctx, g.c, false, &pb.PurgeRequest{Group: g.name, Confirm: confirm}, pb.DiarchyClient.Purge)
+}
+
+// TryPurge is the dry run of Purge. The response lists the obstacles, or else what a purge would delete and leave.
+func (g *Group) TryPurge(ctx context.Context) (*pb.PurgeResponse, error) {
+	return read(ctx, g.c, &pb.PurgeRequest{Group: g.name, DryRun: true}, pb.DiarchyClient.Purge)
+}
+
 // CheckStates has the replicas compare their whole states and check their files now, and waits for the verdict. A large state
 // takes minutes.
 func (g *Group) CheckStates(ctx context.Context) (*pb.CheckStatesResponse, error) {

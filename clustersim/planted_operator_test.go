@@ -34,6 +34,7 @@ func TestWrongAdviceIsFound_extended(t *testing.T) {
 		{"only what was signed runs", plan.Step{Kind: "nodes allow a stranger's key", At: plan.BeforeStart}, atSecond(3, "forge a program")},
 		{"a removed key starts no group", plan.Step{Kind: "nodes keep a removed key", At: plan.BeforeStart}, atSecond(3, "remove a key")},
 		{"a stale build never runs", plan.Step{Kind: "versions have no order", At: plan.BeforeStart}, atSecond(3, "deploy a stale build")},
+		{"a purge leaves nothing", atSecond(3, "nodes keep a copy of purged commands"), atSecond(3, "purge a group")},
 		{"a group keeps its voters", atSecond(2, "stranger removes a voter"), atSecond(3, "take a snapshot")},
 	} {
 		t.Run(c.check, func(t *testing.T) {

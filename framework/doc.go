@@ -50,6 +50,7 @@
 //	reconciler    starts and stops replicas as the catalogue says
 //	builds        verifies, distributes and deletes deployed builds
 //	rollout       upgrades, reverts, restores and rebuilds, on the leader's node
+//	purge         removes deleted data from a group's nodes
 //	placer        decides which replicas move
 //	mover         changes the members of a group
 //	failover      lets one site continue without the other

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/operation"
 	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/internal/placer"
+	"github.com/diarchy/diarchy/framework/internal/purge"
 	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/router"
 	"github.com/diarchy/diarchy/framework/internal/view"
@@ -51,7 +52,7 @@ func (n *Node) SwitchEngine(ctx context.Context, group string, r service.SwitchR
 			return rep, engine.ErrConflict.Because("group %q cannot switch now, and nothing was changed: %s", group, strings.Join(rep.Obstacles, "; "))
 		}
 		if !r.DryRun {
-			err = n.beginSwitch(asking, &status, rep.To)
+			err = n.beginSwitch(asking, &status, rep.To, false)
 		}
 	}
 	if err == nil && r.Wait && !r.DryRun {
@@ -133,8 +134,8 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 	return all
 }
 
-func (n *Node) beginSwitch(ctx context.Context, s *service.GroupStatus, to service.EngineSettings) error {
-	w := &service.Switch{To: service.Era{Number: s.Era.Number + 1, Terms: service.TermBaseAfter(max(s.Term, s.Era.TermBase()))}, Settings: to, Members: s.Membership.Members}
+func (n *Node) beginSwitch(ctx context.Context, s *service.GroupStatus, to service.EngineSettings, isPurge bool) error {
+	w := &service.Switch{To: service.Era{Number: s.Era.Number + 1, Terms: service.TermBaseAfter(max(s.Term, s.Era.TermBase()))}, Settings: to, Members: s.Membership.Members, Purge: isPurge}
 	known, err := n.catalogue.Change(ctx, catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.Prepared, ID: s.ID, Eras: &service.Eras{Switch: w}, Nodes: s.Placed})
 	if err == nil && !known {
 		return switchGoesOn(s.Name)
@@ -176,4 +177,29 @@ func (n *Node) cancelSwitch(ctx context.Context, info *service.GroupInfo, r serv
 	_, err := n.catalogue.Change(ctx, catalogue.Command{Op: catalogue.OpSwitch, Stage: catalogue.CalledOff, ID: info.ID, Eras: eras})
 	rep.Finished = err == nil
 	return rep, n.router.ClientError(err)
+}
+
+// Purge removes from the nodes what the group's state machine has deleted: see docs/operating/deleting-data.md. A dry run
+// only reports. After ErrMaybe the purge is incomplete, and has to be repeated. After any other error nothing was deleted.
+func (n *Node) Purge(ctx context.Context, group string, dryRun bool) (service.PurgeReport, error) {
+	return n.purger.Purge(ctx, group, dryRun)
+}
+
+// newPurger connects a purge with the switch, which gives it a new era.
+func newPurger(n *Node) *purge.Purger {
+	return purge.New(purge.Config{
+		ID: n.cfg.ID, Name: n.cfg.Name, CallTimeout: n.cfg.CallTimeout, Dir: n.dir, SharedLog: n.sharedLog, Views: n.views, Others: n.others,
+		Replicas: n.replicas, Survey: n.survey, Router: n.router, Catalogue: n.catalogue, CheckStates: n.CheckStates, Log: n.log,
+		Obstacles: func(ctx context.Context, s *service.GroupStatus) []string {
+			return n.obstacles(ctx, s, s.EngineSettings())
+		},
+		NewEra: func(ctx context.Context, s *service.GroupStatus) error {
+			asking, cancel := context.WithTimeout(ctx, changeTimeout)
+			defer cancel()
+			if err := n.beginSwitch(asking, s, s.EngineSettings(), true); err != nil {
+				return err
+			}
+			return n.awaitSwitch(ctx, &s.GroupInfo, s.EngineSettings())
+		},
+	})
 }

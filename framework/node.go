@@ -21,6 +21,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/probation"
+	"github.com/diarchy/diarchy/framework/internal/purge"
 	"github.com/diarchy/diarchy/framework/internal/reconciler"
 	"github.com/diarchy/diarchy/framework/internal/registration"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
@@ -75,6 +76,7 @@ type Node struct {
 	reconciler   *reconciler.Reconciler
 	builds       *builds.Registry
 	rollout      *rollout.Coordinator
+	purger       *purge.Purger
 	mover        *mover.Mover
 	placer       *placer.Placer
 	failover     *failover.Participant

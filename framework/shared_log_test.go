@@ -3,15 +3,22 @@ package framework
 import (
 	"context"
 	"fmt"
+	"io"
 	"math/rand/v2"
 	"path/filepath"
+	"strings"
+	"sync"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/residue"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 
@@ -110,4 +117,79 @@ func TestSharedLogNeedsItsLevel(t *testing.T) {
 			t.Errorf("at level %d: %+v", n.identity.Level(), s)
 		}
 	}, func(c *NodeConfig) { c.ManualUpgrade = true })
+}
+
+// savedAdder is an adder with snapshots.
+type savedAdder struct{ adder }
+
+func (a *savedAdder) Snapshot(context.Context) (fsm.Snapshot, error) { return fsm.SnapshotJSON(a.sum) }
+
+func (a *savedAdder) Restore(_ context.Context, _ fsm.SnapshotInfo, r io.Reader) (err error) {
+	a.sum, err = fsm.RestoreJSON[byte](r)
+	return err
+}
+
+func withSavedAdders(c *NodeConfig) {
+	c.Machines = func(string, string) (fsm.Factory, error) {
+		return func(context.Context) (fsm.Machine, error) { return new(savedAdder), nil }, nil
+	}
+}
+
+// A power cut follows each step of a purge that syncs or removes something, while the shared log has the newest writes of
+// other groups too.
+func TestPowerCutAtEveryStepOfAPurge_extended(t *testing.T) {
+	const secret = "\x00ines.7Qx@example.org" // as a command, it adds 0
+	for name := range realEngines {
+		t.Run(name, func(t *testing.T) {
+			dir, disk := withoutRealFiles(t), memfs.New()
+			expectPurged := func(n memoryNode, disk *memfs.FS) {
+				n.must("purge", func(ctx context.Context) error { _, err := n.Purge(ctx, "g0", false); return err })
+				if left, err := residue.Find(disk.Crash(rand.New(rand.NewPCG(1, 1))), dir, secret); err != nil || len(left) > 0 {
+					n.t.Fatalf("left in %v, %v", left, err)
+				}
+			}
+			var mu sync.Mutex
+			var cuts []*memfs.FS
+			runOn(t, disk, dir, name, func(n memoryNode) {
+				n.form()
+				n.keepBusy()
+				n.must("add", func(ctx context.Context) error {
+					_, err := n.Propose(ctx, "g0", service.Command{Data: []byte(secret)})
+					return err
+				})
+				if held, _ := residue.Find(disk, filepath.Join(dir, "shared-log"), secret); len(held) == 0 {
+					n.t.Fatal("the command is not in the shared log")
+				}
+				disk.Hook(func(op memfs.Op) error {
+					if op.Kind == memfs.Remove || op.Kind == memfs.SyncDir || op.Kind == memfs.Sync && strings.Contains(op.Name, "shared-log") {
+						mu.Lock()
+						defer mu.Unlock()
+						cuts = append(cuts, disk.Crash(rand.New(rand.NewPCG(uint64(len(cuts)), 1))))
+					}
+					return nil
+				})
+				expectPurged(n, disk)
+				disk.Hook(nil)
+				writes := n.sharedLog.Stats().Writes
+				if n.expectBusySums("after the purge"); n.sharedLog.Stats().Writes == writes {
+					t.Error("the shared log stays out of use")
+				}
+			}, withSavedAdders)
+			for i, cut := range cuts {
+				if race.Enabled && i%8 != 0 {
+					continue
+				}
+				runOn(t, cut, dir, name, func(n memoryNode) {
+					eventually.NoError(n.t, "the group serves", func() error { // the end of a switch may cost a command its result
+						_, err := n.Propose(n.t.Context(), "g0", service.Command{Data: number(0)})
+						return err
+					})
+					n.expectBusySums(fmt.Sprint("after power cut ", i))
+					if i%4 == 0 {
+						expectPurged(n, cut)
+					}
+				}, withSavedAdders)
+			}
+		})
+	}
 }

@@ -171,6 +171,7 @@ func (n *Node) connectControllers() {
 	n.rollout = rollout.New(rollout.Config{
 		ID: c.ID, Name: c.Name, Views: n.views, Others: n.others, Survey: n.survey, Catalogue: n.catalogue, Builds: n.builds, Limits: n, Log: n.log,
 	})
+	n.purger = newPurger(n)
 	n.mover = mover.New(mover.Config{
 		Tick: c.Tick, CallTimeout: c.CallTimeout, Views: n.views, Gossip: n.gossip, Others: n.others, Probation: n.probation,
 		Replicas: n.replicas, Survey: n.survey, Router: n.router, Catalogue: n.catalogue, Log: n.log,
@@ -219,7 +220,7 @@ func (n *Node) peerServer(serving context.Context) *inbound.Server {
 	return inbound.New(inbound.Config{
 		Name: n.cfg.Name, Tick: n.cfg.Tick, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, RollCall: n.rollCall,
 		Lineage: n.lineage, Links: n.links, Replicas: n.replicas, Survey: n.survey, Router: n.router, Registration: n.registration,
-		Builds: n.builds, Rollout: n.rollout, Failover: n.failover, Followers: n.followers, Downtime: n.placer.Downtime(),
+		Builds: n.builds, Rollout: n.rollout, Purger: n.purger, Failover: n.failover, Followers: n.followers, Downtime: n.placer.Downtime(),
 		RestoreCatalogue: n.restoreCatalogue, Running: n.ctx, Serving: serving,
 	})
 }

@@ -34,6 +34,7 @@ type adapters struct {
 	leaderPlacer  optional[service.LeaderPlacer]
 	limitSetter   optional[service.LimitSetter]
 	player        optional[service.Player]
+	purger        optional[purger]
 	quotas        optional[service.Quotas]
 	rebalancer    optional[service.Rebalancer]
 	releaseStatus optional[service.Releases]
@@ -80,6 +81,7 @@ func adapt(s service.Service) adapters {
 		leaderPlacer:  orRefuse[service.LeaderPlacer](s, "this node cannot place leaders"),
 		limitSetter:   orRefuse[service.LimitSetter](s, "this node cannot change limits"),
 		player:        orRefuse[service.Player](s, "this node cannot play exports"),
+		purger:        orRefuse[purger](s, "this node cannot purge a group"),
 		quotas:        orRefuse[service.Quotas](s, "this node cannot set quotas"),
 		rebalancer:    orRefuse[service.Rebalancer](s, "this node cannot rebalance"),
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),

@@ -42,6 +42,7 @@ var procedures = map[string]need{
 	pb.DiarchyAcceptProcedure:           {admin, groupData},
 	pb.DiarchyCheckStatesProcedure:      {admin, groupData},
 	pb.DiarchyShrinkProcedure:           {admin, groupData},
+	pb.DiarchyPurgeProcedure:            {admin, groupData},
 	pb.DiarchyResolveProcedure:          {admin, groupData},
 	pb.DiarchyTakeSnapshotProcedure:     {admin, groupData},
 	pb.DiarchyChecksumProcedure:         {reader, groupData},
@@ -109,7 +110,7 @@ func (s *Server) rpcHandlers() map[string]http.Handler {
 	reflector := grpcreflect.NewStaticReflector(pb.DiarchyName, "grpc.health.v1.Health")
 	out := map[string]http.Handler{healthPrefix: s.healthHandler(limit)}
 	add := func(prefix string, h http.Handler) { out[prefix] = h }
-	add(pb.NewDiarchyHandler(&rpc{s: s, svc: s.svc, opt: &s.opt}, limit))
+	add(pb.NewDiarchyHandler(&rpc{s: s, svc: s.svc, opt: &s.opt, purgeRPC: purgeRPC{&s.opt.purger}}, limit))
 	add(grpcreflect.NewHandlerV1(reflector, limit))
 	add(grpcreflect.NewHandlerV1Alpha(reflector, limit))
 	return out
@@ -122,6 +123,7 @@ type rpc struct {
 	s   *Server
 	svc service.Service
 	opt *adapters
+	purgeRPC
 }
 
 // limitCall sets the time limit of a call that is not a stream. The client's deadline counts, if it has one.
@@ -133,7 +135,7 @@ func (s *Server) limitCall(ctx context.Context, procedure string) (context.Conte
 		return ctx, func() {}
 	case pb.DiarchyRebuildProcedure, pb.DiarchyAcceptProcedure, pb.DiarchyDrainNodeProcedure, pb.DiarchyLeaveProcedure, pb.DiarchyStatusProcedure,
 		pb.DiarchyListPluginsProcedure, pb.DiarchyPluginInfoProcedure, pb.DiarchyRevertProcedure, pb.DiarchyFetchEventsProcedure,
-		pb.DiarchyCheckStatesProcedure, pb.DiarchyShrinkProcedure: // no limit unless the client has set one
+		pb.DiarchyCheckStatesProcedure, pb.DiarchyShrinkProcedure, pb.DiarchyPurgeProcedure: // no limit unless the client has set one
 		limit = 0
 	case pb.DiarchyCreateGroupProcedure, pb.DiarchyDestroyGroupProcedure, pb.DiarchyChangeMembershipProcedure, pb.DiarchyReplaceProcedure,
 		pb.DiarchyTransferProcedure, pb.DiarchyTakeSnapshotProcedure, pb.DiarchyUpgradeProcedure, pb.DiarchyTryUpgradeProcedure,

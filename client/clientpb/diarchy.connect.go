@@ -106,6 +106,8 @@ const (
 	DiarchyCheckStatesProcedure = "/diarchy.v1.Diarchy/CheckStates"
 	// DiarchyShrinkProcedure is the fully-qualified name of the Diarchy's Shrink RPC.
 	DiarchyShrinkProcedure = "/diarchy.v1.Diarchy/Shrink"
+	// DiarchyPurgeProcedure is the fully-qualified name of the Diarchy's Purge RPC.
+	DiarchyPurgeProcedure = "/diarchy.v1.Diarchy/Purge"
 	// DiarchyResolveProcedure is the fully-qualified name of the Diarchy's Resolve RPC.
 	DiarchyResolveProcedure = "/diarchy.v1.Diarchy/Resolve"
 	// DiarchyTakeSnapshotProcedure is the fully-qualified name of the Diarchy's TakeSnapshot RPC.
@@ -259,6 +261,9 @@ type DiarchyClient interface {
 	CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error)
 	// Shrink has a node's replica build its machine's files anew, which frees the room of deleted data.
 	Shrink(context.Context, *ShrinkRequest) (*ShrinkResponse, error)
+	// Purge removes from the nodes what a group's state machine has deleted. After the error "maybe" it is
+	// incomplete, and has to be repeated.
+	Purge(context.Context, *PurgeRequest) (*PurgeResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -562,6 +567,12 @@ func NewDiarchyClient(httpClient connect.HTTPClient, baseURL string, opts ...con
 			connect.WithSchema(diarchyMethods.ByName("Shrink")),
 			connect.WithClientOptions(opts...),
 		),
+		purge: connect.NewClient[PurgeRequest, PurgeResponse](
+			httpClient,
+			baseURL+DiarchyPurgeProcedure,
+			connect.WithSchema(diarchyMethods.ByName("Purge")),
+			connect.WithClientOptions(opts...),
+		),
 		resolve: connect.NewClient[ResolveRequest, ResolveResponse](
 			httpClient,
 			baseURL+DiarchyResolveProcedure,
@@ -818,6 +829,7 @@ type diarchyClient struct {
 	accept             *connect.Client[AcceptRequest, AcceptResponse]
 	checkStates        *connect.Client[CheckStatesRequest, CheckStatesResponse]
 	shrink             *connect.Client[ShrinkRequest, ShrinkResponse]
+	purge              *connect.Client[PurgeRequest, PurgeResponse]
 	resolve            *connect.Client[ResolveRequest, ResolveResponse]
 	takeSnapshot       *connect.Client[TakeSnapshotRequest, SnapshotReport]
 	checksum           *connect.Client[ChecksumRequest, ChecksumResponse]
@@ -1149,6 +1161,15 @@ func (c *diarchyClient) CheckStates(ctx context.Context, req *CheckStatesRequest
 // Shrink calls diarchy.v1.Diarchy.Shrink.
 func (c *diarchyClient) Shrink(ctx context.Context, req *ShrinkRequest) (*ShrinkResponse, error) {
 	response, err := c.shrink.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// Purge calls diarchy.v1.Diarchy.Purge.
+func (c *diarchyClient) Purge(ctx context.Context, req *PurgeRequest) (*PurgeResponse, error) {
+	response, err := c.purge.CallUnary(ctx, connect.NewRequest(req))
 	if response != nil {
 		return response.Msg, err
 	}
@@ -1544,6 +1565,9 @@ type DiarchyHandler interface {
 	CheckStates(context.Context, *CheckStatesRequest) (*CheckStatesResponse, error)
 	// Shrink has a node's replica build its machine's files anew, which frees the room of deleted data.
 	Shrink(context.Context, *ShrinkRequest) (*ShrinkResponse, error)
+	// Purge removes from the nodes what a group's state machine has deleted. After the error "maybe" it is
+	// incomplete, and has to be repeated.
+	Purge(context.Context, *PurgeRequest) (*PurgeResponse, error)
 	// Resolve unblocks a group halted by a command that crashes its state machine
 	// (MachineStatus.halted).
 	Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error)
@@ -1843,6 +1867,12 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 		connect.WithSchema(diarchyMethods.ByName("Shrink")),
 		connect.WithHandlerOptions(opts...),
 	)
+	diarchyPurgeHandler := connect.NewUnaryHandlerSimple(
+		DiarchyPurgeProcedure,
+		svc.Purge,
+		connect.WithSchema(diarchyMethods.ByName("Purge")),
+		connect.WithHandlerOptions(opts...),
+	)
 	diarchyResolveHandler := connect.NewUnaryHandlerSimple(
 		DiarchyResolveProcedure,
 		svc.Resolve,
@@ -2131,6 +2161,8 @@ func NewDiarchyHandler(svc DiarchyHandler, opts ...connect.HandlerOption) (strin
 			diarchyCheckStatesHandler.ServeHTTP(w, r)
 		case DiarchyShrinkProcedure:
 			diarchyShrinkHandler.ServeHTTP(w, r)
+		case DiarchyPurgeProcedure:
+			diarchyPurgeHandler.ServeHTTP(w, r)
 		case DiarchyResolveProcedure:
 			diarchyResolveHandler.ServeHTTP(w, r)
 		case DiarchyTakeSnapshotProcedure:
@@ -2350,6 +2382,10 @@ func (UnimplementedDiarchyHandler) CheckStates(context.Context, *CheckStatesRequ
 
 func (UnimplementedDiarchyHandler) Shrink(context.Context, *ShrinkRequest) (*ShrinkResponse, error) {
 	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Shrink is not implemented"))
+}
+
+func (UnimplementedDiarchyHandler) Purge(context.Context, *PurgeRequest) (*PurgeResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("diarchy.v1.Diarchy.Purge is not implemented"))
 }
 
 func (UnimplementedDiarchyHandler) Resolve(context.Context, *ResolveRequest) (*ResolveResponse, error) {

@@ -7933,6 +7933,150 @@ func (x *ShrinkResponse) GetBytesAfter() int64 {
 	return 0
 }
 
+type PurgeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The group's name again. A dry run does not need it.
+	Confirm string `protobuf:"bytes,2,opt,name=confirm,proto3" json:"confirm,omitempty"`
+	// Change nothing, and list the obstacles. Without it, an obstacle is an error (conflict).
+	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeRequest) Reset() {
+	*x = PurgeRequest{}
+	mi := &file_diarchy_proto_msgTypes[115]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeRequest) ProtoMessage() {}
+
+func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[115]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
+func (*PurgeRequest) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{115}
+}
+
+func (x *PurgeRequest) GetGroup() string {
+	if x != nil {
+		return x.Group
+	}
+	return ""
+}
+
+func (x *PurgeRequest) GetConfirm() string {
+	if x != nil {
+		return x.Confirm
+	}
+	return ""
+}
+
+func (x *PurgeRequest) GetDryRun() bool {
+	if x != nil {
+		return x.DryRun
+	}
+	return false
+}
+
+// The texts are for people.
+type PurgeResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// The last command of the state at which the purge has begun.
+	Number uint64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
+	// The names of the members that were purged.
+	Nodes []string `protobuf:"bytes,2,rep,name=nodes,proto3" json:"nodes,omitempty"`
+	// The earlier states and commands that the purge deletes, each as "NODE: PATH".
+	Copies []string `protobuf:"bytes,3,rep,name=copies,proto3" json:"copies,omitempty"`
+	// Where deleted data may still be.
+	Remains []string `protobuf:"bytes,4,rep,name=remains,proto3" json:"remains,omitempty"`
+	// A sentence for each thing that stands in the way of a dry run.
+	Obstacles     []string `protobuf:"bytes,5,rep,name=obstacles,proto3" json:"obstacles,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeResponse) Reset() {
+	*x = PurgeResponse{}
+	mi := &file_diarchy_proto_msgTypes[116]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeResponse) ProtoMessage() {}
+
+func (x *PurgeResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_diarchy_proto_msgTypes[116]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeResponse.ProtoReflect.Descriptor instead.
+func (*PurgeResponse) Descriptor() ([]byte, []int) {
+	return file_diarchy_proto_rawDescGZIP(), []int{116}
+}
+
+func (x *PurgeResponse) GetNumber() uint64 {
+	if x != nil {
+		return x.Number
+	}
+	return 0
+}
+
+func (x *PurgeResponse) GetNodes() []string {
+	if x != nil {
+		return x.Nodes
+	}
+	return nil
+}
+
+func (x *PurgeResponse) GetCopies() []string {
+	if x != nil {
+		return x.Copies
+	}
+	return nil
+}
+
+func (x *PurgeResponse) GetRemains() []string {
+	if x != nil {
+		return x.Remains
+	}
+	return nil
+}
+
+func (x *PurgeResponse) GetObstacles() []string {
+	if x != nil {
+		return x.Obstacles
+	}
+	return nil
+}
+
 type CheckStatesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -7942,7 +8086,7 @@ type CheckStatesRequest struct {
 
 func (x *CheckStatesRequest) Reset() {
 	*x = CheckStatesRequest{}
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -7954,7 +8098,7 @@ func (x *CheckStatesRequest) String() string {
 func (*CheckStatesRequest) ProtoMessage() {}
 
 func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[115]
+	mi := &file_diarchy_proto_msgTypes[117]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -7967,7 +8111,7 @@ func (x *CheckStatesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesRequest.ProtoReflect.Descriptor instead.
 func (*CheckStatesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{115}
+	return file_diarchy_proto_rawDescGZIP(), []int{117}
 }
 
 func (x *CheckStatesRequest) GetGroup() string {
@@ -7988,7 +8132,7 @@ type CheckStatesResponse struct {
 
 func (x *CheckStatesResponse) Reset() {
 	*x = CheckStatesResponse{}
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8000,7 +8144,7 @@ func (x *CheckStatesResponse) String() string {
 func (*CheckStatesResponse) ProtoMessage() {}
 
 func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[116]
+	mi := &file_diarchy_proto_msgTypes[118]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8013,7 +8157,7 @@ func (x *CheckStatesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckStatesResponse.ProtoReflect.Descriptor instead.
 func (*CheckStatesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{116}
+	return file_diarchy_proto_rawDescGZIP(), []int{118}
 }
 
 func (x *CheckStatesResponse) GetNumber() uint64 {
@@ -8044,7 +8188,7 @@ type CheckedReplica struct {
 
 func (x *CheckedReplica) Reset() {
 	*x = CheckedReplica{}
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8056,7 +8200,7 @@ func (x *CheckedReplica) String() string {
 func (*CheckedReplica) ProtoMessage() {}
 
 func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[117]
+	mi := &file_diarchy_proto_msgTypes[119]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8069,7 +8213,7 @@ func (x *CheckedReplica) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckedReplica.ProtoReflect.Descriptor instead.
 func (*CheckedReplica) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{117}
+	return file_diarchy_proto_rawDescGZIP(), []int{119}
 }
 
 func (x *CheckedReplica) GetNode() string {
@@ -8123,7 +8267,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8135,7 +8279,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[118]
+	mi := &file_diarchy_proto_msgTypes[120]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8148,7 +8292,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{118}
+	return file_diarchy_proto_rawDescGZIP(), []int{120}
 }
 
 func (x *ResolveRequest) GetGroup() string {
@@ -8208,7 +8352,7 @@ type ResolveResponse struct {
 
 func (x *ResolveResponse) Reset() {
 	*x = ResolveResponse{}
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8220,7 +8364,7 @@ func (x *ResolveResponse) String() string {
 func (*ResolveResponse) ProtoMessage() {}
 
 func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[119]
+	mi := &file_diarchy_proto_msgTypes[121]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8233,7 +8377,7 @@ func (x *ResolveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveResponse.ProtoReflect.Descriptor instead.
 func (*ResolveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{119}
+	return file_diarchy_proto_rawDescGZIP(), []int{121}
 }
 
 type TakeSnapshotRequest struct {
@@ -8245,7 +8389,7 @@ type TakeSnapshotRequest struct {
 
 func (x *TakeSnapshotRequest) Reset() {
 	*x = TakeSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8257,7 +8401,7 @@ func (x *TakeSnapshotRequest) String() string {
 func (*TakeSnapshotRequest) ProtoMessage() {}
 
 func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[120]
+	mi := &file_diarchy_proto_msgTypes[122]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8270,7 +8414,7 @@ func (x *TakeSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*TakeSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{120}
+	return file_diarchy_proto_rawDescGZIP(), []int{122}
 }
 
 func (x *TakeSnapshotRequest) GetGroup() string {
@@ -8302,7 +8446,7 @@ type SnapshotReport struct {
 
 func (x *SnapshotReport) Reset() {
 	*x = SnapshotReport{}
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8314,7 +8458,7 @@ func (x *SnapshotReport) String() string {
 func (*SnapshotReport) ProtoMessage() {}
 
 func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[121]
+	mi := &file_diarchy_proto_msgTypes[123]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8327,7 +8471,7 @@ func (x *SnapshotReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SnapshotReport.ProtoReflect.Descriptor instead.
 func (*SnapshotReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{121}
+	return file_diarchy_proto_rawDescGZIP(), []int{123}
 }
 
 func (x *SnapshotReport) GetNumber() uint64 {
@@ -8416,7 +8560,7 @@ type ExportReport struct {
 
 func (x *ExportReport) Reset() {
 	*x = ExportReport{}
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8428,7 +8572,7 @@ func (x *ExportReport) String() string {
 func (*ExportReport) ProtoMessage() {}
 
 func (x *ExportReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[122]
+	mi := &file_diarchy_proto_msgTypes[124]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8441,7 +8585,7 @@ func (x *ExportReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportReport.ProtoReflect.Descriptor instead.
 func (*ExportReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{122}
+	return file_diarchy_proto_rawDescGZIP(), []int{124}
 }
 
 func (x *ExportReport) GetAfterNumber() uint64 {
@@ -8488,7 +8632,7 @@ type CatalogueReport struct {
 
 func (x *CatalogueReport) Reset() {
 	*x = CatalogueReport{}
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8500,7 +8644,7 @@ func (x *CatalogueReport) String() string {
 func (*CatalogueReport) ProtoMessage() {}
 
 func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[123]
+	mi := &file_diarchy_proto_msgTypes[125]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8513,7 +8657,7 @@ func (x *CatalogueReport) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CatalogueReport.ProtoReflect.Descriptor instead.
 func (*CatalogueReport) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{123}
+	return file_diarchy_proto_rawDescGZIP(), []int{125}
 }
 
 func (x *CatalogueReport) GetCreated() []string {
@@ -8546,7 +8690,7 @@ type ChecksumRequest struct {
 
 func (x *ChecksumRequest) Reset() {
 	*x = ChecksumRequest{}
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[126]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8558,7 +8702,7 @@ func (x *ChecksumRequest) String() string {
 func (*ChecksumRequest) ProtoMessage() {}
 
 func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[124]
+	mi := &file_diarchy_proto_msgTypes[126]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8571,7 +8715,7 @@ func (x *ChecksumRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumRequest.ProtoReflect.Descriptor instead.
 func (*ChecksumRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{124}
+	return file_diarchy_proto_rawDescGZIP(), []int{126}
 }
 
 func (x *ChecksumRequest) GetGroup() string {
@@ -8593,7 +8737,7 @@ type ChecksumResponse struct {
 
 func (x *ChecksumResponse) Reset() {
 	*x = ChecksumResponse{}
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[127]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8605,7 +8749,7 @@ func (x *ChecksumResponse) String() string {
 func (*ChecksumResponse) ProtoMessage() {}
 
 func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[125]
+	mi := &file_diarchy_proto_msgTypes[127]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8618,7 +8762,7 @@ func (x *ChecksumResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ChecksumResponse.ProtoReflect.Descriptor instead.
 func (*ChecksumResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{125}
+	return file_diarchy_proto_rawDescGZIP(), []int{127}
 }
 
 func (x *ChecksumResponse) GetNumber() uint64 {
@@ -8657,7 +8801,7 @@ type ReadStateRequest struct {
 
 func (x *ReadStateRequest) Reset() {
 	*x = ReadStateRequest{}
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[128]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8669,7 +8813,7 @@ func (x *ReadStateRequest) String() string {
 func (*ReadStateRequest) ProtoMessage() {}
 
 func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[126]
+	mi := &file_diarchy_proto_msgTypes[128]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8682,7 +8826,7 @@ func (x *ReadStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateRequest.ProtoReflect.Descriptor instead.
 func (*ReadStateRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{126}
+	return file_diarchy_proto_rawDescGZIP(), []int{128}
 }
 
 func (x *ReadStateRequest) GetGroup() string {
@@ -8731,7 +8875,7 @@ type ReadStateResponse struct {
 
 func (x *ReadStateResponse) Reset() {
 	*x = ReadStateResponse{}
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[129]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8743,7 +8887,7 @@ func (x *ReadStateResponse) String() string {
 func (*ReadStateResponse) ProtoMessage() {}
 
 func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[127]
+	mi := &file_diarchy_proto_msgTypes[129]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8756,7 +8900,7 @@ func (x *ReadStateResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReadStateResponse.ProtoReflect.Descriptor instead.
 func (*ReadStateResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{127}
+	return file_diarchy_proto_rawDescGZIP(), []int{129}
 }
 
 func (x *ReadStateResponse) GetNumber() uint64 {
@@ -8823,7 +8967,7 @@ type StateCut struct {
 
 func (x *StateCut) Reset() {
 	*x = StateCut{}
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[130]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8835,7 +8979,7 @@ func (x *StateCut) String() string {
 func (*StateCut) ProtoMessage() {}
 
 func (x *StateCut) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[128]
+	mi := &file_diarchy_proto_msgTypes[130]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8848,7 +8992,7 @@ func (x *StateCut) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StateCut.ProtoReflect.Descriptor instead.
 func (*StateCut) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{128}
+	return file_diarchy_proto_rawDescGZIP(), []int{130}
 }
 
 func (x *StateCut) GetPath() string {
@@ -8898,7 +9042,7 @@ type SelectRequest struct {
 
 func (x *SelectRequest) Reset() {
 	*x = SelectRequest{}
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[131]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8910,7 +9054,7 @@ func (x *SelectRequest) String() string {
 func (*SelectRequest) ProtoMessage() {}
 
 func (x *SelectRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[129]
+	mi := &file_diarchy_proto_msgTypes[131]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8923,7 +9067,7 @@ func (x *SelectRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectRequest.ProtoReflect.Descriptor instead.
 func (*SelectRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{129}
+	return file_diarchy_proto_rawDescGZIP(), []int{131}
 }
 
 func (x *SelectRequest) GetGroup() string {
@@ -8962,7 +9106,7 @@ type SelectResponse struct {
 
 func (x *SelectResponse) Reset() {
 	*x = SelectResponse{}
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[132]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -8974,7 +9118,7 @@ func (x *SelectResponse) String() string {
 func (*SelectResponse) ProtoMessage() {}
 
 func (x *SelectResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[130]
+	mi := &file_diarchy_proto_msgTypes[132]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -8987,7 +9131,7 @@ func (x *SelectResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SelectResponse.ProtoReflect.Descriptor instead.
 func (*SelectResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{130}
+	return file_diarchy_proto_rawDescGZIP(), []int{132}
 }
 
 func (x *SelectResponse) GetNumber() uint64 {
@@ -9033,7 +9177,7 @@ type WaitingCall struct {
 
 func (x *WaitingCall) Reset() {
 	*x = WaitingCall{}
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[133]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9045,7 +9189,7 @@ func (x *WaitingCall) String() string {
 func (*WaitingCall) ProtoMessage() {}
 
 func (x *WaitingCall) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[131]
+	mi := &file_diarchy_proto_msgTypes[133]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9058,7 +9202,7 @@ func (x *WaitingCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use WaitingCall.ProtoReflect.Descriptor instead.
 func (*WaitingCall) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{131}
+	return file_diarchy_proto_rawDescGZIP(), []int{133}
 }
 
 func (x *WaitingCall) GetNumber() uint64 {
@@ -9108,7 +9252,7 @@ type SaveSnapshotRequest struct {
 
 func (x *SaveSnapshotRequest) Reset() {
 	*x = SaveSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[134]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9120,7 +9264,7 @@ func (x *SaveSnapshotRequest) String() string {
 func (*SaveSnapshotRequest) ProtoMessage() {}
 
 func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[132]
+	mi := &file_diarchy_proto_msgTypes[134]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9133,7 +9277,7 @@ func (x *SaveSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{132}
+	return file_diarchy_proto_rawDescGZIP(), []int{134}
 }
 
 func (x *SaveSnapshotRequest) GetGroup() string {
@@ -9159,7 +9303,7 @@ type ExportRequest struct {
 
 func (x *ExportRequest) Reset() {
 	*x = ExportRequest{}
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[135]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9171,7 +9315,7 @@ func (x *ExportRequest) String() string {
 func (*ExportRequest) ProtoMessage() {}
 
 func (x *ExportRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[133]
+	mi := &file_diarchy_proto_msgTypes[135]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9184,7 +9328,7 @@ func (x *ExportRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ExportRequest.ProtoReflect.Descriptor instead.
 func (*ExportRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{133}
+	return file_diarchy_proto_rawDescGZIP(), []int{135}
 }
 
 func (x *ExportRequest) GetGroup() string {
@@ -9205,7 +9349,7 @@ type SaveSnapshotResponse struct {
 
 func (x *SaveSnapshotResponse) Reset() {
 	*x = SaveSnapshotResponse{}
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[136]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9217,7 +9361,7 @@ func (x *SaveSnapshotResponse) String() string {
 func (*SaveSnapshotResponse) ProtoMessage() {}
 
 func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[134]
+	mi := &file_diarchy_proto_msgTypes[136]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9230,7 +9374,7 @@ func (x *SaveSnapshotResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SaveSnapshotResponse.ProtoReflect.Descriptor instead.
 func (*SaveSnapshotResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{134}
+	return file_diarchy_proto_rawDescGZIP(), []int{136}
 }
 
 func (x *SaveSnapshotResponse) GetChunk() []byte {
@@ -9266,7 +9410,7 @@ type RestoreSnapshotRequest struct {
 
 func (x *RestoreSnapshotRequest) Reset() {
 	*x = RestoreSnapshotRequest{}
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[137]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9278,7 +9422,7 @@ func (x *RestoreSnapshotRequest) String() string {
 func (*RestoreSnapshotRequest) ProtoMessage() {}
 
 func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[135]
+	mi := &file_diarchy_proto_msgTypes[137]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9291,7 +9435,7 @@ func (x *RestoreSnapshotRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RestoreSnapshotRequest.ProtoReflect.Descriptor instead.
 func (*RestoreSnapshotRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{135}
+	return file_diarchy_proto_rawDescGZIP(), []int{137}
 }
 
 func (x *RestoreSnapshotRequest) GetGroup() string {
@@ -9349,7 +9493,7 @@ type NodeInfo struct {
 
 func (x *NodeInfo) Reset() {
 	*x = NodeInfo{}
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[138]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9361,7 +9505,7 @@ func (x *NodeInfo) String() string {
 func (*NodeInfo) ProtoMessage() {}
 
 func (x *NodeInfo) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[136]
+	mi := &file_diarchy_proto_msgTypes[138]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9374,7 +9518,7 @@ func (x *NodeInfo) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeInfo.ProtoReflect.Descriptor instead.
 func (*NodeInfo) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{136}
+	return file_diarchy_proto_rawDescGZIP(), []int{138}
 }
 
 func (x *NodeInfo) GetId() string {
@@ -9462,7 +9606,7 @@ type ListNodesRequest struct {
 
 func (x *ListNodesRequest) Reset() {
 	*x = ListNodesRequest{}
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[139]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9474,7 +9618,7 @@ func (x *ListNodesRequest) String() string {
 func (*ListNodesRequest) ProtoMessage() {}
 
 func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[137]
+	mi := &file_diarchy_proto_msgTypes[139]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9487,7 +9631,7 @@ func (x *ListNodesRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesRequest.ProtoReflect.Descriptor instead.
 func (*ListNodesRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{137}
+	return file_diarchy_proto_rawDescGZIP(), []int{139}
 }
 
 type ListNodesResponse struct {
@@ -9499,7 +9643,7 @@ type ListNodesResponse struct {
 
 func (x *ListNodesResponse) Reset() {
 	*x = ListNodesResponse{}
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[140]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9511,7 +9655,7 @@ func (x *ListNodesResponse) String() string {
 func (*ListNodesResponse) ProtoMessage() {}
 
 func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[138]
+	mi := &file_diarchy_proto_msgTypes[140]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9524,7 +9668,7 @@ func (x *ListNodesResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListNodesResponse.ProtoReflect.Descriptor instead.
 func (*ListNodesResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{138}
+	return file_diarchy_proto_rawDescGZIP(), []int{140}
 }
 
 func (x *ListNodesResponse) GetNodes() []*NodeInfo {
@@ -9556,7 +9700,7 @@ type PoolMember struct {
 
 func (x *PoolMember) Reset() {
 	*x = PoolMember{}
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[141]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9568,7 +9712,7 @@ func (x *PoolMember) String() string {
 func (*PoolMember) ProtoMessage() {}
 
 func (x *PoolMember) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[139]
+	mi := &file_diarchy_proto_msgTypes[141]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9581,7 +9725,7 @@ func (x *PoolMember) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PoolMember.ProtoReflect.Descriptor instead.
 func (*PoolMember) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{139}
+	return file_diarchy_proto_rawDescGZIP(), []int{141}
 }
 
 func (x *PoolMember) GetName() string {
@@ -9657,7 +9801,7 @@ type Certificate struct {
 
 func (x *Certificate) Reset() {
 	*x = Certificate{}
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[142]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9669,7 +9813,7 @@ func (x *Certificate) String() string {
 func (*Certificate) ProtoMessage() {}
 
 func (x *Certificate) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[140]
+	mi := &file_diarchy_proto_msgTypes[142]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9682,7 +9826,7 @@ func (x *Certificate) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Certificate.ProtoReflect.Descriptor instead.
 func (*Certificate) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{140}
+	return file_diarchy_proto_rawDescGZIP(), []int{142}
 }
 
 func (x *Certificate) GetExpires() int64 {
@@ -9721,7 +9865,7 @@ type MembersRequest struct {
 
 func (x *MembersRequest) Reset() {
 	*x = MembersRequest{}
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[143]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9733,7 +9877,7 @@ func (x *MembersRequest) String() string {
 func (*MembersRequest) ProtoMessage() {}
 
 func (x *MembersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[141]
+	mi := &file_diarchy_proto_msgTypes[143]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9746,7 +9890,7 @@ func (x *MembersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersRequest.ProtoReflect.Descriptor instead.
 func (*MembersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{141}
+	return file_diarchy_proto_rawDescGZIP(), []int{143}
 }
 
 type MembersResponse struct {
@@ -9758,7 +9902,7 @@ type MembersResponse struct {
 
 func (x *MembersResponse) Reset() {
 	*x = MembersResponse{}
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[144]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9770,7 +9914,7 @@ func (x *MembersResponse) String() string {
 func (*MembersResponse) ProtoMessage() {}
 
 func (x *MembersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[142]
+	mi := &file_diarchy_proto_msgTypes[144]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9783,7 +9927,7 @@ func (x *MembersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MembersResponse.ProtoReflect.Descriptor instead.
 func (*MembersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{142}
+	return file_diarchy_proto_rawDescGZIP(), []int{144}
 }
 
 func (x *MembersResponse) GetMembers() []*PoolMember {
@@ -9802,7 +9946,7 @@ type JoinRequest struct {
 
 func (x *JoinRequest) Reset() {
 	*x = JoinRequest{}
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[145]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9814,7 +9958,7 @@ func (x *JoinRequest) String() string {
 func (*JoinRequest) ProtoMessage() {}
 
 func (x *JoinRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[143]
+	mi := &file_diarchy_proto_msgTypes[145]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9827,7 +9971,7 @@ func (x *JoinRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinRequest.ProtoReflect.Descriptor instead.
 func (*JoinRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{143}
+	return file_diarchy_proto_rawDescGZIP(), []int{145}
 }
 
 func (x *JoinRequest) GetAddresses() []string {
@@ -9847,7 +9991,7 @@ type JoinResponse struct {
 
 func (x *JoinResponse) Reset() {
 	*x = JoinResponse{}
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[146]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9859,7 +10003,7 @@ func (x *JoinResponse) String() string {
 func (*JoinResponse) ProtoMessage() {}
 
 func (x *JoinResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[144]
+	mi := &file_diarchy_proto_msgTypes[146]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9872,7 +10016,7 @@ func (x *JoinResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use JoinResponse.ProtoReflect.Descriptor instead.
 func (*JoinResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{144}
+	return file_diarchy_proto_rawDescGZIP(), []int{146}
 }
 
 func (x *JoinResponse) GetJoined() int64 {
@@ -9890,7 +10034,7 @@ type LeaveRequest struct {
 
 func (x *LeaveRequest) Reset() {
 	*x = LeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[147]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9902,7 +10046,7 @@ func (x *LeaveRequest) String() string {
 func (*LeaveRequest) ProtoMessage() {}
 
 func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[145]
+	mi := &file_diarchy_proto_msgTypes[147]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9915,7 +10059,7 @@ func (x *LeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveRequest.ProtoReflect.Descriptor instead.
 func (*LeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{145}
+	return file_diarchy_proto_rawDescGZIP(), []int{147}
 }
 
 type LeaveResponse struct {
@@ -9926,7 +10070,7 @@ type LeaveResponse struct {
 
 func (x *LeaveResponse) Reset() {
 	*x = LeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[148]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9938,7 +10082,7 @@ func (x *LeaveResponse) String() string {
 func (*LeaveResponse) ProtoMessage() {}
 
 func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[146]
+	mi := &file_diarchy_proto_msgTypes[148]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9951,7 +10095,7 @@ func (x *LeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaveResponse.ProtoReflect.Descriptor instead.
 func (*LeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{146}
+	return file_diarchy_proto_rawDescGZIP(), []int{148}
 }
 
 type ForceLeaveRequest struct {
@@ -9963,7 +10107,7 @@ type ForceLeaveRequest struct {
 
 func (x *ForceLeaveRequest) Reset() {
 	*x = ForceLeaveRequest{}
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[149]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -9975,7 +10119,7 @@ func (x *ForceLeaveRequest) String() string {
 func (*ForceLeaveRequest) ProtoMessage() {}
 
 func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[147]
+	mi := &file_diarchy_proto_msgTypes[149]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -9988,7 +10132,7 @@ func (x *ForceLeaveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveRequest.ProtoReflect.Descriptor instead.
 func (*ForceLeaveRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{147}
+	return file_diarchy_proto_rawDescGZIP(), []int{149}
 }
 
 func (x *ForceLeaveRequest) GetNode() string {
@@ -10006,7 +10150,7 @@ type ForceLeaveResponse struct {
 
 func (x *ForceLeaveResponse) Reset() {
 	*x = ForceLeaveResponse{}
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[150]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10018,7 +10162,7 @@ func (x *ForceLeaveResponse) String() string {
 func (*ForceLeaveResponse) ProtoMessage() {}
 
 func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[148]
+	mi := &file_diarchy_proto_msgTypes[150]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10031,7 +10175,7 @@ func (x *ForceLeaveResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ForceLeaveResponse.ProtoReflect.Descriptor instead.
 func (*ForceLeaveResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{148}
+	return file_diarchy_proto_rawDescGZIP(), []int{150}
 }
 
 type Plugin struct {
@@ -10051,7 +10195,7 @@ type Plugin struct {
 
 func (x *Plugin) Reset() {
 	*x = Plugin{}
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[151]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10063,7 +10207,7 @@ func (x *Plugin) String() string {
 func (*Plugin) ProtoMessage() {}
 
 func (x *Plugin) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[149]
+	mi := &file_diarchy_proto_msgTypes[151]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10076,7 +10220,7 @@ func (x *Plugin) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Plugin.ProtoReflect.Descriptor instead.
 func (*Plugin) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{149}
+	return file_diarchy_proto_rawDescGZIP(), []int{151}
 }
 
 func (x *Plugin) GetName() string {
@@ -10145,7 +10289,7 @@ type PluginProcess struct {
 
 func (x *PluginProcess) Reset() {
 	*x = PluginProcess{}
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[152]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10157,7 +10301,7 @@ func (x *PluginProcess) String() string {
 func (*PluginProcess) ProtoMessage() {}
 
 func (x *PluginProcess) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[150]
+	mi := &file_diarchy_proto_msgTypes[152]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10170,7 +10314,7 @@ func (x *PluginProcess) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginProcess.ProtoReflect.Descriptor instead.
 func (*PluginProcess) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{150}
+	return file_diarchy_proto_rawDescGZIP(), []int{152}
 }
 
 func (x *PluginProcess) GetGroup() string {
@@ -10223,7 +10367,7 @@ type ListPluginsRequest struct {
 
 func (x *ListPluginsRequest) Reset() {
 	*x = ListPluginsRequest{}
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[153]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10235,7 +10379,7 @@ func (x *ListPluginsRequest) String() string {
 func (*ListPluginsRequest) ProtoMessage() {}
 
 func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[151]
+	mi := &file_diarchy_proto_msgTypes[153]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10248,7 +10392,7 @@ func (x *ListPluginsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsRequest.ProtoReflect.Descriptor instead.
 func (*ListPluginsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{151}
+	return file_diarchy_proto_rawDescGZIP(), []int{153}
 }
 
 type ListPluginsResponse struct {
@@ -10260,7 +10404,7 @@ type ListPluginsResponse struct {
 
 func (x *ListPluginsResponse) Reset() {
 	*x = ListPluginsResponse{}
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[154]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10272,7 +10416,7 @@ func (x *ListPluginsResponse) String() string {
 func (*ListPluginsResponse) ProtoMessage() {}
 
 func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[152]
+	mi := &file_diarchy_proto_msgTypes[154]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10285,7 +10429,7 @@ func (x *ListPluginsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListPluginsResponse.ProtoReflect.Descriptor instead.
 func (*ListPluginsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{152}
+	return file_diarchy_proto_rawDescGZIP(), []int{154}
 }
 
 func (x *ListPluginsResponse) GetPlugins() []*Plugin {
@@ -10304,7 +10448,7 @@ type PluginInfoRequest struct {
 
 func (x *PluginInfoRequest) Reset() {
 	*x = PluginInfoRequest{}
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[155]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10316,7 +10460,7 @@ func (x *PluginInfoRequest) String() string {
 func (*PluginInfoRequest) ProtoMessage() {}
 
 func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[153]
+	mi := &file_diarchy_proto_msgTypes[155]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10329,7 +10473,7 @@ func (x *PluginInfoRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoRequest.ProtoReflect.Descriptor instead.
 func (*PluginInfoRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{153}
+	return file_diarchy_proto_rawDescGZIP(), []int{155}
 }
 
 func (x *PluginInfoRequest) GetName() string {
@@ -10348,7 +10492,7 @@ type PluginInfoResponse struct {
 
 func (x *PluginInfoResponse) Reset() {
 	*x = PluginInfoResponse{}
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[156]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10360,7 +10504,7 @@ func (x *PluginInfoResponse) String() string {
 func (*PluginInfoResponse) ProtoMessage() {}
 
 func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[154]
+	mi := &file_diarchy_proto_msgTypes[156]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10373,7 +10517,7 @@ func (x *PluginInfoResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PluginInfoResponse.ProtoReflect.Descriptor instead.
 func (*PluginInfoResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{154}
+	return file_diarchy_proto_rawDescGZIP(), []int{156}
 }
 
 func (x *PluginInfoResponse) GetPlugin() *Plugin {
@@ -10391,7 +10535,7 @@ type StatusRequest struct {
 
 func (x *StatusRequest) Reset() {
 	*x = StatusRequest{}
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[157]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10403,7 +10547,7 @@ func (x *StatusRequest) String() string {
 func (*StatusRequest) ProtoMessage() {}
 
 func (x *StatusRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[155]
+	mi := &file_diarchy_proto_msgTypes[157]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10416,7 +10560,7 @@ func (x *StatusRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusRequest.ProtoReflect.Descriptor instead.
 func (*StatusRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{155}
+	return file_diarchy_proto_rawDescGZIP(), []int{157}
 }
 
 type StatusResponse struct {
@@ -10434,7 +10578,7 @@ type StatusResponse struct {
 
 func (x *StatusResponse) Reset() {
 	*x = StatusResponse{}
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[158]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10446,7 +10590,7 @@ func (x *StatusResponse) String() string {
 func (*StatusResponse) ProtoMessage() {}
 
 func (x *StatusResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[156]
+	mi := &file_diarchy_proto_msgTypes[158]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10459,7 +10603,7 @@ func (x *StatusResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StatusResponse.ProtoReflect.Descriptor instead.
 func (*StatusResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{156}
+	return file_diarchy_proto_rawDescGZIP(), []int{158}
 }
 
 func (x *StatusResponse) GetNode() *NodeInfo {
@@ -10505,7 +10649,7 @@ type VersionRequest struct {
 
 func (x *VersionRequest) Reset() {
 	*x = VersionRequest{}
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[159]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10517,7 +10661,7 @@ func (x *VersionRequest) String() string {
 func (*VersionRequest) ProtoMessage() {}
 
 func (x *VersionRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[157]
+	mi := &file_diarchy_proto_msgTypes[159]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10530,7 +10674,7 @@ func (x *VersionRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionRequest.ProtoReflect.Descriptor instead.
 func (*VersionRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{157}
+	return file_diarchy_proto_rawDescGZIP(), []int{159}
 }
 
 type VersionResponse struct {
@@ -10546,7 +10690,7 @@ type VersionResponse struct {
 
 func (x *VersionResponse) Reset() {
 	*x = VersionResponse{}
-	mi := &file_diarchy_proto_msgTypes[158]
+	mi := &file_diarchy_proto_msgTypes[160]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10558,7 +10702,7 @@ func (x *VersionResponse) String() string {
 func (*VersionResponse) ProtoMessage() {}
 
 func (x *VersionResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[158]
+	mi := &file_diarchy_proto_msgTypes[160]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10571,7 +10715,7 @@ func (x *VersionResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VersionResponse.ProtoReflect.Descriptor instead.
 func (*VersionResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{158}
+	return file_diarchy_proto_rawDescGZIP(), []int{160}
 }
 
 func (x *VersionResponse) GetVersion() string {
@@ -10618,7 +10762,7 @@ type AccessRule struct {
 
 func (x *AccessRule) Reset() {
 	*x = AccessRule{}
-	mi := &file_diarchy_proto_msgTypes[159]
+	mi := &file_diarchy_proto_msgTypes[161]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10630,7 +10774,7 @@ func (x *AccessRule) String() string {
 func (*AccessRule) ProtoMessage() {}
 
 func (x *AccessRule) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[159]
+	mi := &file_diarchy_proto_msgTypes[161]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10643,7 +10787,7 @@ func (x *AccessRule) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AccessRule.ProtoReflect.Descriptor instead.
 func (*AccessRule) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{159}
+	return file_diarchy_proto_rawDescGZIP(), []int{161}
 }
 
 func (x *AccessRule) GetRight() string {
@@ -10685,7 +10829,7 @@ type Access struct {
 
 func (x *Access) Reset() {
 	*x = Access{}
-	mi := &file_diarchy_proto_msgTypes[160]
+	mi := &file_diarchy_proto_msgTypes[162]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10697,7 +10841,7 @@ func (x *Access) String() string {
 func (*Access) ProtoMessage() {}
 
 func (x *Access) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[160]
+	mi := &file_diarchy_proto_msgTypes[162]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10710,7 +10854,7 @@ func (x *Access) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Access.ProtoReflect.Descriptor instead.
 func (*Access) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{160}
+	return file_diarchy_proto_rawDescGZIP(), []int{162}
 }
 
 func (x *Access) GetName() string {
@@ -10756,7 +10900,7 @@ type ListAccessRequest struct {
 
 func (x *ListAccessRequest) Reset() {
 	*x = ListAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[161]
+	mi := &file_diarchy_proto_msgTypes[163]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10768,7 +10912,7 @@ func (x *ListAccessRequest) String() string {
 func (*ListAccessRequest) ProtoMessage() {}
 
 func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[161]
+	mi := &file_diarchy_proto_msgTypes[163]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10781,7 +10925,7 @@ func (x *ListAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessRequest.ProtoReflect.Descriptor instead.
 func (*ListAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{161}
+	return file_diarchy_proto_rawDescGZIP(), []int{163}
 }
 
 type ListAccessResponse struct {
@@ -10793,7 +10937,7 @@ type ListAccessResponse struct {
 
 func (x *ListAccessResponse) Reset() {
 	*x = ListAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[162]
+	mi := &file_diarchy_proto_msgTypes[164]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10805,7 +10949,7 @@ func (x *ListAccessResponse) String() string {
 func (*ListAccessResponse) ProtoMessage() {}
 
 func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[162]
+	mi := &file_diarchy_proto_msgTypes[164]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10818,7 +10962,7 @@ func (x *ListAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListAccessResponse.ProtoReflect.Descriptor instead.
 func (*ListAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{162}
+	return file_diarchy_proto_rawDescGZIP(), []int{164}
 }
 
 func (x *ListAccessResponse) GetAccess() []*Access {
@@ -10840,7 +10984,7 @@ type SetAccessRequest struct {
 
 func (x *SetAccessRequest) Reset() {
 	*x = SetAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[163]
+	mi := &file_diarchy_proto_msgTypes[165]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10852,7 +10996,7 @@ func (x *SetAccessRequest) String() string {
 func (*SetAccessRequest) ProtoMessage() {}
 
 func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[163]
+	mi := &file_diarchy_proto_msgTypes[165]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10865,7 +11009,7 @@ func (x *SetAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessRequest.ProtoReflect.Descriptor instead.
 func (*SetAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{163}
+	return file_diarchy_proto_rawDescGZIP(), []int{165}
 }
 
 func (x *SetAccessRequest) GetAccess() *Access {
@@ -10890,7 +11034,7 @@ type SetAccessResponse struct {
 
 func (x *SetAccessResponse) Reset() {
 	*x = SetAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[164]
+	mi := &file_diarchy_proto_msgTypes[166]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10902,7 +11046,7 @@ func (x *SetAccessResponse) String() string {
 func (*SetAccessResponse) ProtoMessage() {}
 
 func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[164]
+	mi := &file_diarchy_proto_msgTypes[166]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10915,7 +11059,7 @@ func (x *SetAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SetAccessResponse.ProtoReflect.Descriptor instead.
 func (*SetAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{164}
+	return file_diarchy_proto_rawDescGZIP(), []int{166}
 }
 
 type RemoveAccessRequest struct {
@@ -10927,7 +11071,7 @@ type RemoveAccessRequest struct {
 
 func (x *RemoveAccessRequest) Reset() {
 	*x = RemoveAccessRequest{}
-	mi := &file_diarchy_proto_msgTypes[165]
+	mi := &file_diarchy_proto_msgTypes[167]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10939,7 +11083,7 @@ func (x *RemoveAccessRequest) String() string {
 func (*RemoveAccessRequest) ProtoMessage() {}
 
 func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[165]
+	mi := &file_diarchy_proto_msgTypes[167]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10952,7 +11096,7 @@ func (x *RemoveAccessRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessRequest.ProtoReflect.Descriptor instead.
 func (*RemoveAccessRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{165}
+	return file_diarchy_proto_rawDescGZIP(), []int{167}
 }
 
 func (x *RemoveAccessRequest) GetName() string {
@@ -10970,7 +11114,7 @@ type RemoveAccessResponse struct {
 
 func (x *RemoveAccessResponse) Reset() {
 	*x = RemoveAccessResponse{}
-	mi := &file_diarchy_proto_msgTypes[166]
+	mi := &file_diarchy_proto_msgTypes[168]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -10982,7 +11126,7 @@ func (x *RemoveAccessResponse) String() string {
 func (*RemoveAccessResponse) ProtoMessage() {}
 
 func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[166]
+	mi := &file_diarchy_proto_msgTypes[168]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -10995,7 +11139,7 @@ func (x *RemoveAccessResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveAccessResponse.ProtoReflect.Descriptor instead.
 func (*RemoveAccessResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{166}
+	return file_diarchy_proto_rawDescGZIP(), []int{168}
 }
 
 // Consumer describes a durable consumer and its backlog.
@@ -11027,7 +11171,7 @@ type Consumer struct {
 
 func (x *Consumer) Reset() {
 	*x = Consumer{}
-	mi := &file_diarchy_proto_msgTypes[167]
+	mi := &file_diarchy_proto_msgTypes[169]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11039,7 +11183,7 @@ func (x *Consumer) String() string {
 func (*Consumer) ProtoMessage() {}
 
 func (x *Consumer) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[167]
+	mi := &file_diarchy_proto_msgTypes[169]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11052,7 +11196,7 @@ func (x *Consumer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Consumer.ProtoReflect.Descriptor instead.
 func (*Consumer) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{167}
+	return file_diarchy_proto_rawDescGZIP(), []int{169}
 }
 
 func (x *Consumer) GetName() string {
@@ -11155,7 +11299,7 @@ type ListConsumersRequest struct {
 
 func (x *ListConsumersRequest) Reset() {
 	*x = ListConsumersRequest{}
-	mi := &file_diarchy_proto_msgTypes[168]
+	mi := &file_diarchy_proto_msgTypes[170]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11167,7 +11311,7 @@ func (x *ListConsumersRequest) String() string {
 func (*ListConsumersRequest) ProtoMessage() {}
 
 func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[168]
+	mi := &file_diarchy_proto_msgTypes[170]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11180,7 +11324,7 @@ func (x *ListConsumersRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersRequest.ProtoReflect.Descriptor instead.
 func (*ListConsumersRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{168}
+	return file_diarchy_proto_rawDescGZIP(), []int{170}
 }
 
 func (x *ListConsumersRequest) GetGroup() string {
@@ -11199,7 +11343,7 @@ type ListConsumersResponse struct {
 
 func (x *ListConsumersResponse) Reset() {
 	*x = ListConsumersResponse{}
-	mi := &file_diarchy_proto_msgTypes[169]
+	mi := &file_diarchy_proto_msgTypes[171]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11211,7 +11355,7 @@ func (x *ListConsumersResponse) String() string {
 func (*ListConsumersResponse) ProtoMessage() {}
 
 func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[169]
+	mi := &file_diarchy_proto_msgTypes[171]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11224,7 +11368,7 @@ func (x *ListConsumersResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListConsumersResponse.ProtoReflect.Descriptor instead.
 func (*ListConsumersResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{169}
+	return file_diarchy_proto_rawDescGZIP(), []int{171}
 }
 
 func (x *ListConsumersResponse) GetConsumers() []*Consumer {
@@ -11244,7 +11388,7 @@ type ConsumerChanged struct {
 
 func (x *ConsumerChanged) Reset() {
 	*x = ConsumerChanged{}
-	mi := &file_diarchy_proto_msgTypes[170]
+	mi := &file_diarchy_proto_msgTypes[172]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11256,7 +11400,7 @@ func (x *ConsumerChanged) String() string {
 func (*ConsumerChanged) ProtoMessage() {}
 
 func (x *ConsumerChanged) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[170]
+	mi := &file_diarchy_proto_msgTypes[172]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11269,7 +11413,7 @@ func (x *ConsumerChanged) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumerChanged.ProtoReflect.Descriptor instead.
 func (*ConsumerChanged) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{170}
+	return file_diarchy_proto_rawDescGZIP(), []int{172}
 }
 
 func (x *ConsumerChanged) GetDropped() int64 {
@@ -11293,7 +11437,7 @@ type CreateConsumerRequest struct {
 
 func (x *CreateConsumerRequest) Reset() {
 	*x = CreateConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[171]
+	mi := &file_diarchy_proto_msgTypes[173]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11305,7 +11449,7 @@ func (x *CreateConsumerRequest) String() string {
 func (*CreateConsumerRequest) ProtoMessage() {}
 
 func (x *CreateConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[171]
+	mi := &file_diarchy_proto_msgTypes[173]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11318,7 +11462,7 @@ func (x *CreateConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateConsumerRequest.ProtoReflect.Descriptor instead.
 func (*CreateConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{171}
+	return file_diarchy_proto_rawDescGZIP(), []int{173}
 }
 
 func (x *CreateConsumerRequest) GetGroup() string {
@@ -11359,7 +11503,7 @@ type DeleteConsumerRequest struct {
 
 func (x *DeleteConsumerRequest) Reset() {
 	*x = DeleteConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[172]
+	mi := &file_diarchy_proto_msgTypes[174]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11371,7 +11515,7 @@ func (x *DeleteConsumerRequest) String() string {
 func (*DeleteConsumerRequest) ProtoMessage() {}
 
 func (x *DeleteConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[172]
+	mi := &file_diarchy_proto_msgTypes[174]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11384,7 +11528,7 @@ func (x *DeleteConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use DeleteConsumerRequest.ProtoReflect.Descriptor instead.
 func (*DeleteConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{172}
+	return file_diarchy_proto_rawDescGZIP(), []int{174}
 }
 
 func (x *DeleteConsumerRequest) GetGroup() string {
@@ -11427,7 +11571,7 @@ type FetchEventsRequest struct {
 
 func (x *FetchEventsRequest) Reset() {
 	*x = FetchEventsRequest{}
-	mi := &file_diarchy_proto_msgTypes[173]
+	mi := &file_diarchy_proto_msgTypes[175]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11439,7 +11583,7 @@ func (x *FetchEventsRequest) String() string {
 func (*FetchEventsRequest) ProtoMessage() {}
 
 func (x *FetchEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[173]
+	mi := &file_diarchy_proto_msgTypes[175]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11452,7 +11596,7 @@ func (x *FetchEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEventsRequest.ProtoReflect.Descriptor instead.
 func (*FetchEventsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{173}
+	return file_diarchy_proto_rawDescGZIP(), []int{175}
 }
 
 func (x *FetchEventsRequest) GetGroup() string {
@@ -11536,7 +11680,7 @@ type FetchEventsResponse struct {
 
 func (x *FetchEventsResponse) Reset() {
 	*x = FetchEventsResponse{}
-	mi := &file_diarchy_proto_msgTypes[174]
+	mi := &file_diarchy_proto_msgTypes[176]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11548,7 +11692,7 @@ func (x *FetchEventsResponse) String() string {
 func (*FetchEventsResponse) ProtoMessage() {}
 
 func (x *FetchEventsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[174]
+	mi := &file_diarchy_proto_msgTypes[176]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11561,7 +11705,7 @@ func (x *FetchEventsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use FetchEventsResponse.ProtoReflect.Descriptor instead.
 func (*FetchEventsResponse) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{174}
+	return file_diarchy_proto_rawDescGZIP(), []int{176}
 }
 
 func (x *FetchEventsResponse) GetTurn() uint64 {
@@ -11594,7 +11738,7 @@ type ConsumedEvent struct {
 
 func (x *ConsumedEvent) Reset() {
 	*x = ConsumedEvent{}
-	mi := &file_diarchy_proto_msgTypes[175]
+	mi := &file_diarchy_proto_msgTypes[177]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11606,7 +11750,7 @@ func (x *ConsumedEvent) String() string {
 func (*ConsumedEvent) ProtoMessage() {}
 
 func (x *ConsumedEvent) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[175]
+	mi := &file_diarchy_proto_msgTypes[177]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11619,7 +11763,7 @@ func (x *ConsumedEvent) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ConsumedEvent.ProtoReflect.Descriptor instead.
 func (*ConsumedEvent) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{175}
+	return file_diarchy_proto_rawDescGZIP(), []int{177}
 }
 
 func (x *ConsumedEvent) GetId() string {
@@ -11671,7 +11815,7 @@ type AckEventsRequest struct {
 
 func (x *AckEventsRequest) Reset() {
 	*x = AckEventsRequest{}
-	mi := &file_diarchy_proto_msgTypes[176]
+	mi := &file_diarchy_proto_msgTypes[178]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11683,7 +11827,7 @@ func (x *AckEventsRequest) String() string {
 func (*AckEventsRequest) ProtoMessage() {}
 
 func (x *AckEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[176]
+	mi := &file_diarchy_proto_msgTypes[178]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11696,7 +11840,7 @@ func (x *AckEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AckEventsRequest.ProtoReflect.Descriptor instead.
 func (*AckEventsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{176}
+	return file_diarchy_proto_rawDescGZIP(), []int{178}
 }
 
 func (x *AckEventsRequest) GetGroup() string {
@@ -11739,7 +11883,7 @@ type SkipEventsRequest struct {
 
 func (x *SkipEventsRequest) Reset() {
 	*x = SkipEventsRequest{}
-	mi := &file_diarchy_proto_msgTypes[177]
+	mi := &file_diarchy_proto_msgTypes[179]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11751,7 +11895,7 @@ func (x *SkipEventsRequest) String() string {
 func (*SkipEventsRequest) ProtoMessage() {}
 
 func (x *SkipEventsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[177]
+	mi := &file_diarchy_proto_msgTypes[179]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11764,7 +11908,7 @@ func (x *SkipEventsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SkipEventsRequest.ProtoReflect.Descriptor instead.
 func (*SkipEventsRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{177}
+	return file_diarchy_proto_rawDescGZIP(), []int{179}
 }
 
 func (x *SkipEventsRequest) GetGroup() string {
@@ -11799,7 +11943,7 @@ type ReleaseConsumerRequest struct {
 
 func (x *ReleaseConsumerRequest) Reset() {
 	*x = ReleaseConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[178]
+	mi := &file_diarchy_proto_msgTypes[180]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11811,7 +11955,7 @@ func (x *ReleaseConsumerRequest) String() string {
 func (*ReleaseConsumerRequest) ProtoMessage() {}
 
 func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[178]
+	mi := &file_diarchy_proto_msgTypes[180]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11824,7 +11968,7 @@ func (x *ReleaseConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReleaseConsumerRequest.ProtoReflect.Descriptor instead.
 func (*ReleaseConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{178}
+	return file_diarchy_proto_rawDescGZIP(), []int{180}
 }
 
 func (x *ReleaseConsumerRequest) GetGroup() string {
@@ -11860,7 +12004,7 @@ type ResumeConsumerRequest struct {
 
 func (x *ResumeConsumerRequest) Reset() {
 	*x = ResumeConsumerRequest{}
-	mi := &file_diarchy_proto_msgTypes[179]
+	mi := &file_diarchy_proto_msgTypes[181]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -11872,7 +12016,7 @@ func (x *ResumeConsumerRequest) String() string {
 func (*ResumeConsumerRequest) ProtoMessage() {}
 
 func (x *ResumeConsumerRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_diarchy_proto_msgTypes[179]
+	mi := &file_diarchy_proto_msgTypes[181]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -11885,7 +12029,7 @@ func (x *ResumeConsumerRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResumeConsumerRequest.ProtoReflect.Descriptor instead.
 func (*ResumeConsumerRequest) Descriptor() ([]byte, []int) {
-	return file_diarchy_proto_rawDescGZIP(), []int{179}
+	return file_diarchy_proto_rawDescGZIP(), []int{181}
 }
 
 func (x *ResumeConsumerRequest) GetGroup() string {
@@ -12493,7 +12637,17 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0eShrinkResponse\x12!\n" +
 	"\fbytes_before\x18\x01 \x01(\x03R\vbytesBefore\x12\x1f\n" +
 	"\vbytes_after\x18\x02 \x01(\x03R\n" +
-	"bytesAfter\"*\n" +
+	"bytesAfter\"W\n" +
+	"\fPurgeRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
+	"\aconfirm\x18\x02 \x01(\tR\aconfirm\x12\x17\n" +
+	"\adry_run\x18\x03 \x01(\bR\x06dryRun\"\x8d\x01\n" +
+	"\rPurgeResponse\x12\x16\n" +
+	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x14\n" +
+	"\x05nodes\x18\x02 \x03(\tR\x05nodes\x12\x16\n" +
+	"\x06copies\x18\x03 \x03(\tR\x06copies\x12\x18\n" +
+	"\aremains\x18\x04 \x03(\tR\aremains\x12\x1c\n" +
+	"\tobstacles\x18\x05 \x03(\tR\tobstacles\"*\n" +
 	"\x12CheckStatesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"e\n" +
 	"\x13CheckStatesResponse\x12\x16\n" +
@@ -12794,7 +12948,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x15CHANGE_OP_ADD_LEARNER\x10\x01\x12\x15\n" +
 	"\x11CHANGE_OP_PROMOTE\x10\x02\x12\x14\n" +
 	"\x10CHANGE_OP_DEMOTE\x10\x03\x12\x14\n" +
-	"\x10CHANGE_OP_REMOVE\x10\x042\x87*\n" +
+	"\x10CHANGE_OP_REMOVE\x10\x042\xc5*\n" +
 	"\aDiarchy\x12B\n" +
 	"\aPropose\x12\x1a.diarchy.v1.ProposeRequest\x1a\x1b.diarchy.v1.ProposeResponse\x12<\n" +
 	"\x05Query\x12\x18.diarchy.v1.QueryRequest\x1a\x19.diarchy.v1.QueryResponse\x12C\n" +
@@ -12834,7 +12988,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\aRebuild\x12\x1a.diarchy.v1.RebuildRequest\x1a\x1b.diarchy.v1.RebuildResponse\x12?\n" +
 	"\x06Accept\x12\x19.diarchy.v1.AcceptRequest\x1a\x1a.diarchy.v1.AcceptResponse\x12N\n" +
 	"\vCheckStates\x12\x1e.diarchy.v1.CheckStatesRequest\x1a\x1f.diarchy.v1.CheckStatesResponse\x12?\n" +
-	"\x06Shrink\x12\x19.diarchy.v1.ShrinkRequest\x1a\x1a.diarchy.v1.ShrinkResponse\x12B\n" +
+	"\x06Shrink\x12\x19.diarchy.v1.ShrinkRequest\x1a\x1a.diarchy.v1.ShrinkResponse\x12<\n" +
+	"\x05Purge\x12\x18.diarchy.v1.PurgeRequest\x1a\x19.diarchy.v1.PurgeResponse\x12B\n" +
 	"\aResolve\x12\x1a.diarchy.v1.ResolveRequest\x1a\x1b.diarchy.v1.ResolveResponse\x12K\n" +
 	"\fTakeSnapshot\x12\x1f.diarchy.v1.TakeSnapshotRequest\x1a\x1a.diarchy.v1.SnapshotReport\x12E\n" +
 	"\bChecksum\x12\x1b.diarchy.v1.ChecksumRequest\x1a\x1c.diarchy.v1.ChecksumResponse\x12H\n" +
@@ -12890,7 +13045,7 @@ func file_diarchy_proto_rawDescGZIP() []byte {
 }
 
 var file_diarchy_proto_enumTypes = make([]protoimpl.EnumInfo, 4)
-var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 182)
+var file_diarchy_proto_msgTypes = make([]protoimpl.MessageInfo, 184)
 var file_diarchy_proto_goTypes = []any{
 	(Happened)(0),                      // 0: diarchy.v1.Happened
 	(Consistency)(0),                   // 1: diarchy.v1.Consistency
@@ -13011,73 +13166,75 @@ var file_diarchy_proto_goTypes = []any{
 	(*AcceptResponse)(nil),             // 116: diarchy.v1.AcceptResponse
 	(*ShrinkRequest)(nil),              // 117: diarchy.v1.ShrinkRequest
 	(*ShrinkResponse)(nil),             // 118: diarchy.v1.ShrinkResponse
-	(*CheckStatesRequest)(nil),         // 119: diarchy.v1.CheckStatesRequest
-	(*CheckStatesResponse)(nil),        // 120: diarchy.v1.CheckStatesResponse
-	(*CheckedReplica)(nil),             // 121: diarchy.v1.CheckedReplica
-	(*ResolveRequest)(nil),             // 122: diarchy.v1.ResolveRequest
-	(*ResolveResponse)(nil),            // 123: diarchy.v1.ResolveResponse
-	(*TakeSnapshotRequest)(nil),        // 124: diarchy.v1.TakeSnapshotRequest
-	(*SnapshotReport)(nil),             // 125: diarchy.v1.SnapshotReport
-	(*ExportReport)(nil),               // 126: diarchy.v1.ExportReport
-	(*CatalogueReport)(nil),            // 127: diarchy.v1.CatalogueReport
-	(*ChecksumRequest)(nil),            // 128: diarchy.v1.ChecksumRequest
-	(*ChecksumResponse)(nil),           // 129: diarchy.v1.ChecksumResponse
-	(*ReadStateRequest)(nil),           // 130: diarchy.v1.ReadStateRequest
-	(*ReadStateResponse)(nil),          // 131: diarchy.v1.ReadStateResponse
-	(*StateCut)(nil),                   // 132: diarchy.v1.StateCut
-	(*SelectRequest)(nil),              // 133: diarchy.v1.SelectRequest
-	(*SelectResponse)(nil),             // 134: diarchy.v1.SelectResponse
-	(*WaitingCall)(nil),                // 135: diarchy.v1.WaitingCall
-	(*SaveSnapshotRequest)(nil),        // 136: diarchy.v1.SaveSnapshotRequest
-	(*ExportRequest)(nil),              // 137: diarchy.v1.ExportRequest
-	(*SaveSnapshotResponse)(nil),       // 138: diarchy.v1.SaveSnapshotResponse
-	(*RestoreSnapshotRequest)(nil),     // 139: diarchy.v1.RestoreSnapshotRequest
-	(*NodeInfo)(nil),                   // 140: diarchy.v1.NodeInfo
-	(*ListNodesRequest)(nil),           // 141: diarchy.v1.ListNodesRequest
-	(*ListNodesResponse)(nil),          // 142: diarchy.v1.ListNodesResponse
-	(*PoolMember)(nil),                 // 143: diarchy.v1.PoolMember
-	(*Certificate)(nil),                // 144: diarchy.v1.Certificate
-	(*MembersRequest)(nil),             // 145: diarchy.v1.MembersRequest
-	(*MembersResponse)(nil),            // 146: diarchy.v1.MembersResponse
-	(*JoinRequest)(nil),                // 147: diarchy.v1.JoinRequest
-	(*JoinResponse)(nil),               // 148: diarchy.v1.JoinResponse
-	(*LeaveRequest)(nil),               // 149: diarchy.v1.LeaveRequest
-	(*LeaveResponse)(nil),              // 150: diarchy.v1.LeaveResponse
-	(*ForceLeaveRequest)(nil),          // 151: diarchy.v1.ForceLeaveRequest
-	(*ForceLeaveResponse)(nil),         // 152: diarchy.v1.ForceLeaveResponse
-	(*Plugin)(nil),                     // 153: diarchy.v1.Plugin
-	(*PluginProcess)(nil),              // 154: diarchy.v1.PluginProcess
-	(*ListPluginsRequest)(nil),         // 155: diarchy.v1.ListPluginsRequest
-	(*ListPluginsResponse)(nil),        // 156: diarchy.v1.ListPluginsResponse
-	(*PluginInfoRequest)(nil),          // 157: diarchy.v1.PluginInfoRequest
-	(*PluginInfoResponse)(nil),         // 158: diarchy.v1.PluginInfoResponse
-	(*StatusRequest)(nil),              // 159: diarchy.v1.StatusRequest
-	(*StatusResponse)(nil),             // 160: diarchy.v1.StatusResponse
-	(*VersionRequest)(nil),             // 161: diarchy.v1.VersionRequest
-	(*VersionResponse)(nil),            // 162: diarchy.v1.VersionResponse
-	(*AccessRule)(nil),                 // 163: diarchy.v1.AccessRule
-	(*Access)(nil),                     // 164: diarchy.v1.Access
-	(*ListAccessRequest)(nil),          // 165: diarchy.v1.ListAccessRequest
-	(*ListAccessResponse)(nil),         // 166: diarchy.v1.ListAccessResponse
-	(*SetAccessRequest)(nil),           // 167: diarchy.v1.SetAccessRequest
-	(*SetAccessResponse)(nil),          // 168: diarchy.v1.SetAccessResponse
-	(*RemoveAccessRequest)(nil),        // 169: diarchy.v1.RemoveAccessRequest
-	(*RemoveAccessResponse)(nil),       // 170: diarchy.v1.RemoveAccessResponse
-	(*Consumer)(nil),                   // 171: diarchy.v1.Consumer
-	(*ListConsumersRequest)(nil),       // 172: diarchy.v1.ListConsumersRequest
-	(*ListConsumersResponse)(nil),      // 173: diarchy.v1.ListConsumersResponse
-	(*ConsumerChanged)(nil),            // 174: diarchy.v1.ConsumerChanged
-	(*CreateConsumerRequest)(nil),      // 175: diarchy.v1.CreateConsumerRequest
-	(*DeleteConsumerRequest)(nil),      // 176: diarchy.v1.DeleteConsumerRequest
-	(*FetchEventsRequest)(nil),         // 177: diarchy.v1.FetchEventsRequest
-	(*FetchEventsResponse)(nil),        // 178: diarchy.v1.FetchEventsResponse
-	(*ConsumedEvent)(nil),              // 179: diarchy.v1.ConsumedEvent
-	(*AckEventsRequest)(nil),           // 180: diarchy.v1.AckEventsRequest
-	(*SkipEventsRequest)(nil),          // 181: diarchy.v1.SkipEventsRequest
-	(*ReleaseConsumerRequest)(nil),     // 182: diarchy.v1.ReleaseConsumerRequest
-	(*ResumeConsumerRequest)(nil),      // 183: diarchy.v1.ResumeConsumerRequest
-	nil,                                // 184: diarchy.v1.GroupSpec.OptionsEntry
-	nil,                                // 185: diarchy.v1.EngineSettings.OptionsEntry
+	(*PurgeRequest)(nil),               // 119: diarchy.v1.PurgeRequest
+	(*PurgeResponse)(nil),              // 120: diarchy.v1.PurgeResponse
+	(*CheckStatesRequest)(nil),         // 121: diarchy.v1.CheckStatesRequest
+	(*CheckStatesResponse)(nil),        // 122: diarchy.v1.CheckStatesResponse
+	(*CheckedReplica)(nil),             // 123: diarchy.v1.CheckedReplica
+	(*ResolveRequest)(nil),             // 124: diarchy.v1.ResolveRequest
+	(*ResolveResponse)(nil),            // 125: diarchy.v1.ResolveResponse
+	(*TakeSnapshotRequest)(nil),        // 126: diarchy.v1.TakeSnapshotRequest
+	(*SnapshotReport)(nil),             // 127: diarchy.v1.SnapshotReport
+	(*ExportReport)(nil),               // 128: diarchy.v1.ExportReport
+	(*CatalogueReport)(nil),            // 129: diarchy.v1.CatalogueReport
+	(*ChecksumRequest)(nil),            // 130: diarchy.v1.ChecksumRequest
+	(*ChecksumResponse)(nil),           // 131: diarchy.v1.ChecksumResponse
+	(*ReadStateRequest)(nil),           // 132: diarchy.v1.ReadStateRequest
+	(*ReadStateResponse)(nil),          // 133: diarchy.v1.ReadStateResponse
+	(*StateCut)(nil),                   // 134: diarchy.v1.StateCut
+	(*SelectRequest)(nil),              // 135: diarchy.v1.SelectRequest
+	(*SelectResponse)(nil),             // 136: diarchy.v1.SelectResponse
+	(*WaitingCall)(nil),                // 137: diarchy.v1.WaitingCall
+	(*SaveSnapshotRequest)(nil),        // 138: diarchy.v1.SaveSnapshotRequest
+	(*ExportRequest)(nil),              // 139: diarchy.v1.ExportRequest
+	(*SaveSnapshotResponse)(nil),       // 140: diarchy.v1.SaveSnapshotResponse
+	(*RestoreSnapshotRequest)(nil),     // 141: diarchy.v1.RestoreSnapshotRequest
+	(*NodeInfo)(nil),                   // 142: diarchy.v1.NodeInfo
+	(*ListNodesRequest)(nil),           // 143: diarchy.v1.ListNodesRequest
+	(*ListNodesResponse)(nil),          // 144: diarchy.v1.ListNodesResponse
+	(*PoolMember)(nil),                 // 145: diarchy.v1.PoolMember
+	(*Certificate)(nil),                // 146: diarchy.v1.Certificate
+	(*MembersRequest)(nil),             // 147: diarchy.v1.MembersRequest
+	(*MembersResponse)(nil),            // 148: diarchy.v1.MembersResponse
+	(*JoinRequest)(nil),                // 149: diarchy.v1.JoinRequest
+	(*JoinResponse)(nil),               // 150: diarchy.v1.JoinResponse
+	(*LeaveRequest)(nil),               // 151: diarchy.v1.LeaveRequest
+	(*LeaveResponse)(nil),              // 152: diarchy.v1.LeaveResponse
+	(*ForceLeaveRequest)(nil),          // 153: diarchy.v1.ForceLeaveRequest
+	(*ForceLeaveResponse)(nil),         // 154: diarchy.v1.ForceLeaveResponse
+	(*Plugin)(nil),                     // 155: diarchy.v1.Plugin
+	(*PluginProcess)(nil),              // 156: diarchy.v1.PluginProcess
+	(*ListPluginsRequest)(nil),         // 157: diarchy.v1.ListPluginsRequest
+	(*ListPluginsResponse)(nil),        // 158: diarchy.v1.ListPluginsResponse
+	(*PluginInfoRequest)(nil),          // 159: diarchy.v1.PluginInfoRequest
+	(*PluginInfoResponse)(nil),         // 160: diarchy.v1.PluginInfoResponse
+	(*StatusRequest)(nil),              // 161: diarchy.v1.StatusRequest
+	(*StatusResponse)(nil),             // 162: diarchy.v1.StatusResponse
+	(*VersionRequest)(nil),             // 163: diarchy.v1.VersionRequest
+	(*VersionResponse)(nil),            // 164: diarchy.v1.VersionResponse
+	(*AccessRule)(nil),                 // 165: diarchy.v1.AccessRule
+	(*Access)(nil),                     // 166: diarchy.v1.Access
+	(*ListAccessRequest)(nil),          // 167: diarchy.v1.ListAccessRequest
+	(*ListAccessResponse)(nil),         // 168: diarchy.v1.ListAccessResponse
+	(*SetAccessRequest)(nil),           // 169: diarchy.v1.SetAccessRequest
+	(*SetAccessResponse)(nil),          // 170: diarchy.v1.SetAccessResponse
+	(*RemoveAccessRequest)(nil),        // 171: diarchy.v1.RemoveAccessRequest
+	(*RemoveAccessResponse)(nil),       // 172: diarchy.v1.RemoveAccessResponse
+	(*Consumer)(nil),                   // 173: diarchy.v1.Consumer
+	(*ListConsumersRequest)(nil),       // 174: diarchy.v1.ListConsumersRequest
+	(*ListConsumersResponse)(nil),      // 175: diarchy.v1.ListConsumersResponse
+	(*ConsumerChanged)(nil),            // 176: diarchy.v1.ConsumerChanged
+	(*CreateConsumerRequest)(nil),      // 177: diarchy.v1.CreateConsumerRequest
+	(*DeleteConsumerRequest)(nil),      // 178: diarchy.v1.DeleteConsumerRequest
+	(*FetchEventsRequest)(nil),         // 179: diarchy.v1.FetchEventsRequest
+	(*FetchEventsResponse)(nil),        // 180: diarchy.v1.FetchEventsResponse
+	(*ConsumedEvent)(nil),              // 181: diarchy.v1.ConsumedEvent
+	(*AckEventsRequest)(nil),           // 182: diarchy.v1.AckEventsRequest
+	(*SkipEventsRequest)(nil),          // 183: diarchy.v1.SkipEventsRequest
+	(*ReleaseConsumerRequest)(nil),     // 184: diarchy.v1.ReleaseConsumerRequest
+	(*ResumeConsumerRequest)(nil),      // 185: diarchy.v1.ResumeConsumerRequest
+	nil,                                // 186: diarchy.v1.GroupSpec.OptionsEntry
+	nil,                                // 187: diarchy.v1.EngineSettings.OptionsEntry
 }
 var file_diarchy_proto_depIdxs = []int32{
 	0,   // 0: diarchy.v1.Error.happened:type_name -> diarchy.v1.Happened
@@ -13101,11 +13258,11 @@ var file_diarchy_proto_depIdxs = []int32{
 	32,  // 18: diarchy.v1.WatchKeysResponse.answers:type_name -> diarchy.v1.WatchAnswer
 	4,   // 19: diarchy.v1.WatchAnswer.error:type_name -> diarchy.v1.Error
 	34,  // 20: diarchy.v1.TailResponse.entries:type_name -> diarchy.v1.TailEntry
-	184, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
+	186, // 21: diarchy.v1.GroupSpec.options:type_name -> diarchy.v1.GroupSpec.OptionsEntry
 	38,  // 22: diarchy.v1.GroupSpec.limits:type_name -> diarchy.v1.Limits
 	39,  // 23: diarchy.v1.GroupInfo.spec:type_name -> diarchy.v1.GroupSpec
 	42,  // 24: diarchy.v1.GroupInfo.switch:type_name -> diarchy.v1.EngineSwitch
-	185, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
+	187, // 25: diarchy.v1.EngineSettings.options:type_name -> diarchy.v1.EngineSettings.OptionsEntry
 	41,  // 26: diarchy.v1.EngineSwitch.to:type_name -> diarchy.v1.EngineSettings
 	44,  // 27: diarchy.v1.Membership.members:type_name -> diarchy.v1.Member
 	49,  // 28: diarchy.v1.MachineStatus.halted:type_name -> diarchy.v1.HaltedCommand
@@ -13121,7 +13278,7 @@ var file_diarchy_proto_depIdxs = []int32{
 	50,  // 38: diarchy.v1.GroupStatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
 	56,  // 39: diarchy.v1.GroupStatusResponse.health:type_name -> diarchy.v1.GroupHealth
 	55,  // 40: diarchy.v1.GroupStatusResponse.usage:type_name -> diarchy.v1.Usage
-	171, // 41: diarchy.v1.GroupStatusResponse.consumers:type_name -> diarchy.v1.Consumer
+	173, // 41: diarchy.v1.GroupStatusResponse.consumers:type_name -> diarchy.v1.Consumer
 	57,  // 42: diarchy.v1.GroupHealth.problems:type_name -> diarchy.v1.Problem
 	39,  // 43: diarchy.v1.CreateGroupRequest.spec:type_name -> diarchy.v1.GroupSpec
 	39,  // 44: diarchy.v1.CreateGroupFromRequest.spec:type_name -> diarchy.v1.GroupSpec
@@ -13138,25 +13295,25 @@ var file_diarchy_proto_depIdxs = []int32{
 	107, // 55: diarchy.v1.UpgradeResponse.trial:type_name -> diarchy.v1.TrialReport
 	108, // 56: diarchy.v1.TrialReport.pause:type_name -> diarchy.v1.UpgradePause
 	5,   // 57: diarchy.v1.RevertResponse.begins:type_name -> diarchy.v1.Token
-	121, // 58: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
-	127, // 59: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
-	126, // 60: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
-	132, // 61: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
-	135, // 62: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	125, // 63: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	140, // 64: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	144, // 65: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	143, // 66: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	154, // 67: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	153, // 68: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	153, // 69: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	140, // 70: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	123, // 58: diarchy.v1.CheckStatesResponse.replicas:type_name -> diarchy.v1.CheckedReplica
+	129, // 59: diarchy.v1.SnapshotReport.catalogue:type_name -> diarchy.v1.CatalogueReport
+	128, // 60: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
+	134, // 61: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
+	137, // 62: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
+	127, // 63: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	142, // 64: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	146, // 65: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	145, // 66: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	156, // 67: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	155, // 68: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	155, // 69: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	142, // 70: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
 	50,  // 71: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	163, // 72: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	164, // 73: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	164, // 74: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	171, // 75: diarchy.v1.ListConsumersResponse.consumers:type_name -> diarchy.v1.Consumer
-	179, // 76: diarchy.v1.FetchEventsResponse.events:type_name -> diarchy.v1.ConsumedEvent
+	165, // 72: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	166, // 73: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	166, // 74: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	173, // 75: diarchy.v1.ListConsumersResponse.consumers:type_name -> diarchy.v1.Consumer
+	181, // 76: diarchy.v1.FetchEventsResponse.events:type_name -> diarchy.v1.ConsumedEvent
 	7,   // 77: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
 	9,   // 78: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
 	13,  // 79: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
@@ -13167,14 +13324,14 @@ var file_diarchy_proto_depIdxs = []int32{
 	25,  // 84: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
 	27,  // 85: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
 	30,  // 86: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	172, // 87: diarchy.v1.Diarchy.ListConsumers:input_type -> diarchy.v1.ListConsumersRequest
-	175, // 88: diarchy.v1.Diarchy.CreateConsumer:input_type -> diarchy.v1.CreateConsumerRequest
-	176, // 89: diarchy.v1.Diarchy.DeleteConsumer:input_type -> diarchy.v1.DeleteConsumerRequest
-	177, // 90: diarchy.v1.Diarchy.FetchEvents:input_type -> diarchy.v1.FetchEventsRequest
-	180, // 91: diarchy.v1.Diarchy.AckEvents:input_type -> diarchy.v1.AckEventsRequest
-	181, // 92: diarchy.v1.Diarchy.SkipEvents:input_type -> diarchy.v1.SkipEventsRequest
-	182, // 93: diarchy.v1.Diarchy.ReleaseConsumer:input_type -> diarchy.v1.ReleaseConsumerRequest
-	183, // 94: diarchy.v1.Diarchy.ResumeConsumer:input_type -> diarchy.v1.ResumeConsumerRequest
+	174, // 87: diarchy.v1.Diarchy.ListConsumers:input_type -> diarchy.v1.ListConsumersRequest
+	177, // 88: diarchy.v1.Diarchy.CreateConsumer:input_type -> diarchy.v1.CreateConsumerRequest
+	178, // 89: diarchy.v1.Diarchy.DeleteConsumer:input_type -> diarchy.v1.DeleteConsumerRequest
+	179, // 90: diarchy.v1.Diarchy.FetchEvents:input_type -> diarchy.v1.FetchEventsRequest
+	182, // 91: diarchy.v1.Diarchy.AckEvents:input_type -> diarchy.v1.AckEventsRequest
+	183, // 92: diarchy.v1.Diarchy.SkipEvents:input_type -> diarchy.v1.SkipEventsRequest
+	184, // 93: diarchy.v1.Diarchy.ReleaseConsumer:input_type -> diarchy.v1.ReleaseConsumerRequest
+	185, // 94: diarchy.v1.Diarchy.ResumeConsumer:input_type -> diarchy.v1.ResumeConsumerRequest
 	33,  // 95: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
 	36,  // 96: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
 	51,  // 97: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
@@ -13190,117 +13347,119 @@ var file_diarchy_proto_depIdxs = []int32{
 	111, // 107: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
 	113, // 108: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
 	115, // 109: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	119, // 110: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
+	121, // 110: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
 	117, // 111: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
-	122, // 112: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	124, // 113: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	128, // 114: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	130, // 115: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	133, // 116: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	136, // 117: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	137, // 118: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	139, // 119: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	141, // 120: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	145, // 121: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	147, // 122: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	149, // 123: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	151, // 124: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	155, // 125: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	157, // 126: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	159, // 127: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	161, // 128: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	65,  // 129: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	68,  // 130: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	99,  // 131: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	95,  // 132: diarchy.v1.Diarchy.ReserveTermination:input_type -> diarchy.v1.ReserveTerminationRequest
-	97,  // 133: diarchy.v1.Diarchy.ReleaseTermination:input_type -> diarchy.v1.ReleaseTerminationRequest
-	70,  // 134: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	74,  // 135: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	76,  // 136: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	78,  // 137: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	80,  // 138: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
-	82,  // 139: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
-	84,  // 140: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
-	87,  // 141: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	89,  // 142: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
-	91,  // 143: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	93,  // 144: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	165, // 145: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	167, // 146: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	169, // 147: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 148: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 149: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 150: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 151: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 152: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 153: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 154: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 155: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 156: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 157: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	173, // 158: diarchy.v1.Diarchy.ListConsumers:output_type -> diarchy.v1.ListConsumersResponse
-	174, // 159: diarchy.v1.Diarchy.CreateConsumer:output_type -> diarchy.v1.ConsumerChanged
-	174, // 160: diarchy.v1.Diarchy.DeleteConsumer:output_type -> diarchy.v1.ConsumerChanged
-	178, // 161: diarchy.v1.Diarchy.FetchEvents:output_type -> diarchy.v1.FetchEventsResponse
-	174, // 162: diarchy.v1.Diarchy.AckEvents:output_type -> diarchy.v1.ConsumerChanged
-	174, // 163: diarchy.v1.Diarchy.SkipEvents:output_type -> diarchy.v1.ConsumerChanged
-	174, // 164: diarchy.v1.Diarchy.ReleaseConsumer:output_type -> diarchy.v1.ConsumerChanged
-	174, // 165: diarchy.v1.Diarchy.ResumeConsumer:output_type -> diarchy.v1.ConsumerChanged
-	35,  // 166: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 167: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 168: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 169: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	60,  // 170: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 171: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
-	62,  // 172: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	64,  // 173: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	102, // 174: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	104, // 175: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	106, // 176: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	106, // 177: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	112, // 178: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	114, // 179: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	116, // 180: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	120, // 181: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
-	118, // 182: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
-	123, // 183: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	125, // 184: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	129, // 185: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	131, // 186: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	134, // 187: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	138, // 188: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	138, // 189: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	125, // 190: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	142, // 191: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	146, // 192: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	148, // 193: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	150, // 194: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	152, // 195: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	156, // 196: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	158, // 197: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	160, // 198: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	162, // 199: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	66,  // 200: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	69,  // 201: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	100, // 202: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	96,  // 203: diarchy.v1.Diarchy.ReserveTermination:output_type -> diarchy.v1.ReserveTerminationResponse
-	98,  // 204: diarchy.v1.Diarchy.ReleaseTermination:output_type -> diarchy.v1.ReleaseTerminationResponse
-	71,  // 205: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	75,  // 206: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	77,  // 207: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	79,  // 208: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	81,  // 209: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
-	83,  // 210: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
-	85,  // 211: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
-	88,  // 212: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	90,  // 213: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
-	92,  // 214: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	94,  // 215: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	166, // 216: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	168, // 217: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	170, // 218: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	148, // [148:219] is the sub-list for method output_type
-	77,  // [77:148] is the sub-list for method input_type
+	119, // 112: diarchy.v1.Diarchy.Purge:input_type -> diarchy.v1.PurgeRequest
+	124, // 113: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	126, // 114: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	130, // 115: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	132, // 116: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	135, // 117: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	138, // 118: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	139, // 119: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	141, // 120: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	143, // 121: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	147, // 122: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	149, // 123: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	151, // 124: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	153, // 125: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	157, // 126: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	159, // 127: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	161, // 128: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	163, // 129: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	65,  // 130: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	68,  // 131: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	99,  // 132: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	95,  // 133: diarchy.v1.Diarchy.ReserveTermination:input_type -> diarchy.v1.ReserveTerminationRequest
+	97,  // 134: diarchy.v1.Diarchy.ReleaseTermination:input_type -> diarchy.v1.ReleaseTerminationRequest
+	70,  // 135: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	74,  // 136: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	76,  // 137: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	78,  // 138: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	80,  // 139: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	82,  // 140: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	84,  // 141: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	87,  // 142: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	89,  // 143: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
+	91,  // 144: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	93,  // 145: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	167, // 146: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	169, // 147: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	171, // 148: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 149: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 150: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 151: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 152: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 153: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 154: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 155: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 156: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 157: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 158: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	175, // 159: diarchy.v1.Diarchy.ListConsumers:output_type -> diarchy.v1.ListConsumersResponse
+	176, // 160: diarchy.v1.Diarchy.CreateConsumer:output_type -> diarchy.v1.ConsumerChanged
+	176, // 161: diarchy.v1.Diarchy.DeleteConsumer:output_type -> diarchy.v1.ConsumerChanged
+	180, // 162: diarchy.v1.Diarchy.FetchEvents:output_type -> diarchy.v1.FetchEventsResponse
+	176, // 163: diarchy.v1.Diarchy.AckEvents:output_type -> diarchy.v1.ConsumerChanged
+	176, // 164: diarchy.v1.Diarchy.SkipEvents:output_type -> diarchy.v1.ConsumerChanged
+	176, // 165: diarchy.v1.Diarchy.ReleaseConsumer:output_type -> diarchy.v1.ConsumerChanged
+	176, // 166: diarchy.v1.Diarchy.ResumeConsumer:output_type -> diarchy.v1.ConsumerChanged
+	35,  // 167: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 168: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 169: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 170: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	60,  // 171: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 172: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
+	62,  // 173: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	64,  // 174: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	102, // 175: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	104, // 176: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	106, // 177: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	106, // 178: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	112, // 179: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	114, // 180: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	116, // 181: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	122, // 182: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
+	118, // 183: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
+	120, // 184: diarchy.v1.Diarchy.Purge:output_type -> diarchy.v1.PurgeResponse
+	125, // 185: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	127, // 186: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	131, // 187: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	133, // 188: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	136, // 189: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	140, // 190: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	140, // 191: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	127, // 192: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	144, // 193: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	148, // 194: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	150, // 195: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	152, // 196: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	154, // 197: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	158, // 198: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	160, // 199: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	162, // 200: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	164, // 201: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	66,  // 202: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	69,  // 203: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	100, // 204: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	96,  // 205: diarchy.v1.Diarchy.ReserveTermination:output_type -> diarchy.v1.ReserveTerminationResponse
+	98,  // 206: diarchy.v1.Diarchy.ReleaseTermination:output_type -> diarchy.v1.ReleaseTerminationResponse
+	71,  // 207: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	75,  // 208: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	77,  // 209: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	79,  // 210: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	81,  // 211: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	83,  // 212: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	85,  // 213: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	88,  // 214: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	90,  // 215: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
+	92,  // 216: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	94,  // 217: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	168, // 218: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	170, // 219: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	172, // 220: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	149, // [149:221] is the sub-list for method output_type
+	77,  // [77:149] is the sub-list for method input_type
 	77,  // [77:77] is the sub-list for extension type_name
 	77,  // [77:77] is the sub-list for extension extendee
 	0,   // [0:77] is the sub-list for field type_name
@@ -13311,15 +13470,15 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
-	file_diarchy_proto_msgTypes[160].OneofWrappers = []any{}
-	file_diarchy_proto_msgTypes[170].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[162].OneofWrappers = []any{}
+	file_diarchy_proto_msgTypes[172].OneofWrappers = []any{}
 	type x struct{}
 	out := protoimpl.TypeBuilder{
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_diarchy_proto_rawDesc), len(file_diarchy_proto_rawDesc)),
 			NumEnums:      4,
-			NumMessages:   182,
+			NumMessages:   184,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -64,7 +64,7 @@ func (t *target) nameNode(cmd *cobra.Command) {
 // that a shell has kept, so the command line does not show it.
 var namesItsCluster = []string{
 	"deploy", "backup restore", "consumer delete", "consumer skip",
-	"group accept", "group destroy", "group rebuild", "group resolve", "group revert", "group snapshot restore", "group upgrade",
+	"group accept", "group destroy", "group purge", "group rebuild", "group resolve", "group revert", "group snapshot restore", "group upgrade",
 }
 
 // The annotations in which nameCluster leaves its cluster, and their fields in JSON.

@@ -29,7 +29,7 @@ func groupCommand(io stdio) *cobra.Command {
 		groupTailCommand(), groupEventsCommand(), groupCheckCommand())
 	section(cmd, "Create and change a group",
 		groupCreateCommand(), groupDestroyCommand(), groupUpgradeCommand(), groupRevertCommand(),
-		groupEngineCommand(), groupQuotaCommand(), groupLimitsCommand(), groupShrinkCommand(), groupOnCrashCommand())
+		groupEngineCommand(), groupQuotaCommand(), groupLimitsCommand(), groupShrinkCommand(), groupPurgeCommand(), groupOnCrashCommand())
 	section(cmd, "Save its state and history", snapshotCommand(io), groupExportCommand())
 	section(cmd, "Move replicas and leaders",
 		changeCommand("add-learner", pb.ChangeOp_CHANGE_OP_ADD_LEARNER, "Add a non-voting replica (a learner) on a node"),

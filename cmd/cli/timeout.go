@@ -35,6 +35,7 @@ var timeoutLimits = map[string]string{
 	"group engine":           limitsOnlyGiven,
 	"group events":           limitsConnecting,
 	"group export":           limitsStart,
+	"group purge":            limitsOnlyGiven,
 	"group rebuild":          limitsIfGiven,
 	"group replace":          limitsIfGiven,
 	"group resolve":          limitsAll + "; with --upgrade, unless given, only for a time without progress",

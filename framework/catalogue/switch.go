@@ -59,9 +59,12 @@ func (s *State) applySwitch(g *Group, c Command) error {
 }
 
 func (s *State) prepareSwitch(g *Group, w service.Switch, placed []engine.NodeID) error {
-	switch {
-	case g.Switch != nil && g.Switch.Settings.Equal(w.Settings), g.Switch == nil && g.EngineSettings().Equal(w.Settings):
+	w.Purge = w.Purge && s.FeatureLevel() >= level.Purges
+	switch isSame := g.EngineSettings().Equal(w.Settings); {
+	case g.Switch != nil && g.Switch.Settings.Equal(w.Settings), g.Switch == nil && isSame && !w.Purge:
 		return nil
+	case w.Purge && !isSame:
+		return engine.ErrChangeInProgress.Because("another switch of group %q came first", g.Name)
 	case g.Switch != nil || w.To.Number != g.Era.Number+1:
 		return engine.ErrChangeInProgress.Because("another switch of group %q came first", g.Name)
 	case g.Move != nil || !slices.Equal(g.Placed, placed):

@@ -3199,6 +3199,59 @@ func (x *ShrinkRequest) GetGroup() []byte {
 	return nil
 }
 
+type PurgeRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Group []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// The step and the report are the JSON of package framework/internal/purge.
+	Step          []byte `protobuf:"bytes,2,opt,name=step,proto3" json:"step,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *PurgeRequest) Reset() {
+	*x = PurgeRequest{}
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *PurgeRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*PurgeRequest) ProtoMessage() {}
+
+func (x *PurgeRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use PurgeRequest.ProtoReflect.Descriptor instead.
+func (*PurgeRequest) Descriptor() ([]byte, []int) {
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
+}
+
+func (x *PurgeRequest) GetGroup() []byte {
+	if x != nil {
+		return x.Group
+	}
+	return nil
+}
+
+func (x *PurgeRequest) GetStep() []byte {
+	if x != nil {
+		return x.Step
+	}
+	return nil
+}
+
 type TakeStateRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Group         []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
@@ -3208,7 +3261,7 @@ type TakeStateRequest struct {
 
 func (x *TakeStateRequest) Reset() {
 	*x = TakeStateRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3220,7 +3273,7 @@ func (x *TakeStateRequest) String() string {
 func (*TakeStateRequest) ProtoMessage() {}
 
 func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[50]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3233,7 +3286,7 @@ func (x *TakeStateRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TakeStateRequest.ProtoReflect.Descriptor instead.
 func (*TakeStateRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{50}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
 }
 
 func (x *TakeStateRequest) GetGroup() []byte {
@@ -3258,7 +3311,7 @@ type ResolveRequest struct {
 
 func (x *ResolveRequest) Reset() {
 	*x = ResolveRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3270,7 +3323,7 @@ func (x *ResolveRequest) String() string {
 func (*ResolveRequest) ProtoMessage() {}
 
 func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[51]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3283,7 +3336,7 @@ func (x *ResolveRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResolveRequest.ProtoReflect.Descriptor instead.
 func (*ResolveRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{51}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
 }
 
 func (x *ResolveRequest) GetGroup() []byte {
@@ -3345,7 +3398,7 @@ type PayloadRequest struct {
 
 func (x *PayloadRequest) Reset() {
 	*x = PayloadRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3357,7 +3410,7 @@ func (x *PayloadRequest) String() string {
 func (*PayloadRequest) ProtoMessage() {}
 
 func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[52]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3370,7 +3423,7 @@ func (x *PayloadRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PayloadRequest.ProtoReflect.Descriptor instead.
 func (*PayloadRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{52}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
 }
 
 func (x *PayloadRequest) GetGroup() []byte {
@@ -3399,7 +3452,7 @@ type RevertRequest struct {
 
 func (x *RevertRequest) Reset() {
 	*x = RevertRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3411,7 +3464,7 @@ func (x *RevertRequest) String() string {
 func (*RevertRequest) ProtoMessage() {}
 
 func (x *RevertRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[53]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3424,7 +3477,7 @@ func (x *RevertRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RevertRequest.ProtoReflect.Descriptor instead.
 func (*RevertRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{53}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
 }
 
 func (x *RevertRequest) GetGroup() []byte {
@@ -3460,7 +3513,7 @@ type StageRequest struct {
 
 func (x *StageRequest) Reset() {
 	*x = StageRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3472,7 +3525,7 @@ func (x *StageRequest) String() string {
 func (*StageRequest) ProtoMessage() {}
 
 func (x *StageRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[54]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3485,7 +3538,7 @@ func (x *StageRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StageRequest.ProtoReflect.Descriptor instead.
 func (*StageRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{54}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{55}
 }
 
 func (x *StageRequest) GetGroup() []byte {
@@ -3523,7 +3576,7 @@ type TryStagedRequest struct {
 
 func (x *TryStagedRequest) Reset() {
 	*x = TryStagedRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3535,7 +3588,7 @@ func (x *TryStagedRequest) String() string {
 func (*TryStagedRequest) ProtoMessage() {}
 
 func (x *TryStagedRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[55]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3548,7 +3601,7 @@ func (x *TryStagedRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use TryStagedRequest.ProtoReflect.Descriptor instead.
 func (*TryStagedRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{55}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{56}
 }
 
 func (x *TryStagedRequest) GetGroup() []byte {
@@ -3592,7 +3645,7 @@ type BackupRequest struct {
 
 func (x *BackupRequest) Reset() {
 	*x = BackupRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[57]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3604,7 +3657,7 @@ func (x *BackupRequest) String() string {
 func (*BackupRequest) ProtoMessage() {}
 
 func (x *BackupRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[56]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[57]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3617,7 +3670,7 @@ func (x *BackupRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BackupRequest.ProtoReflect.Descriptor instead.
 func (*BackupRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{56}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{57}
 }
 
 func (x *BackupRequest) GetGroup() []byte {
@@ -3654,7 +3707,7 @@ type LendRequest struct {
 
 func (x *LendRequest) Reset() {
 	*x = LendRequest{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[57]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[58]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3666,7 +3719,7 @@ func (x *LendRequest) String() string {
 func (*LendRequest) ProtoMessage() {}
 
 func (x *LendRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[57]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[58]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3679,7 +3732,7 @@ func (x *LendRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LendRequest.ProtoReflect.Descriptor instead.
 func (*LendRequest) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{57}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{58}
 }
 
 func (x *LendRequest) GetGroup() []byte {
@@ -3726,7 +3779,7 @@ type Chunk struct {
 
 func (x *Chunk) Reset() {
 	*x = Chunk{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[58]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[59]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3738,7 +3791,7 @@ func (x *Chunk) String() string {
 func (*Chunk) ProtoMessage() {}
 
 func (x *Chunk) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[58]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[59]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3751,7 +3804,7 @@ func (x *Chunk) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Chunk.ProtoReflect.Descriptor instead.
 func (*Chunk) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{58}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{59}
 }
 
 func (x *Chunk) GetGroup() []byte {
@@ -3799,7 +3852,7 @@ type ReportReply struct {
 
 func (x *ReportReply) Reset() {
 	*x = ReportReply{}
-	mi := &file_framework_peerpb_peer_proto_msgTypes[59]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[60]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -3811,7 +3864,7 @@ func (x *ReportReply) String() string {
 func (*ReportReply) ProtoMessage() {}
 
 func (x *ReportReply) ProtoReflect() protoreflect.Message {
-	mi := &file_framework_peerpb_peer_proto_msgTypes[59]
+	mi := &file_framework_peerpb_peer_proto_msgTypes[60]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -3824,7 +3877,7 @@ func (x *ReportReply) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ReportReply.ProtoReflect.Descriptor instead.
 func (*ReportReply) Descriptor() ([]byte, []int) {
-	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{59}
+	return file_framework_peerpb_peer_proto_rawDescGZIP(), []int{60}
 }
 
 func (x *ReportReply) GetReport() []byte {
@@ -4071,7 +4124,10 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x12CheckStatesRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"%\n" +
 	"\rShrinkRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\fR\x05group\"(\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"8\n" +
+	"\fPurgeRequest\x12\x14\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
+	"\x04step\x18\x02 \x01(\fR\x04step\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\"\xd1\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
@@ -4118,7 +4174,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
 	"anyVersion\"%\n" +
 	"\vReportReply\x12\x16\n" +
-	"\x06report\x18\x01 \x01(\fR\x06report2\xeb\x17\n" +
+	"\x06report\x18\x01 \x01(\fR\x06report2\xb1\x18\n" +
 	"\x04Peer\x12>\n" +
 	"\aPropose\x12\x14.diarchy.peer.v1.Ops\x1a\x19.diarchy.peer.v1.Outcomes(\x010\x01\x12C\n" +
 	"\x05Query\x12\x1d.diarchy.peer.v1.QueryRequest\x1a\x1b.diarchy.peer.v1.QueryReply\x12I\n" +
@@ -4146,7 +4202,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\aRebuild\x12\x1f.diarchy.peer.v1.RebuildRequest\x1a\x16.diarchy.peer.v1.Empty\x12E\n" +
 	"\vAcceptState\x12\x1e.diarchy.peer.v1.AcceptRequest\x1a\x16.diarchy.peer.v1.Empty\x12P\n" +
 	"\vCheckStates\x12#.diarchy.peer.v1.CheckStatesRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12F\n" +
-	"\x06Shrink\x12\x1e.diarchy.peer.v1.ShrinkRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12F\n" +
+	"\x06Shrink\x12\x1e.diarchy.peer.v1.ShrinkRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12D\n" +
+	"\x05Purge\x12\x1d.diarchy.peer.v1.PurgeRequest\x1a\x1c.diarchy.peer.v1.ReportReply\x12F\n" +
 	"\tTakeState\x12!.diarchy.peer.v1.TakeStateRequest\x1a\x16.diarchy.peer.v1.Empty\x12B\n" +
 	"\aResolve\x12\x1f.diarchy.peer.v1.ResolveRequest\x1a\x16.diarchy.peer.v1.Empty\x12D\n" +
 	"\aPayload\x12\x1f.diarchy.peer.v1.PayloadRequest\x1a\x16.diarchy.peer.v1.Chunk0\x01\x12>\n" +
@@ -4179,7 +4236,7 @@ func file_framework_peerpb_peer_proto_rawDescGZIP() []byte {
 	return file_framework_peerpb_peer_proto_rawDescData
 }
 
-var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 60)
+var file_framework_peerpb_peer_proto_msgTypes = make([]protoimpl.MessageInfo, 61)
 var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*TakeOverStep)(nil),        // 0: diarchy.peer.v1.TakeOverStep
 	(*ProgramRequest)(nil),      // 1: diarchy.peer.v1.ProgramRequest
@@ -4231,16 +4288,17 @@ var file_framework_peerpb_peer_proto_goTypes = []any{
 	(*AcceptRequest)(nil),       // 47: diarchy.peer.v1.AcceptRequest
 	(*CheckStatesRequest)(nil),  // 48: diarchy.peer.v1.CheckStatesRequest
 	(*ShrinkRequest)(nil),       // 49: diarchy.peer.v1.ShrinkRequest
-	(*TakeStateRequest)(nil),    // 50: diarchy.peer.v1.TakeStateRequest
-	(*ResolveRequest)(nil),      // 51: diarchy.peer.v1.ResolveRequest
-	(*PayloadRequest)(nil),      // 52: diarchy.peer.v1.PayloadRequest
-	(*RevertRequest)(nil),       // 53: diarchy.peer.v1.RevertRequest
-	(*StageRequest)(nil),        // 54: diarchy.peer.v1.StageRequest
-	(*TryStagedRequest)(nil),    // 55: diarchy.peer.v1.TryStagedRequest
-	(*BackupRequest)(nil),       // 56: diarchy.peer.v1.BackupRequest
-	(*LendRequest)(nil),         // 57: diarchy.peer.v1.LendRequest
-	(*Chunk)(nil),               // 58: diarchy.peer.v1.Chunk
-	(*ReportReply)(nil),         // 59: diarchy.peer.v1.ReportReply
+	(*PurgeRequest)(nil),        // 50: diarchy.peer.v1.PurgeRequest
+	(*TakeStateRequest)(nil),    // 51: diarchy.peer.v1.TakeStateRequest
+	(*ResolveRequest)(nil),      // 52: diarchy.peer.v1.ResolveRequest
+	(*PayloadRequest)(nil),      // 53: diarchy.peer.v1.PayloadRequest
+	(*RevertRequest)(nil),       // 54: diarchy.peer.v1.RevertRequest
+	(*StageRequest)(nil),        // 55: diarchy.peer.v1.StageRequest
+	(*TryStagedRequest)(nil),    // 56: diarchy.peer.v1.TryStagedRequest
+	(*BackupRequest)(nil),       // 57: diarchy.peer.v1.BackupRequest
+	(*LendRequest)(nil),         // 58: diarchy.peer.v1.LendRequest
+	(*Chunk)(nil),               // 59: diarchy.peer.v1.Chunk
+	(*ReportReply)(nil),         // 60: diarchy.peer.v1.ReportReply
 }
 var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	8,  // 0: diarchy.peer.v1.MeasureReply.links:type_name -> diarchy.peer.v1.MeasuredLink
@@ -4272,7 +4330,7 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	43, // 26: diarchy.peer.v1.Peer.Member:input_type -> diarchy.peer.v1.MemberRequest
 	44, // 27: diarchy.peer.v1.Peer.Upgrade:input_type -> diarchy.peer.v1.MachineRequest
 	44, // 28: diarchy.peer.v1.Peer.TryUpgrade:input_type -> diarchy.peer.v1.MachineRequest
-	53, // 29: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
+	54, // 29: diarchy.peer.v1.Peer.Revert:input_type -> diarchy.peer.v1.RevertRequest
 	44, // 30: diarchy.peer.v1.Peer.TryMachine:input_type -> diarchy.peer.v1.MachineRequest
 	44, // 31: diarchy.peer.v1.Peer.ExpectUpgrade:input_type -> diarchy.peer.v1.MachineRequest
 	35, // 32: diarchy.peer.v1.Peer.Inspect:input_type -> diarchy.peer.v1.InspectRequest
@@ -4280,70 +4338,72 @@ var file_framework_peerpb_peer_proto_depIdxs = []int32{
 	47, // 34: diarchy.peer.v1.Peer.AcceptState:input_type -> diarchy.peer.v1.AcceptRequest
 	48, // 35: diarchy.peer.v1.Peer.CheckStates:input_type -> diarchy.peer.v1.CheckStatesRequest
 	49, // 36: diarchy.peer.v1.Peer.Shrink:input_type -> diarchy.peer.v1.ShrinkRequest
-	50, // 37: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
-	51, // 38: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
-	52, // 39: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
-	54, // 40: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
-	55, // 41: diarchy.peer.v1.Peer.TryStaged:input_type -> diarchy.peer.v1.TryStagedRequest
-	56, // 42: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
-	56, // 43: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
-	57, // 44: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
-	58, // 45: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
-	2,  // 46: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
-	11, // 47: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
-	12, // 48: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
-	9,  // 49: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
-	4,  // 50: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
-	5,  // 51: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
-	6,  // 52: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
-	1,  // 53: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
-	1,  // 54: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
-	0,  // 55: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
-	16, // 56: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
-	21, // 57: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
-	20, // 58: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
-	12, // 59: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
-	33, // 60: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
-	37, // 61: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
-	24, // 62: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
-	30, // 63: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
-	30, // 64: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
-	12, // 65: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
-	27, // 66: diarchy.peer.v1.Peer.Consumers:output_type -> diarchy.peer.v1.ConsumersReply
-	39, // 67: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
-	42, // 68: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
-	12, // 69: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
-	59, // 70: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
-	59, // 71: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
-	59, // 72: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
-	45, // 73: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
-	45, // 74: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
-	59, // 75: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
-	12, // 76: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
-	12, // 77: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
-	59, // 78: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
-	59, // 79: diarchy.peer.v1.Peer.Shrink:output_type -> diarchy.peer.v1.ReportReply
-	12, // 80: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
-	12, // 81: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
-	58, // 82: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
-	12, // 83: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
-	12, // 84: diarchy.peer.v1.Peer.TryStaged:output_type -> diarchy.peer.v1.Empty
-	58, // 85: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
-	58, // 86: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
-	58, // 87: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
-	59, // 88: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
-	3,  // 89: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
-	12, // 90: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
-	12, // 91: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
-	9,  // 92: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
-	4,  // 93: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
-	12, // 94: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
-	7,  // 95: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
-	58, // 96: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
-	12, // 97: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
-	59, // 98: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
-	56, // [56:99] is the sub-list for method output_type
-	13, // [13:56] is the sub-list for method input_type
+	50, // 37: diarchy.peer.v1.Peer.Purge:input_type -> diarchy.peer.v1.PurgeRequest
+	51, // 38: diarchy.peer.v1.Peer.TakeState:input_type -> diarchy.peer.v1.TakeStateRequest
+	52, // 39: diarchy.peer.v1.Peer.Resolve:input_type -> diarchy.peer.v1.ResolveRequest
+	53, // 40: diarchy.peer.v1.Peer.Payload:input_type -> diarchy.peer.v1.PayloadRequest
+	55, // 41: diarchy.peer.v1.Peer.Stage:input_type -> diarchy.peer.v1.StageRequest
+	56, // 42: diarchy.peer.v1.Peer.TryStaged:input_type -> diarchy.peer.v1.TryStagedRequest
+	57, // 43: diarchy.peer.v1.Peer.Backup:input_type -> diarchy.peer.v1.BackupRequest
+	57, // 44: diarchy.peer.v1.Peer.Export:input_type -> diarchy.peer.v1.BackupRequest
+	58, // 45: diarchy.peer.v1.Peer.Lend:input_type -> diarchy.peer.v1.LendRequest
+	59, // 46: diarchy.peer.v1.Peer.Restore:input_type -> diarchy.peer.v1.Chunk
+	2,  // 47: diarchy.peer.v1.Peer.TryBackup:input_type -> diarchy.peer.v1.TrialChunk
+	11, // 48: diarchy.peer.v1.Peer.PrepareLevel:input_type -> diarchy.peer.v1.PrepareLevelRequest
+	12, // 49: diarchy.peer.v1.Peer.Depart:input_type -> diarchy.peer.v1.Empty
+	9,  // 50: diarchy.peer.v1.Peer.Greet:input_type -> diarchy.peer.v1.Greeting
+	4,  // 51: diarchy.peer.v1.Peer.Witness:input_type -> diarchy.peer.v1.Stamp
+	5,  // 52: diarchy.peer.v1.Peer.Probe:input_type -> diarchy.peer.v1.Padding
+	6,  // 53: diarchy.peer.v1.Peer.Measure:input_type -> diarchy.peer.v1.MeasureRequest
+	1,  // 54: diarchy.peer.v1.Peer.Program:input_type -> diarchy.peer.v1.ProgramRequest
+	1,  // 55: diarchy.peer.v1.Peer.TakeProgram:input_type -> diarchy.peer.v1.ProgramRequest
+	0,  // 56: diarchy.peer.v1.Peer.TakeOver:input_type -> diarchy.peer.v1.TakeOverStep
+	16, // 57: diarchy.peer.v1.Peer.Propose:output_type -> diarchy.peer.v1.Outcomes
+	21, // 58: diarchy.peer.v1.Peer.Query:output_type -> diarchy.peer.v1.QueryReply
+	20, // 59: diarchy.peer.v1.Peer.Queries:output_type -> diarchy.peer.v1.QueryReplies
+	12, // 60: diarchy.peer.v1.Peer.Session:output_type -> diarchy.peer.v1.Empty
+	33, // 61: diarchy.peer.v1.Peer.Tail:output_type -> diarchy.peer.v1.TailBatch
+	37, // 62: diarchy.peer.v1.Peer.WaitIndex:output_type -> diarchy.peer.v1.WaitReply
+	24, // 63: diarchy.peer.v1.Peer.Events:output_type -> diarchy.peer.v1.EventsReply
+	30, // 64: diarchy.peer.v1.Peer.AwaitCalls:output_type -> diarchy.peer.v1.CallsReply
+	30, // 65: diarchy.peer.v1.Peer.GiveUp:output_type -> diarchy.peer.v1.CallsReply
+	12, // 66: diarchy.peer.v1.Peer.KeepAlive:output_type -> diarchy.peer.v1.Empty
+	27, // 67: diarchy.peer.v1.Peer.Consumers:output_type -> diarchy.peer.v1.ConsumersReply
+	39, // 68: diarchy.peer.v1.Peer.Status:output_type -> diarchy.peer.v1.StatusReply
+	42, // 69: diarchy.peer.v1.Peer.Catalogue:output_type -> diarchy.peer.v1.CatalogueReply
+	12, // 70: diarchy.peer.v1.Peer.Member:output_type -> diarchy.peer.v1.Empty
+	60, // 71: diarchy.peer.v1.Peer.Upgrade:output_type -> diarchy.peer.v1.ReportReply
+	60, // 72: diarchy.peer.v1.Peer.TryUpgrade:output_type -> diarchy.peer.v1.ReportReply
+	60, // 73: diarchy.peer.v1.Peer.Revert:output_type -> diarchy.peer.v1.ReportReply
+	45, // 74: diarchy.peer.v1.Peer.TryMachine:output_type -> diarchy.peer.v1.MachineReply
+	45, // 75: diarchy.peer.v1.Peer.ExpectUpgrade:output_type -> diarchy.peer.v1.MachineReply
+	60, // 76: diarchy.peer.v1.Peer.Inspect:output_type -> diarchy.peer.v1.ReportReply
+	12, // 77: diarchy.peer.v1.Peer.Rebuild:output_type -> diarchy.peer.v1.Empty
+	12, // 78: diarchy.peer.v1.Peer.AcceptState:output_type -> diarchy.peer.v1.Empty
+	60, // 79: diarchy.peer.v1.Peer.CheckStates:output_type -> diarchy.peer.v1.ReportReply
+	60, // 80: diarchy.peer.v1.Peer.Shrink:output_type -> diarchy.peer.v1.ReportReply
+	60, // 81: diarchy.peer.v1.Peer.Purge:output_type -> diarchy.peer.v1.ReportReply
+	12, // 82: diarchy.peer.v1.Peer.TakeState:output_type -> diarchy.peer.v1.Empty
+	12, // 83: diarchy.peer.v1.Peer.Resolve:output_type -> diarchy.peer.v1.Empty
+	59, // 84: diarchy.peer.v1.Peer.Payload:output_type -> diarchy.peer.v1.Chunk
+	12, // 85: diarchy.peer.v1.Peer.Stage:output_type -> diarchy.peer.v1.Empty
+	12, // 86: diarchy.peer.v1.Peer.TryStaged:output_type -> diarchy.peer.v1.Empty
+	59, // 87: diarchy.peer.v1.Peer.Backup:output_type -> diarchy.peer.v1.Chunk
+	59, // 88: diarchy.peer.v1.Peer.Export:output_type -> diarchy.peer.v1.Chunk
+	59, // 89: diarchy.peer.v1.Peer.Lend:output_type -> diarchy.peer.v1.Chunk
+	60, // 90: diarchy.peer.v1.Peer.Restore:output_type -> diarchy.peer.v1.ReportReply
+	3,  // 91: diarchy.peer.v1.Peer.TryBackup:output_type -> diarchy.peer.v1.TrialOutcome
+	12, // 92: diarchy.peer.v1.Peer.PrepareLevel:output_type -> diarchy.peer.v1.Empty
+	12, // 93: diarchy.peer.v1.Peer.Depart:output_type -> diarchy.peer.v1.Empty
+	9,  // 94: diarchy.peer.v1.Peer.Greet:output_type -> diarchy.peer.v1.Greeting
+	4,  // 95: diarchy.peer.v1.Peer.Witness:output_type -> diarchy.peer.v1.Stamp
+	12, // 96: diarchy.peer.v1.Peer.Probe:output_type -> diarchy.peer.v1.Empty
+	7,  // 97: diarchy.peer.v1.Peer.Measure:output_type -> diarchy.peer.v1.MeasureReply
+	59, // 98: diarchy.peer.v1.Peer.Program:output_type -> diarchy.peer.v1.Chunk
+	12, // 99: diarchy.peer.v1.Peer.TakeProgram:output_type -> diarchy.peer.v1.Empty
+	60, // 100: diarchy.peer.v1.Peer.TakeOver:output_type -> diarchy.peer.v1.ReportReply
+	57, // [57:101] is the sub-list for method output_type
+	13, // [13:57] is the sub-list for method input_type
 	13, // [13:13] is the sub-list for extension type_name
 	13, // [13:13] is the sub-list for extension extendee
 	0,  // [0:13] is the sub-list for field type_name
@@ -4360,7 +4420,7 @@ func file_framework_peerpb_peer_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_framework_peerpb_peer_proto_rawDesc), len(file_framework_peerpb_peer_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   60,
+			NumMessages:   61,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -49,6 +49,7 @@ const (
 	Peer_AcceptState_FullMethodName   = "/diarchy.peer.v1.Peer/AcceptState"
 	Peer_CheckStates_FullMethodName   = "/diarchy.peer.v1.Peer/CheckStates"
 	Peer_Shrink_FullMethodName        = "/diarchy.peer.v1.Peer/Shrink"
+	Peer_Purge_FullMethodName         = "/diarchy.peer.v1.Peer/Purge"
 	Peer_TakeState_FullMethodName     = "/diarchy.peer.v1.Peer/TakeState"
 	Peer_Resolve_FullMethodName       = "/diarchy.peer.v1.Peer/Resolve"
 	Peer_Payload_FullMethodName       = "/diarchy.peer.v1.Peer/Payload"
@@ -125,6 +126,8 @@ type PeerClient interface {
 	CheckStates(ctx context.Context, in *CheckStatesRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// Shrink has this node's replica build its machine's files anew. The report is a service.ShrinkReport.
 	Shrink(ctx context.Context, in *ShrinkRequest, opts ...grpc.CallOption) (*ReportReply, error)
+	// Purge has this node take one step of a purge.
+	Purge(ctx context.Context, in *PurgeRequest, opts ...grpc.CallOption) (*ReportReply, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -438,6 +441,16 @@ func (c *peerClient) Shrink(ctx context.Context, in *ShrinkRequest, opts ...grpc
 	return out, nil
 }
 
+func (c *peerClient) Purge(ctx context.Context, in *PurgeRequest, opts ...grpc.CallOption) (*ReportReply, error) {
+	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
+	out := new(ReportReply)
+	err := c.cc.Invoke(ctx, Peer_Purge_FullMethodName, in, out, cOpts...)
+	if err != nil {
+		return nil, err
+	}
+	return out, nil
+}
+
 func (c *peerClient) TakeState(ctx context.Context, in *TakeStateRequest, opts ...grpc.CallOption) (*Empty, error) {
 	cOpts := append([]grpc.CallOption{grpc.StaticMethod()}, opts...)
 	out := new(Empty)
@@ -734,6 +747,8 @@ type PeerServer interface {
 	CheckStates(context.Context, *CheckStatesRequest) (*ReportReply, error)
 	// Shrink has this node's replica build its machine's files anew. The report is a service.ShrinkReport.
 	Shrink(context.Context, *ShrinkRequest) (*ReportReply, error)
+	// Purge has this node take one step of a purge.
+	Purge(context.Context, *PurgeRequest) (*ReportReply, error)
 	// TakeState has this node's replica take the state of the caller's.
 	TakeState(context.Context, *TakeStateRequest) (*Empty, error)
 	// Resolve decides on the command that a group's machine is halted at, on the
@@ -863,6 +878,9 @@ func (UnimplementedPeerServer) CheckStates(context.Context, *CheckStatesRequest)
 }
 func (UnimplementedPeerServer) Shrink(context.Context, *ShrinkRequest) (*ReportReply, error) {
 	return nil, status.Error(codes.Unimplemented, "method Shrink not implemented")
+}
+func (UnimplementedPeerServer) Purge(context.Context, *PurgeRequest) (*ReportReply, error) {
+	return nil, status.Error(codes.Unimplemented, "method Purge not implemented")
 }
 func (UnimplementedPeerServer) TakeState(context.Context, *TakeStateRequest) (*Empty, error) {
 	return nil, status.Error(codes.Unimplemented, "method TakeState not implemented")
@@ -1345,6 +1363,24 @@ func _Peer_Shrink_Handler(srv interface{}, ctx context.Context, dec func(interfa
 	return interceptor(ctx, in, info, handler)
 }
 
+func _Peer_Purge_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
+	in := new(PurgeRequest)
+	if err := dec(in); err != nil {
+		return nil, err
+	}
+	if interceptor == nil {
+		return srv.(PeerServer).Purge(ctx, in)
+	}
+	info := &grpc.UnaryServerInfo{
+		Server:     srv,
+		FullMethod: Peer_Purge_FullMethodName,
+	}
+	handler := func(ctx context.Context, req interface{}) (interface{}, error) {
+		return srv.(PeerServer).Purge(ctx, req.(*PurgeRequest))
+	}
+	return interceptor(ctx, in, info, handler)
+}
+
 func _Peer_TakeState_Handler(srv interface{}, ctx context.Context, dec func(interface{}) error, interceptor grpc.UnaryServerInterceptor) (interface{}, error) {
 	in := new(TakeStateRequest)
 	if err := dec(in); err != nil {
@@ -1720,6 +1756,10 @@ var Peer_ServiceDesc = grpc.ServiceDesc{
 		{
 			MethodName: "Shrink",
 			Handler:    _Peer_Shrink_Handler,
+		},
+		{
+			MethodName: "Purge",
+			Handler:    _Peer_Purge_Handler,
 		},
 		{
 			MethodName: "TakeState",

@@ -109,6 +109,8 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	case codec.ControlExpireResults:
 		dropResults(&a.execution, a.st.time-int64(sessions.ResultLifetime), at)
 		return nil, nil
+	case codec.ControlPurge:
+		return nil, beginPurge(a, &d, at)
 	case codec.ControlRecovered:
 		incarnation := d.Uvarint()
 		if d.Bad {

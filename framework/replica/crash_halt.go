@@ -80,10 +80,13 @@ func (cr *crashHandler) saveCommand(e *fsm.Entry) (file string, err error) {
 	return cr.dataDir.OSPath(file), nil
 }
 
-const haltFile = "halted.json"
+const (
+	haltFile      = "halted.json"
+	commandPrefix = "command-"
+)
 
 func (s *shared) commandFile(number uint64) string {
-	return s.dataDir.Path(fmt.Sprintf("command-%d", number))
+	return s.dataDir.Path(fmt.Sprint(commandPrefix, number))
 }
 
 // loadHalt loads the halt that was saved before a restart. It ignores the file after a

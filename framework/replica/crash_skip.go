@@ -215,6 +215,7 @@ func (a *applier) undoCommand(d poison.Decision, at engine.Position, executed er
 type skipStore interface {
 	Add(c service.SkippedCommand, command []byte) error
 	Newest() *service.SkippedCommand
+	Purge(through uint64) error
 }
 
 // noSkipStore is the skipStore of a Playback, whose export has the commands.
@@ -222,6 +223,7 @@ type noSkipStore struct{}
 
 func (noSkipStore) Add(service.SkippedCommand, []byte) error { return nil }
 func (noSkipStore) Newest() *service.SkippedCommand          { return nil }
+func (noSkipStore) Purge(uint64) error                       { return nil }
 
 // skippedDir is the directory of the poison.Store, within the data directory.
 const skippedDir = "skipped"

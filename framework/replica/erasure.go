@@ -2,6 +2,7 @@ package replica
 
 import (
 	"context"
+	"encoding/binary"
 	"sync/atomic"
 	"time"
 
@@ -11,7 +12,7 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 )
 
-// Data that a state machine has deleted can live on beside it. This file removes it there.
+// Data that a state machine has deleted can live on beside it. This file drops the results that have it, and erasure_purge.go all the rest.
 
 // expiryEvery is how often a leader looks for results that have passed their lifetime. It first leads and runs for so
 // long, so that clients which have waited through an outage can repeat their commands.
@@ -55,4 +56,16 @@ func dropResults(x *execution, through int64, at engine.Position) {
 	if x.lacksOutputs(at) { // in a replay, the calls are further than the group's time
 		x.calls.ExpireAnswers(isOld)
 	}
+}
+
+// beginPurge executes a codec.ControlPurge. Its proposer gets the position.
+func beginPurge(a *applier, d *codec.Decoder, at engine.Position) error {
+	through := int64(d.Uint64())
+	if d.Bad {
+		return unknownEntry(at, errUnknownControl)
+	}
+	dropResults(&a.execution, through, at)
+	a.stored.BeginPurge()
+	a.controlValue = binary.AppendUvarint(nil, uint64(at))
+	return nil
 }

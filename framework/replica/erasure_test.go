@@ -74,3 +74,39 @@ func TestResultsStayBelowTheirLevel(t *testing.T) {
 		}
 	})
 }
+
+func TestPurgeDropsOnlyTheResultsFromBeforeItsMark(t *testing.T) {
+	withResults(t, level.Purges, func(t *testing.T, r *talkRig, repeat func(uint64) (service.Receipt, error)) {
+		mark, err := r.g.Purge().Mark(t.Context())
+		r.must(err)
+		time.Sleep(time.Second)
+		r.session(5)
+		r.say(5, "who")
+		mark.Entry, err = r.g.Purge().Begin(t.Context(), mark)
+		r.must(err)
+		_, old := repeat(1)
+		if _, young := repeat(5); !errors.Is(old, engine.ErrResultGone) || young != nil || r.await(2, 2).How != service.Unknown {
+			t.Errorf("the old result: %v; the young one: %v; the call: %+v", old, young, r.await(2, 2))
+		}
+		if _, err := r.g.Purge().Finish(t.Context(), mark, nil); !errors.Is(err, engine.ErrConflict) {
+			t.Errorf("without a new era: %v", err)
+		}
+	})
+}
+
+func TestPurgeWaitsForTheContinuousBackup(t *testing.T) {
+	withResults(t, level.Purges, func(t *testing.T, r *talkRig, _ func(uint64) (service.Receipt, error)) {
+		defer r.g.Feed(SpoolLimits{SegmentBytes: 1 << 20, Bytes: 1 << 20}).Close()
+		mark, err := r.g.Purge().Mark(t.Context())
+		r.must(err)
+		_, err = r.g.Purge().Begin(t.Context(), mark)
+		r.expectRefusal(err, engine.ErrConflict, "the continuous backup lacks commands")
+	})
+}
+
+func TestPurgeNeedsItsLevel(t *testing.T) {
+	withResults(t, level.Purges-1, func(t *testing.T, r *talkRig, _ func(uint64) (service.Receipt, error)) {
+		_, err := r.g.Purge().Begin(t.Context(), PurgeMark{})
+		r.expectRefusal(err, engine.ErrUnsupported, "feature level")
+	})
+}

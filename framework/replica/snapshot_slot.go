@@ -79,6 +79,7 @@ var (
 	forTrialLoan    = purpose{name: "its leader's trial of an upgrade", handover: true}
 	forMeasuring    = purpose{name: "measuring a snapshot"}
 	forSwitchCheck  = purpose{name: "a check before a switch of engines", borrows: true}
+	forPurgeTrial   = purpose{name: "a trial before a purge"}
 	forAcceptCheck  = purpose{name: "a check before the state is accepted", staysHere: true}
 
 	// These only reserve the slot.
@@ -87,6 +88,7 @@ var (
 	forHash       = purpose{name: "a check of the state"}
 	forSuspension = purpose{name: "the trial of a restore"}
 	forSkip       = purpose{name: "a skip"}
+	forPurge      = purpose{name: "a purge"}
 	forLimits     = purpose{name: "a change of the limits"}
 )
 

@@ -93,6 +93,8 @@ type Switch struct {
 	// Decided: all members have started the new engine, and a leader may seal. Only a leader can still
 	// call the switch off: see Eras.Unsealed.
 	Decided bool `json:"decided,omitempty"`
+	// Purge: the settings stay, and the new era only replaces the log.
+	Purge bool `json:"purge,omitempty"`
 }
 
 // Eras is how far a group has come with its switches. The group's spec has the settings of Era.

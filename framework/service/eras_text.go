@@ -56,6 +56,8 @@ func (g *GroupInfo) TermText(t engine.Term, own func(engine string, t engine.Ter
 // argument is that of GroupStatus.SwitchProgress.
 func (g *GroupInfo) ErasText(progress string) string {
 	switch {
+	case g.Switch != nil && g.Switch.Settings.Equal(g.EngineSettings()):
+		return "a purge replaces the log by switching to a new engine with the same settings: " + progress
 	case g.Switch != nil:
 		return fmt.Sprintf("switching from %s to %s: %s", g.EngineSettings(), g.Switch.Settings, progress)
 	case g.CalledOff != "":

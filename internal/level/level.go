@@ -153,6 +153,8 @@ const (
 	EmptyBackups = 9
 	// ResultLifetime: snapshots have the times of the sessions' results, and a log entry drops old results of sessions and calls.
 	ResultLifetime = 9
+	// Purges: a group can begin an era with unchanged settings, and a log entry begins a purge.
+	Purges = 9
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -13,5 +13,5 @@
 // Both exist from the first need for them until a clean close. That time is a session.
 //
 // docs/internals/adr/0009-shared-log.md has the reasons, and docs/internals/vsr-formats.md the bytes.
-// Read writer.go first, then log.go, checkpoint.go and backlog.go.
+// Read writer.go first, then log.go, checkpoint.go and backlog.go. erase.go overwrites old frames, for a purge.
 package sharedlog

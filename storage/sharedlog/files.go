@@ -142,6 +142,26 @@ func (f *files) remove() error {
 	return errors.Join(ignoreMissing(f.fs.Remove(logPath(f.dir))), ignoreMissing(f.fs.Remove(newHeadPath(f.dir))))
 }
 
+// removeLeftover removes frames that have no head, as after a crash in the method remove.
+func (f *files) removeLeftover() error {
+	frames, err := f.fs.OpenFile(logPath(f.dir), os.O_RDONLY)
+	if err != nil {
+		return ignoreMissing(err)
+	}
+	return errors.Join(frames.Close(), f.remove())
+}
+
+// overwrite durably fills the beginning of the log's file with zeros.
+func (f *files) overwrite(bytes uint64) error {
+	for pos := uint64(0); pos < bytes; pos += uint64(len(zeros)) {
+		f.bufs = [3][]byte{zeros[:min(bytes-pos, uint64(len(zeros)))]}
+		if _, err := f.frames.WritevAt(f.bufs[:1], int64(pos)); err != nil {
+			return err
+		}
+	}
+	return f.frames.Sync()
+}
+
 func ignoreMissing(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil

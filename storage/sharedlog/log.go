@@ -54,6 +54,7 @@ const (
 //   - The head file's start is not below the field start, and not above any position in dirty and abandoned.
 //   - After a failure, no frame is written until the start is at the end. So the frames from the start on have no gap.
 //   - No session begins while there is an inherited backlog.
+//   - While there is an erasure, start = end, and the log takes no writes.
 type Log struct {
 	cfg    Config
 	opened time.Time
@@ -75,6 +76,8 @@ type Log struct {
 	next                *frame
 	failure             error // why the log takes no writes
 	isClosed            bool
+	erasers             int      // the calls of Erase in progress
+	erasure             *erasure // what they have asked of writeFrames, until it is done
 
 	activity    activity
 	lastWriter  uint64
@@ -84,6 +87,7 @@ type Log struct {
 	dropped     []uint64 // for the head; only appended to
 	inherited   *Backlog // of an earlier session, until it is applied
 	applyErr    error
+	leftoverErr error // why Open could not remove frames without a head
 	stats       Stats
 }
 
@@ -130,8 +134,12 @@ func (l *Log) Open() error {
 	if damage := inherited.Damage(); damage != nil {
 		l.cfg.Logger.Error("the shared log is damaged; the replicas that have used it will not vote until they have been repaired from other nodes", "err", damage)
 	}
+	var leftoverErr error
+	if inherited == nil {
+		leftoverErr = l.files.removeLeftover()
+	}
 	l.mu.Lock()
-	l.inherited = inherited
+	l.inherited, l.leftoverErr = inherited, leftoverErr
 	l.mu.Unlock()
 	if !l.applyBacklog() {
 		notify.Poke(l.checkpointWake)
@@ -144,7 +152,7 @@ func (l *Log) Open() error {
 
 // hasRoom reports whether the next frame may grow to n bytes. l.mu is held.
 func (l *Log) hasRoom(n int) bool {
-	if l.session == 0 || l.failure != nil || l.isClosed || n > frameBytesMax {
+	if l.session == 0 || l.failure != nil || l.isClosed || l.erasers > 0 || l.erasure != nil || n > frameBytesMax {
 		return false
 	}
 	space := frameSpace(n)
@@ -161,6 +169,7 @@ func (l *Log) writeFrames() {
 		f, previousEnd, size, session := l.next, l.end, l.size, l.session
 		if f.writes == 0 {
 			l.mu.Unlock()
+			l.eraseIfAsked()
 			if !isOpen {
 				return
 			}

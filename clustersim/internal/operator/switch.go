@@ -15,13 +15,19 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/testkit/residue"
 )
 
 // The checks of switches. That each ends, in one era, is checked by Mend and by package bounds.
 const (
 	SwitchWorks = "a healthy group can switch"
 	SwitchAsked = "a group runs on an engine that was asked for"
+	PurgeErases = "a purge leaves nothing"
 )
+
+// PurgeKind is the step that purges a group.
+const PurgeKind = "purge a group"
 
 // The counters of switches.
 const (
@@ -31,6 +37,8 @@ const (
 	switchCalledOff = "the operator calls a switch off"
 	switchTooLate   = "a switch is too far to be called off"
 	switchSeen      = "a run has a finished switch"
+	purged          = "a group is purged"
+	purgeIncomplete = "a purge is incomplete"
 )
 
 // switchEngine gives a group other settings, once or several times in a row.
@@ -169,8 +177,51 @@ func (m *mending) hasSwitched(s *pb.GroupStatusResponse) error {
 	if !m.w.Counted(switchSeen) {
 		m.w.Count(switchSeen)
 	}
-	if m.asked[[2]string{nameOf(s), g.GetSpec().GetEngine()}] == 0 {
+	if m.asked[[2]string{nameOf(s), g.GetSpec().GetEngine()}] == 0 && m.asked[[2]string{nameOf(s), PurgeKind}] == 0 {
 		m.w.Fail(SwitchAsked, "%s runs on %s in era %d, and no such switch was accepted", nameOf(s), g.GetSpec().GetEngine(), g.GetEra())
 	}
 	return nil
+}
+
+// Secret is in a command before a group's n-th purge, counted from 1.
+func Secret(group string, n int) string { return fmt.Sprintf("secret %d of %s.", n, group) }
+
+// purgeGroup leaves a secret in a group's log, and purges until that succeeds. Then no power cut of a member may bring the secret back.
+func purgeGroup(ctx context.Context, o *Operator, r *rand.Rand) {
+	group := plan.OneOf(r, o.w.Ledger.Groups()...)
+	o.mu.Lock()
+	o.asked[[2]string{group, PurgeKind}]++
+	secret := Secret(group, o.asked[[2]string{group, PurgeKind}])
+	o.mu.Unlock()
+	if group == service.SystemGroup || o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
+		_, err := cl.Group(group).ProposeWithoutSession(ctx, kv.Delete(secret))
+		return err
+	}, "kv delete %q --group %s", secret, group)) != nil {
+		return
+	}
+	var report *pb.PurgeResponse
+	purge := commandf(func(ctx context.Context, cl *client.Client) (err error) {
+		report, err = cl.Group(group).Purge(ctx, group)
+		return err
+	}, "group purge %s --confirm %[1]s", group)
+	for err := o.run(ctx, r, purge); err != nil; err = o.run(ctx, r, purge) {
+		if client.HappenedOf(err) == client.Maybe {
+			o.w.Count(purgeIncomplete)
+		} else if strings.Contains(err.Error(), "feature level") {
+			o.raiseLevel(ctx, r)
+		}
+		if !world.Sleep(ctx, plan.Spread(r, 100*time.Millisecond, 2*time.Second)) {
+			return
+		}
+	}
+	o.w.Count(purged)
+	for _, name := range report.GetNodes() {
+		if c := o.w.Computer(name); c != nil && c.Disk.Intact() {
+			left, _ := residue.Find(c.Disk.FS().Crash(r), world.DataDir, secret) // another step may have made a file unreadable
+			// A point-in-time restore brings its own copy of the log.
+			if left = slices.DeleteFunc(left, func(path string) bool { return strings.Contains(path, "/trial") }); len(left) > 0 {
+				o.w.Fail(PurgeErases, "after the purge of %s, %s has %q in %v", group, name, secret, left)
+			}
+		}
+	}
 }

@@ -22,6 +22,7 @@ func (o *Operator) Kinds() []world.Kind {
 		task("deploy a stale build", 10, 1, 1*s, 10*s, o.deployStale),
 		task("remove a key", 10, 1, 1*s, 10*s, o.removeKey),
 		task("switch engines", 1, 3, 1*s, 30*s, o.switchEngine),
+		task(PurgeKind, 4, 2, 5*s, 30*s, func(ctx context.Context, r *rand.Rand) { purgeGroup(ctx, o, r) }),
 		task("raise the feature level", 2, 1, 10*ms, 10*s, o.raiseLevel),
 		task("transfer a leadership", 4, 5, 10*ms, 10*s, o.onReplica(o.transfer)),
 		task("place a leader", 8, 2, 10*ms, 10*s, o.onReplica(o.placeLeader)),
@@ -81,7 +82,7 @@ func Counters() []string {
 		groupSaved, groupRestored, restoreUncertain, clusterRestored, groupReplayed,
 		nodeRefused, clusterLost, groupRecovered, systemRecovered, survivorDamaged, recoveryCut, oneSurvivor, FormerReturn, memoryCreated, memoryLost,
 		nameReused, switchMissed, survivorStarted, twinEnded, copyTried, imageReplaced,
-		switchBegun, switchFinished, switchRefused, switchCalledOff, switchTooLate, switchSeen,
+		switchBegun, switchFinished, switchRefused, switchCalledOff, switchTooLate, switchSeen, purged, purgeIncomplete,
 	}
 }
 

@@ -40,6 +40,13 @@ func Operator() []world.Kind {
 			last.Disable()
 			last.PowerCut()
 		}},
+		{Kind: plan.Kind{Name: "nodes keep a copy of purged commands"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
+			for _, group := range w.Ledger.Groups() {
+				for _, c := range w.Computers {
+					c.Disk.FS().Put(world.DataDir+"/copy-of-"+group, []byte(operator.Secret(group, 1)))
+				}
+			}
+		}},
 		{Kind: plan.Kind{Name: "stranger releases reservations"}, Do: releaseReservations},
 		{Kind: plan.Kind{Name: "disks hang after a restart"}, Do: hangAfterRestart},
 		{Kind: plan.Kind{Name: "stranger removes a voter"}, Do: stranger(func(ctx context.Context, g *client.Group) error {

@@ -4,6 +4,8 @@ import (
 	"context"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
@@ -37,6 +39,15 @@ func (s *Server) TakeState(ctx context.Context, q *peerpb.TakeStateRequest) (*pe
 // Shrink implements peerpb.PeerServer.
 func (s *Server) Shrink(ctx context.Context, q *peerpb.ShrinkRequest) (*peerpb.ReportReply, error) {
 	return replyWith(s, q.Group, func(g *replica.Group) (*peerpb.ReportReply, error) { return reportReply(g.Shrink(ctx)) })
+}
+
+// Purge implements peerpb.PeerServer.
+func (s *Server) Purge(ctx context.Context, q *peerpb.PurgeRequest) (reply *peerpb.ReportReply, _ error) {
+	group, err := others.GroupID(q.Group)
+	if err == nil {
+		reply, err = reportReply(s.cfg.Purger.Serve(ctx, group, q.Step))
+	}
+	return reply, peer.WireStatus(err)
 }
 
 // CheckStates implements peerpb.PeerServer.

@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/links"
 	"github.com/diarchy/diarchy/framework/internal/others"
 	"github.com/diarchy/diarchy/framework/internal/placer"
+	"github.com/diarchy/diarchy/framework/internal/purge"
 	"github.com/diarchy/diarchy/framework/internal/registration"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/rollout"
@@ -49,6 +50,7 @@ type Config struct {
 	Registration *registration.Registrar
 	Builds       *builds.Registry
 	Rollout      *rollout.Coordinator
+	Purger       *purge.Purger
 	Failover     *failover.Participant
 	Followers    *followers.Tracker
 

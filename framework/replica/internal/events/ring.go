@@ -125,6 +125,33 @@ func (r *Ring) trimLocked(bytes int) {
 	}
 }
 
+// DropThrough drops the events up to a position. Those who wait get a new position, with which they can go on elsewhere.
+func (r *Ring) DropThrough(last service.EventPosition) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.blocks) > 0 {
+		old := r.blocks[0]
+		n := sort.Search(len(old.events), func(i int) bool { return old.events[i].position(last.History).Compare(last) > 0 })
+		if n == 0 {
+			break
+		}
+		r.floor = old.events[n-1].position(r.floor.History)
+		r.bytes -= old.size()
+		if n == len(old.events) {
+			r.blocks = slices.Delete(r.blocks, 0, 1)
+			continue
+		}
+		start := old.events[n].start
+		rest := &block{events: slices.Clone(old.events[n:]), text: bytes.Clone(old.text[start:])}
+		for i := range rest.events {
+			rest.events[i].start -= start
+		}
+		r.blocks[0] = rest
+		r.bytes += rest.size()
+	}
+	r.waiters.wakeAll(r.last, false)
+}
+
 // SkipTo says that the replica has come to a state without executing the commands before it. The state's
 // newest event may be at the given position. The ring starts anew there if it lacks that event.
 func (r *Ring) SkipTo(newest service.EventPosition) {

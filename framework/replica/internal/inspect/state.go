@@ -159,6 +159,16 @@ func (cache *stateCache) get(ctx context.Context, in *Inspector, refusal error) 
 	return c, c.err
 }
 
+// Forget drops the capture of the state, unless it was asked for after the given time.
+func (in *Inspector) Forget(through time.Time) {
+	in.states.mu.Lock()
+	c := in.states.cached
+	in.states.mu.Unlock()
+	if c != nil && !c.taken.After(through) {
+		in.states.remove(c)
+	}
+}
+
 // keep postpones the removal of the capture. The caller holds mu.
 func (cache *stateCache) keep() {
 	if cache.drop != nil {

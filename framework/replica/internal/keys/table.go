@@ -147,6 +147,19 @@ func (t *Table) NextExpiry() int64 {
 	return t.blocks[0].time(t.expired) + int64(t.retention)
 }
 
+// ResultsThrough counts the keys up to a command that have a result, and returns when the last of them expires.
+func (t *Table) ResultsThrough(number uint64) (count int, until int64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for i := t.expired; i < t.expired+len(t.index); i++ {
+		r, _ := t.blocks[i/blockRecords].record(i % blockRecords)
+		if r.Number <= number && len(r.Value)+len(r.Err) > 0 {
+			count, until = count+1, r.Time+int64(t.retention)
+		}
+	}
+	return count, until
+}
+
 // share is how many keys an owner may have: nine tenths of what the others leave. Without access control there is
 // only the owner 0, who may have all.
 func (t *Table) share(owner service.Owner) int {

@@ -73,6 +73,15 @@ func (s *Store) Add(c service.SkippedCommand, data []byte) error {
 	return errors.Join(err, storage.WriteJSON(s.fs, filepath.Join(s.dir, indexFile), s.index), s.prune())
 }
 
+// Purge durably removes the commands up to a number.
+func (s *Store) Purge(through uint64) error {
+	s.index = slices.DeleteFunc(s.index, func(c service.SkippedCommand) bool { return c.Number <= through })
+	if _, err := s.fs.Stat(s.dir); errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return errors.Join(storage.WriteJSON(s.fs, filepath.Join(s.dir, indexFile), s.index), s.prune(), s.fs.SyncDir(s.dir))
+}
+
 func (s *Store) bytes() (sum int64) {
 	for i := range s.index {
 		sum += s.index[i].Bytes

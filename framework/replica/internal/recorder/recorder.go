@@ -53,6 +53,16 @@ func (r *Recorder) stop() {
 	r.answers, r.output = nil, output{}
 }
 
+// Forget drops what was recorded so far, and the reports of crashes.
+func (r *Recorder) Forget() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.answers != nil {
+		r.answers = new([Commands]service.SeenCommand)
+	}
+	r.output, r.blamed = output{}, nil
+}
+
 // IsOn reports whether somebody looks.
 func (r *Recorder) IsOn() bool { return r.on.Load() }
 

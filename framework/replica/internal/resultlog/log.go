@@ -137,6 +137,23 @@ func (l *Log) Prune(snapshot engine.Position) {
 	}
 }
 
+// RemoveThrough durably removes the segments that begin at a position or before, also those that Prune has failed to
+// remove. The log must have been closed at that position, and a snapshot must cover it.
+func (l *Log) RemoveThrough(at engine.Position) error {
+	l.Close()
+	l.segments = slices.DeleteFunc(l.segments, func(first engine.Position) bool { return first <= at })
+	names, err := l.fs.ReadDir(l.dir)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	for _, name := range names {
+		if first, notOurs := strconv.ParseUint(name, 10, 64); notOurs == nil && engine.Position(first) <= at {
+			err = errors.Join(err, l.fs.Remove(filepath.Join(l.dir, name)))
+		}
+	}
+	return errors.Join(err, l.fs.SyncDir(l.dir))
+}
+
 // Find returns the data of a record that was flushed. It is fast for rising positions.
 func (l *Log) Find(e Entry) ([]byte, bool) {
 	after, _ := slices.BinarySearch(l.segments, e.Position+1)

@@ -171,3 +171,15 @@ func (s *Store) Prune(snapshot engine.Position) {
 		s.emitted.Prune(snapshot)
 	}
 }
+
+// BeginPurge is called at the entry of a purge, so that no file has records from both sides of it.
+func (s *Store) BeginPurge() {
+	if s.results != nil {
+		s.Close()
+	}
+}
+
+// Purge removes what came before that entry. A snapshot must cover its position.
+func (s *Store) Purge(at engine.Position) error {
+	return errors.Join(s.results.RemoveThrough(at), s.emitted.RemoveThrough(at))
+}

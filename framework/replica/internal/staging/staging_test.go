@@ -220,3 +220,19 @@ func TestKeptStateIsWrittenWhereItStays(t *testing.T) {
 		t.Errorf("a restart leaves %v", left)
 	}
 }
+
+func TestPurgeSparesWhatARestoreIsAboutToUse(t *testing.T) {
+	s, err := New(memfs.New(), "staged", nil)
+	if err != nil {
+		t.Fatal(err)
+	}
+	hash, err := s.put(Restore, func(io.Writer, io.Writer) ([32]byte, error) { return [32]byte{1}, nil }, nil)
+	exists := func() bool { _, err := s.fs.Stat(s.path(hash)); return err == nil }
+	if err != nil || s.Purge() == nil || !exists() {
+		t.Errorf("before the restore: %v; the payload exists: %t", err, exists())
+	}
+	s.NoteUse(hash, 7)
+	if err := s.Purge(); err != nil || exists() {
+		t.Errorf("after the restore: %v; the payload exists: %t", err, exists())
+	}
+}

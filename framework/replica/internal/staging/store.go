@@ -6,13 +6,16 @@ import (
 	"crypto/sha256"
 	"encoding/hex"
 	"errors"
+	"fmt"
 	"io"
 	"io/fs"
+	"maps"
 	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -28,6 +31,8 @@ type Store struct {
 	mu     sync.Mutex
 	used   map[[32]byte]engine.Position // position of the newest restore entry with this payload
 	tried  map[[32]byte]Trial           // the last trial of this payload
+	// fresh says when this process has stored a payload, until a restore has used it.
+	fresh map[[32]byte]time.Time
 	// hasScannedLog is set once used also has the restores from before this process's first snapshot.
 	hasScannedLog atomic.Bool
 }
@@ -40,7 +45,7 @@ const (
 
 // New makes the directory, and removes the temporary files of an earlier process. The budget may be nil.
 func New(fsys storage.FS, dir string, budget *Budget) (*Store, error) {
-	s := &Store{budget: budget, fs: fsys, dir: dir, used: map[[32]byte]engine.Position{}, tried: map[[32]byte]Trial{}}
+	s := &Store{budget: budget, fs: fsys, dir: dir, used: map[[32]byte]engine.Position{}, tried: map[[32]byte]Trial{}, fresh: map[[32]byte]time.Time{}}
 	if err := storage.MkdirAll(s.fs, s.dir, 0o700); err != nil {
 		return s, err
 	}
@@ -143,6 +148,10 @@ func (s *Store) put(kind Kind, fill func(payload, state io.Writer) ([32]byte, er
 			return hash, err
 		}
 	}
+	s.mu.Lock()
+	maps.DeleteFunc(s.fresh, func(_ [32]byte, at time.Time) bool { return time.Since(at) > freshFor })
+	s.fresh[hash] = time.Now()
+	s.mu.Unlock()
 	return hash, f.KeepAs(s.path(hash))
 }
 
@@ -166,7 +175,10 @@ func (s *Store) PutPayload(ctx context.Context, r io.Reader, want [32]byte, try 
 // NoteUse records that the log has a restore of this payload at a position.
 func (s *Store) NoteUse(hash [32]byte, at engine.Position) {
 	s.mu.Lock()
-	s.used[hash] = max(s.used[hash], at)
+	if at > s.used[hash] {
+		s.used[hash] = at
+		delete(s.fresh, hash)
+	}
 	s.mu.Unlock()
 }
 
@@ -202,6 +214,41 @@ func (s *Store) Discard(hash [32]byte) {
 	if _, used := s.used[hash]; !used {
 		s.Remove(hash)
 	}
+}
+
+// freshFor is how long a purge leaves a payload to a restore that is not in the log yet.
+const freshFor = time.Hour
+
+// Purge durably removes all payloads. The replica must have executed no restore after its snapshot. A payload that a
+// restore may be about to use stays, and is an error: the group would wait for it for ever.
+func (s *Store) Purge() error {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	files, err := s.fs.List(s.dir)
+	for _, f := range files {
+		hash, isPayload := hashOf(f.Name())
+		switch at, isFresh := s.fresh[hash]; {
+		case !isPayload:
+		case isFresh && time.Since(at) < freshFor:
+			err = errors.Join(err, fmt.Errorf("a restore may be about to use %s: wait until it has ended, or for %s if it has failed",
+				s.path(hash), (freshFor-time.Since(at)).Round(time.Minute)))
+		default:
+			err = errors.Join(err, s.fs.Remove(s.path(hash)))
+		}
+	}
+	return errors.Join(err, s.fs.SyncDir(s.dir))
+}
+
+// IsTemp reports whether a name in the store's directory, or in the one above, is that of a temporary file.
+func IsTemp(name string) bool { return strings.HasPrefix(name, stagingTemp) }
+
+// hashOf takes the name of a file.
+func hashOf(name string) (hash [32]byte, isPayload bool) {
+	if len(name) != 2*len(hash) {
+		return hash, false
+	}
+	_, err := hex.Decode(hash[:], []byte(name))
+	return hash, err == nil
 }
 
 // stagedKept is how many payloads are kept even if this replica no longer needs them: a
@@ -255,11 +302,7 @@ func (s *Store) olderPayloads() (hashes [][32]byte) {
 	}
 	slices.SortFunc(files, func(a, b fs.DirEntry) int { return cmp.Compare(age(b), age(a)) })
 	for _, f := range files {
-		var hash [32]byte
-		if len(f.Name()) != 2*len(hash) {
-			continue // this payload is still being written
-		}
-		if _, err := hex.Decode(hash[:], []byte(f.Name())); err == nil {
+		if hash, isPayload := hashOf(f.Name()); isPayload {
 			hashes = append(hashes, hash)
 		}
 	}

@@ -135,6 +135,21 @@ func (t *Buffer) Trim(bytes int) {
 	}
 }
 
+// DropThrough drops the commands up to a number.
+func (t *Buffer) DropThrough(number uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	for len(t.blocks) > 0 && t.blocks[0].entries[0].Index <= number {
+		b := &t.blocks[0]
+		n := number - b.entries[0].Index + 1
+		if n >= uint64(len(b.entries)) {
+			t.dropOldest()
+			continue
+		}
+		b.entries = slices.Delete(b.entries, 0, int(n)) // their bytes count on, since the others may share an array with them
+	}
+}
+
 // Skip adds an entry for a command that was not executed. Subscribers do not get it.
 func (t *Buffer) Skip(number uint64) { t.Add([]fsm.Entry{{Index: number, Time: skippedTime}}) }
 
