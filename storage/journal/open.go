@@ -3,6 +3,7 @@ package journal
 import (
 	"fmt"
 	"math"
+	"path/filepath"
 	"slices"
 	"time"
 
@@ -149,6 +150,11 @@ func (o *opening) readData() (err error) {
 			_ = s.f.Close()
 		}
 	})
+	if len(o.snaps) > 0 { // the last process may have ended before it synced a name, and the owner will trim the log up to it
+		if err := o.c.FS.SyncDir(filepath.Join(o.c.Dir, snapDir)); err != nil {
+			return fmt.Errorf("make the names of the snapshots durable: %w", err)
+		}
+	}
 	return o.readLog()
 }
 
