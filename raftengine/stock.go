@@ -7,7 +7,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// With option stock, a group runs hashicorp/raft as it ships, on raft-boltdb. Of this package's
+// With option stock, a group runs hashicorp/raft with its own defaults, on raft-boltdb. Of this package's
 // additions it keeps only the mends, without which the engine would be wrong. docs/internals/raft-additions.md lists
 // all additions. Package idle is not used at all. Each of the others asks settings.stock, or
 // transport.stock, before it acts.

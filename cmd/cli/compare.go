@@ -29,7 +29,7 @@ of the leader, and what the loss of each site costs.
 
 An engine can have variants (raft:stock, raft:wal, raft:boltdb, raft:packed, vsr:disk,
 vsr:memory) and options of its group, joined by +: raft:boltdb+heartbeat=200ms+election=200ms.
-raft:stock is hashicorp/raft as it ships, without Diarchy's additions for speed.
+raft:stock is hashicorp/raft with its own defaults and raft-boltdb, behind Diarchy's adapters.
 
 Ctrl-C stops the comparison and reports the finished rounds; a second Ctrl-C stops at once.
 docs/engines/comparing.md explains how to compare fairly and how to read the result.`
