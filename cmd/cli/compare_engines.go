@@ -27,7 +27,7 @@ func contestantNamed(name string) (compare.Agents, error) {
 	driver, rest, _ := strings.Cut(name, ":")
 	d, ok := engines[driver]
 	if !ok {
-		return compare.Agents{}, usagef("--engines: no engine %q: expected %s; docs/engines/custom-engines.md explains how to add your own engine", driver, strings.Join(engineNames(), ", "))
+		return compare.Agents{}, usagef("--engines: no engine %q: expected %s; docs/engines/tutorial.md explains how to add your own engine", driver, strings.Join(engineNames(), ", "))
 	}
 	a := compare.Agents{Name: name, Driver: driver, Implementation: d, Options: map[string]string{}, Timeouts: d.Timeouts}
 	for _, word := range strings.FieldsFunc(rest, func(c rune) bool { return c == '+' }) {

@@ -14,7 +14,7 @@
 //	e.Lifecycle = enginekit.NewLifecycle("mine", c.Logger, e.end)
 //	e.Inbox, e.Reads = enginekit.NewInbox(&c, 4<<20, e.wake), enginekit.NewReads(e.wake)
 //
-// Audience: authors of engines.
+// Audience: authors of engines. To write only a protocol, see the packages protocol, runner and explorer below this one.
 //
 // The engine's loop takes waiting proposals when the protocol has room for them:
 //

@@ -17,6 +17,7 @@ func TestNodesUseOneFileSystem(t *testing.T) {
 		"framework/internal/datadir/recover_owner_unix.go", // only real files have owners
 		"framework/programs/store_share.go",                // only real files have links; on another FS it copies
 		"framework/enginetest/",                            // damages the files of any engine
+		"framework/enginekit/explorer/",                    // saves the diagram of a failed test
 		"raftengine/raftimport/",                           // reads the files of another program
 		"vsrengine/vsrsim/soak.go",                         // a tool's own record
 	}
