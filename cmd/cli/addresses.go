@@ -75,16 +75,30 @@ const (
 
 // nameCluster says which cluster a command of namesItsCluster is about to change. For JSON, see withCluster.
 func (t *target) nameCluster(cmd *cobra.Command) {
+	if noteCluster(cmd, t.ClusterID(), t.addr) && !jsonOutput(cmd) {
+		fmt.Fprintf(cmd.ErrOrStderr(), "cluster %s at %s\n", cmp.Or(t.ClusterID(), "without an id"), t.addr)
+	}
+}
+
+// nameUnreached is nameCluster for a connection that has failed, as with another cluster's token. The id may be unknown then.
+func (t *target) nameUnreached(cmd *cobra.Command, err error) error {
+	addrs := strings.Join(t.addrs, ",")
+	if noteCluster(cmd, t.ClusterID(), addrs) && !strings.Contains(err.Error(), t.addr) {
+		return fmt.Errorf("cluster at %s: %w", addrs, err)
+	}
+	return err
+}
+
+// noteCluster leaves the annotations for withCluster, and reports whether the command is one of namesItsCluster.
+func noteCluster(cmd *cobra.Command, id, addr string) bool {
 	if _, path, _ := strings.Cut(cmd.CommandPath(), " "); !slices.Contains(namesItsCluster, path) {
-		return
+		return false
 	}
 	if cmd.Annotations == nil {
 		cmd.Annotations = map[string]string{}
 	}
-	cmd.Annotations[clusterField], cmd.Annotations[addressField] = t.ClusterID(), t.addr
-	if !jsonOutput(cmd) {
-		fmt.Fprintf(cmd.ErrOrStderr(), "cluster %s at %s\n", cmp.Or(t.ClusterID(), "without an id"), t.addr)
-	}
+	cmd.Annotations[clusterField], cmd.Annotations[addressField] = id, addr
+	return true
 }
 
 // withCluster adds what nameCluster has found to an object for JSON, or to each object of a list.

@@ -115,7 +115,7 @@ func runCompare(cmd *cobra.Command, io stdio, f *compareFlags) error {
 		return err
 	}
 	defer os.RemoveAll(home)
-	m, err := comparedMachine(ctx, f, exe, home)
+	m, err := comparedMachine(ctx, io.err, f, exe, home)
 	if err != nil {
 		return err
 	}

@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"fmt"
+	"io"
 	"maps"
 	"path/filepath"
 	"slices"
@@ -27,7 +28,7 @@ const (
 // comparedMachine parses --machine. It verifies a plugin first, because a machine whose
 // replicas differ would look like a fault of the engine. If the plugin's program must be
 // built, the program goes into the given directory.
-func comparedMachine(ctx context.Context, f *compareFlags, exe, home string) (m machineUnderTest, _ error) {
+func comparedMachine(ctx context.Context, warnings io.Writer, f *compareFlags, exe, home string) (m machineUnderTest, _ error) {
 	text, files := f.machine, f.files
 	corpus, err := readCorpus(f.corpus)
 	kind, path, _ := strings.Cut(text, ":")
@@ -52,7 +53,7 @@ func comparedMachine(ctx context.Context, f *compareFlags, exe, home string) (m 
 	case kind != "plugin" || path == "":
 		return m, usagef("--machine %q: expected %s, plugin:kv or plugin:PATH", text, strings.Join(builtinNames(), ", "))
 	}
-	spec, err := specAt(ctx, path, files, filepath.Join(home, "built"))
+	spec, err := specAt(ctx, warnings, path, files, filepath.Join(home, "built"))
 	if err != nil {
 		return m, fmt.Errorf("--machine: %w", err)
 	}

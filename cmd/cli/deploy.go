@@ -180,6 +180,9 @@ func (d *deployment) prepare(ctx context.Context, path string, have client.Progr
 		b, err := readSignedBuild(path)
 		return b, nil, err
 	}
+	if err := checkBuildable(path); err != nil {
+		return b, nil, err
+	}
 	sign, err := signerOf(d.cmd, d.key)
 	if err != nil {
 		return b, nil, err
@@ -258,7 +261,11 @@ func (d *deployment) create(ctx context.Context, rep client.ProgramReport) error
 	spec.Machine = rep.Machine
 	refuses := func(node string) bool { return rep.Refused[node] != "" }
 	if slices.ContainsFunc(spec.Nodes, refuses) || len(spec.Nodes) == 0 && len(rep.Nodes) < int(spec.Replicas) {
-		return fmt.Errorf("group %s was not created: it is to have %d replicas, and only %s can run the program", d.group, spec.Replicas, strings.Join(rep.Nodes, ", "))
+		next := ""
+		if len(rep.Refused)+len(rep.Absent) == 0 { // these are all nodes
+			next = fmt.Sprintf(": start more nodes, or add --replicas %d", len(rep.Nodes))
+		}
+		return fmt.Errorf("group %s was not created: it is to have %d replicas, and only %s can run the program%s", d.group, spec.Replicas, strings.Join(rep.Nodes, ", "), next)
 	}
 	if d.upgrade.DryRun {
 		if err := checkSpec(specpb.Spec(spec)); err != nil {

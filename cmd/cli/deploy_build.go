@@ -7,6 +7,7 @@ import (
 	"debug/buildinfo"
 	"errors"
 	"fmt"
+	"io/fs"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -60,6 +61,47 @@ func (u *unsigned) signedBy(sign signFunc) (signedBuild, error) {
 	return signedBuild{head, u.content}, err
 }
 
+// nativeMagic are the beginnings of ELF, PE and Mach-O files.
+var nativeMagic = []string{"\x7fELF", "MZ", "\xcf\xfa\xed\xfe", "\xca\xfe\xba\xbe"}
+
+// checkBuildable says why a path is neither a project nor a program. It comes before the search for a key, because the user
+// may have meant a signed build, which needs none.
+func checkBuildable(path string) error {
+	info, err := os.Stat(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("%s does not exist: expected a signed build, an executable or a project", path)
+	} else if err != nil {
+		return err
+	}
+	if info.IsDir() {
+		entries, err := os.ReadDir(path)
+		_, isInterpreted := languageOf(path)
+		if err == nil && !isInterpreted && !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return filepath.Ext(e.Name()) == ".go" }) {
+			return usagef("%s has no machine.py, no machine.ts and no file in Go: expected a project, or a built file", path)
+		}
+		return err
+	}
+	if !info.Mode().IsRegular() { // a pipe can be read only once
+		return nil
+	}
+	program, err := os.ReadFile(path)
+	switch {
+	case err != nil:
+		return err
+	case slices.Contains(python.Contents(program), "machine.py"), len(typescript.Contents(program)) > 0:
+	case slices.Contains([]string{".go", ".py", ".ts"}, filepath.Ext(path)):
+		return usagef("%s is source code: deploy its project, %s", path, filepath.Dir(path))
+	case shebang.Of(path).Interpreter != "":
+		return usagef("%s is a script: expected its project, a file of 'diarchy plugin build', or a native program", path)
+	case len(program) == 0:
+		return fmt.Errorf("%s is empty: expected a signed build, an executable or a project", path)
+	case slices.ContainsFunc(nativeMagic, func(magic string) bool { return bytes.HasPrefix(program, []byte(magic)) }):
+	case info.Mode()&0o111 == 0: // otherwise the nodes' kernel may know its format
+		return fmt.Errorf("%s is neither a signed build, nor an executable, nor a project: if it is an archive, extract it first", path)
+	}
+	return nil
+}
+
 // make builds what is at a path. Equal sources and tools give an equal build, in any directory.
 func (f *buildFlags) make(ctx context.Context, path string, systems []string, say func(string, ...any)) (*unsigned, error) {
 	path, err := filepath.Abs(path)
@@ -69,13 +111,22 @@ func (f *buildFlags) make(ctx context.Context, path string, systems []string, sa
 	systems = slices.Compact(slices.Sorted(slices.Values(slices.Concat(systems, f.systems))))
 	b := &builder{say: say}
 	b.Build = programs.Build{Name: filepath.Base(path), Language: programs.Native}
+	info, err := os.Stat(path)
+	if err != nil {
+		return nil, err
+	}
+	language, isInterpreted := languageOf(path)
+	if info.IsDir() && !isInterpreted { // before libraryWarning, which takes a corrupt archive for an old one
+		if warning, err := library.Unpack(path); err != nil {
+			return nil, err
+		} else if warning != "" {
+			say("%s", warning)
+		}
+	}
 	if warning := libraryWarning(path); warning != "" {
 		say("%s", warning)
 	}
-	language, isInterpreted := languageOf(path)
-	switch info, statErr := os.Stat(path); {
-	case statErr != nil:
-		err = statErr
+	switch {
 	case len(systems) == 0:
 		err = errors.New("no node takes deployed programs: set deploy.signers_file in their configuration (docs/developing/deploying.md)")
 	case len(f.systems) > 0 && (isInterpreted || !info.IsDir()):
@@ -120,12 +171,6 @@ func (b *builder) pack(ctx context.Context, dir string, language interpreted) er
 }
 
 func (b *builder) compile(ctx context.Context, dir string, systems []string) error {
-	if entries, _ := os.ReadDir(dir); !slices.ContainsFunc(entries, func(e os.DirEntry) bool { return filepath.Ext(e.Name()) == ".go" }) {
-		return usagef("%s has no machine.py, no machine.ts and no file in Go: expected a project, or a built file", dir)
-	}
-	if err := library.Unpack(dir); err != nil {
-		return err
-	}
 	b.Version, b.dirName = versionInGo(dir), pluginName(dir)
 	temp, err := os.MkdirTemp("", "diarchy-deploy-")
 	if err != nil {
@@ -197,10 +242,6 @@ func (b *builder) takeFile(path string, systems []string) error {
 		b.Language = programs.Python
 	case len(typescript.Contents(program)) > 0:
 		b.Language = programs.TypeScript
-	case slices.Contains([]string{".go", ".py", ".ts"}, filepath.Ext(path)):
-		return usagef("%s is source code: deploy its project, %s", path, filepath.Dir(path))
-	case shebang.Of(path).Interpreter != "":
-		return usagef("%s is a script: expected its project, a file of 'diarchy plugin build', or a native program", path)
 	case len(systems) > 1:
 		return fmt.Errorf("%s does not say for which of %s it is built", path, strings.Join(systems, ", "))
 	default:

@@ -71,7 +71,7 @@ func (n earlierNode) ResolveDropping(ctx context.Context, group string, r servic
 func withWalletInGo(t *testing.T, test func(m *mall, isEarlier bool)) {
 	dir := tempHere(t)
 	keygen(t, filepath.Join(dir, "key"), "")
-	write(t, filepath.Join(dir, "shop"), "a program")
+	write(t, filepath.Join(dir, "shop"), fakeProgram)
 	write(t, filepath.Join(dir, "token"), "unused")
 	signers := "* " + readAll(t, filepath.Join(dir, "key.pub"))
 	config := framework.NodeConfig{

@@ -44,7 +44,7 @@ func TestPassphraseIsAskedForAndCtrlCEndsThat(t *testing.T) {
 			state, err := unix.IoctlGetTermios(int(terminal.Fd()), unix.TCGETS)
 			return err == nil && state.Lflag&unix.ECHO != 0
 		}
-		cmd := exec.Command(binary, "deploy", key+".pub", "--name", "orders", "--group", "orders", "--key", key, "--addr", addr)
+		cmd := exec.Command(binary, "deploy", write(t, key+".program", fakeProgram), "--name", "orders", "--group", "orders", "--key", key, "--addr", addr)
 		cmd.Stdin, cmd.SysProcAttr = terminal, &unix.SysProcAttr{Setsid: true, Setctty: true}
 		d := startCommand(t, cmd)
 		d.await(t, "passphrase of")

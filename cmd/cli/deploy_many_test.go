@@ -31,6 +31,9 @@ import (
 	"github.com/diarchy/diarchy/server"
 )
 
+// fakeProgram passes for an executable, and never runs.
+const fakeProgram = "\x7fELF a program"
+
 // A mall is one node with the groups shop-a to shop-l. Each build runs the key-value machine, and takes a second to start.
 type mall struct {
 	t    *testing.T
@@ -45,7 +48,7 @@ type mall struct {
 func inMall(t *testing.T, test func(*mall)) {
 	dir := tempHere(t)
 	keygen(t, filepath.Join(dir, "key"), "")
-	write(t, filepath.Join(dir, "shop"), "a program")
+	write(t, filepath.Join(dir, "shop"), fakeProgram)
 	write(t, filepath.Join(dir, "token"), "the-token-of-all-shops")
 	signers := "* " + readAll(t, filepath.Join(dir, "key.pub"))
 	synctest.Test(t, func(t *testing.T) {

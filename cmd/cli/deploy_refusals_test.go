@@ -72,7 +72,7 @@ func TestInterruptedDeploySaysHowToFinish(t *testing.T) {
 	lossy.Start()
 	defer lossy.Close()
 	dir := tempHere(t)
-	program, key := write(t, filepath.Join(dir, "orders"), "a program"), filepath.Join(dir, "key")
+	program, key := write(t, filepath.Join(dir, "orders"), fakeProgram), filepath.Join(dir, "key")
 	keygen(t, key, "")
 	out, _ := diarchy(t, "deploy", program, "--group", "orders", "--key", key, "--addr", lossy.Listener.Addr().String())
 	if !strings.Contains(out, "to finish, run the same command") {

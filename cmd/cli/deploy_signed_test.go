@@ -28,7 +28,7 @@ func inYard(t *testing.T, test func(m *mall, allow func(names string))) {
 	dir := tempHere(t)
 	keygen(t, dir+"/key", "")
 	keygen(t, dir+"/other", "")
-	write(t, dir+"/shop", "a program")
+	write(t, dir+"/shop", fakeProgram)
 	write(t, dir+"/token", "unused")
 	var signers atomic.Value
 	allow := func(names string) { signers.Store(names + " " + readAll(t, dir+"/key.pub")) }
@@ -141,6 +141,33 @@ func TestCommandsNameTheirCluster(t *testing.T) {
 		}
 		_, said := m.exitOf("deploy --back --group none")
 		named("an error", said)
+	})
+}
+
+func TestRefusedTokenNamesTheAddress(t *testing.T) {
+	inMall(t, func(m *mall) {
+		write(m.t, m.dir+"/token", "the-token-of-another-cluster")
+		m.expect("deploy --back --group shop-a", "failure: .*"+m.addr)
+		var got struct{ Code, Address string }
+		_, said := m.exitOf("deploy --back --group shop-a --token-file " + m.dir + "/token")
+		if err := json.Unmarshal([]byte(said), &got); err != nil || got.Code != "unauthenticated" || got.Address != m.addr {
+			m.t.Errorf("%v: %s", err, said)
+		}
+	})
+}
+
+func TestDeployChecksThePathBeforeTheKey(t *testing.T) {
+	inYard(t, func(m *mall, _ func(string)) {
+		for path, want := range map[string]string{
+			m.dir + "/missing.build":                  "does not exist",
+			write(m.t, m.dir+"/empty.build", ""):      "is empty",
+			write(m.t, m.dir+"/a.zip", "PK\x03\x04a"): "is neither a signed build",
+		} {
+			if code, said := m.exitOf("deploy " + path + " --group shop-a"); code != exitRefused || !strings.Contains(said, path+" "+want) {
+				m.t.Errorf("%s: exit code %d: %s", path, code, said)
+			}
+		}
+		m.deploy("1", "--group shop-a", "failure: .*only n1 can run the program.*--replicas 1$")
 	})
 }
 

@@ -180,7 +180,7 @@ func devPlugins(ctx context.Context, io stdio, r *dev.Run, exe string, c devChoi
 	if r.Builds, err = dev.OpenBuilds(r.Dir); err != nil {
 		return err
 	}
-	spec, err := (&pluginFlags{files: c.files}).spec(ctx, c.plugin, nil, filepath.Join(r.Dir, "built"), c.debug.goFlags()...)
+	spec, err := specAt(ctx, io.err, c.plugin, c.files, filepath.Join(r.Dir, "built"), c.debug.goFlags()...)
 	if err != nil {
 		return fmt.Errorf("--plugin: %w", err)
 	}

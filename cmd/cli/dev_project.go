@@ -41,7 +41,7 @@ func devProject(r *dev.Run, c devChoice, spec plugins.Spec) (*dev.Project, error
 		case isInterpreted:
 			_, err = language.build(ctx, source, interpreter, program)
 		default:
-			_, err = programAt(ctx, source, filepath.Dir(program))
+			_, err = programAt(ctx, r.Out, source, filepath.Dir(program))
 		}
 		if err == nil {
 			err = placeFiles(source, program, c.files)

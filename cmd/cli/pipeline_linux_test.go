@@ -40,13 +40,30 @@ func (m *team) on(line, output string) {
 }
 
 // job runs a script of the page in a new clone, with an empty home and only the given secrets. It returns the clone.
-func (m *team) job(script, variables, secret, artifacts, output string) string {
+func (m *team) job(script, variables, secrets, artifacts, output string) string {
 	m.t.Helper()
 	home := tempHere(m.t)
-	m.run(fmt.Sprintf("(unset SIGNING_KEY BACKUPS; export HOME=%s SECRETS=%[1]s/secrets %s; mkdir $SECRETS && cp -r %s/%s $SECRETS && "+
-		"git clone -q . ~/src && cd ~/src && for f in %s; do cp $f .; done && sh ci/%s.sh && test -z \"$(git status --porcelain | grep -v orders.build)\")",
-		home, variables, m.secrets, secret, artifacts, script), output)
+	m.run(fmt.Sprintf("(unset SIGNING_KEY BACKUPS; export HOME=%s SECRETS=%[1]s/secrets %s; mkdir $SECRETS && (cd %s && cp -r %s $SECRETS) && "+
+		"git clone -q -c core.autocrlf=true . ~/src && cd ~/src && for f in %s; do cp $f .; done && sh ci/%s.sh && test -z \"$(git status --porcelain)\")",
+		home, variables, m.secrets, secrets, artifacts, script), output)
 	return home + "/src"
+}
+
+func (m *team) stage(output string) string {
+	m.t.Helper()
+	return m.job("stage", fmt.Sprintf("SIGNING_KEY=%s/key BACKUPS=%[1]s/backups", m.tmp), "staging production-read", "", "cluster … at …\nrestored …orders\n"+output)
+}
+
+// checkMistakes expects the page's scripts to fail before they change a cluster.
+func (m *team) checkMistakes() {
+	m.t.Helper()
+	m.run(`mkdir ../none && echo corrupt >../none.backup && for b in ../none ../none.backup; do BACKUPS=$b sh ci/stage.sh && exit 1; done; true`, "")
+	m.on("staging group status orders", "")
+	m.run(`sed 's/^group=orders/group=ordres/' ci/release.sh | sh || echo refused`, "…no such group…\nrefused")
+	m.on("production group status ordres", "Error: …")
+	const withoutAddress = `(. ci/lib.sh; export DIARCHY_ADDR=$(cat $SECRETS/production/addr); on nameless group list) || echo refused`
+	m.run(`cp -r $SECRETS/production $SECRETS/nameless && : >$SECRETS/nameless/addr; `+withoutAddress, "…is missing or empty\nrefused")
+	m.run(`rm $SECRETS/nameless/addr; `+withoutAddress, "…is missing or empty\nrefused")
 }
 
 // release commits the author's files, and runs the three jobs.
@@ -56,7 +73,7 @@ func (m *team) release(output string) {
 	m.run(`rm -f "$BACKUPS"/*`, "")
 	m.on(`production backup save "$BACKUPS"`, "")
 	m.job("check", "", "production-read", "", "Fit to be replicated…")
-	staged := m.job("stage", fmt.Sprintf("SIGNING_KEY=%s/key BACKUPS=%[1]s/backups", m.tmp), "staging", "", "cluster … at …\nrestored …orders\n"+output)
+	staged := m.stage(output)
 	m.job("release", "", "production", staged+"/orders.build", output)
 	for _, cluster := range []string{"staging", "production"} {
 		m.on(fmt.Sprintf("%s plugin fetch orders --out %s/fetched && cmp %[2]s/fetched %s/orders.build", cluster, m.tmp, staged), "")
@@ -89,7 +106,8 @@ func TestStagingAndCIPage_long(t *testing.T) {
 	// Each command of a reader has its own shell, which lacks the page's functions.
 	page := regexp.MustCompile(`(?m)^\$ on `).ReplaceAllString(manualPage(t, "developing/staging-and-ci"), "$$ . ci/lib.sh; on ")
 	page, fetching, _ := strings.Cut(page, "If your CI keeps no artifacts")
-	m.follow(page)
+	write(t, m.tmp+"/production/node/backup.hcl", fmt.Sprintf("backup {\n schedule = \"0 3 * * *\"\n to = %q\n}\n", m.tmp+"/backups")) // after the nodes have started
+	m.follow(strings.Replace(page, "-c production/node", "-c ../production/node", 1))
 	m.on(`production propose orders '`+addApple+`'`, "")
 	m.on("production-read deploy . --group orders --key $SIGNING_KEY >/dev/null 2>&1 || echo denied", "denied")
 
@@ -97,6 +115,7 @@ func TestStagingAndCIPage_long(t *testing.T) {
 	edit(t, m.dir+"/machine/machine.go", `Version: "1"`, `Version: "2"`)
 	m.asApplication("production", "production", `propose orders '`+addApple+`'`, `…"count":2…`)
 	m.release("group orders runs orders@2+…")
+	m.stage("group orders runs orders@2+…\n…nothing to do") // the backup is from before that release
 
 	const stock = `query orders '{"stock":{"item":"apples"}}'`
 	m.asApplication("staging", "staging", stock, `…"count":2…`)
@@ -104,5 +123,7 @@ func TestStagingAndCIPage_long(t *testing.T) {
 	m.on("staging consumer list orders -o json", `…"events": 0,`+"\n"+`…"rewound": false…`)
 	m.on("production group limits orders", "idempotency keys: 3000000…")
 	m.follow(fetching)
+	m.run(`(unset GOFLAGS CGO_ENABLED; make build) && tail -c "$(wc -c <orders)" orders.build | cmp - orders`, "")
+	m.checkMistakes()
 	m.run(`test "$(git ls-files | wc -l)" -lt 20`, "")
 }

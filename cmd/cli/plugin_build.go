@@ -6,6 +6,7 @@ import (
 	"crypto/sha256"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/exec"
 	"path/filepath"
@@ -73,7 +74,7 @@ func pluginBuildCommand() *cobra.Command {
 
 // programAt returns the path of a plugin's program. If path is a directory, it builds the
 // project that is there, and writes the program to a new directory.
-func programAt(ctx context.Context, path, into string, goFlags ...string) (string, error) {
+func programAt(ctx context.Context, warnings io.Writer, path, into string, goFlags ...string) (string, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
 		return "", err
@@ -92,8 +93,10 @@ func programAt(ctx context.Context, path, into string, goFlags ...string) (strin
 		_, err := language.build(ctx, path, "", file)
 		return file, err
 	}
-	if err := library.Unpack(path); err != nil {
+	if warning, err := library.Unpack(path); err != nil {
 		return "", err
+	} else if warning != "" {
+		fmt.Fprintln(warnings, warning)
 	}
 	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", into + string(filepath.Separator)}, goFlags, []string{"."})...)
 	build.Dir = path

@@ -42,6 +42,9 @@ func pluginSignCommand() *cobra.Command {
 			if isSignedBuild(args[0]) {
 				return usagef("%s is signed already: sign its project, or see --sign-again in 'diarchy deploy --help'", args[0])
 			}
+			if err := checkBuildable(args[0]); err != nil {
+				return err
+			}
 			sign, err := signerOf(cmd, key)
 			if err != nil {
 				return err

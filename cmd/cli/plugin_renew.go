@@ -50,7 +50,7 @@ func pluginRenewCommand() *cobra.Command {
 
 func renewArchive(cmd *cobra.Command, project string, p *library.Packed) error {
 	wasCurrent := p.IsCurrent()
-	if err := p.Renew(); err != nil {
+	if err := p.Renew(func(warning string) { fmt.Fprintln(cmd.ErrOrStderr(), warning) }); err != nil {
 		return fmt.Errorf("%s was not renewed: %w", p.File(), err)
 	}
 	if wasCurrent {

@@ -3,9 +3,12 @@ package cli
 import (
 	"fmt"
 	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"testing/fstest"
+
+	"github.com/diarchy/diarchy/internal/app/library"
 )
 
 func TestDeployWarnsOfAnOldLibraryUntilItIsRenewed(t *testing.T) {
@@ -32,5 +35,28 @@ func TestDeployWarnsOfAnOldLibraryUntilItIsRenewed(t *testing.T) {
 				t.Errorf("%s: %s", language, out)
 			}
 		}
+	}
+}
+
+func TestBuildSaysWhatIsWrongWithTheArchive(t *testing.T) {
+	sdk, dir := library.Archive{"go.mod": []byte("module github.com/diarchy/diarchy\n")}, t.TempDir()
+	write(t, dir+"/go.mod", "module m\nreplace github.com/diarchy/diarchy => "+sdk.Dir()+"\n")
+	build := func() (said string, err error) { // without a system, nothing is built
+		_, err = new(buildFlags).make(t.Context(), dir, nil, func(format string, args ...any) { said += fmt.Sprintf(format, args...) })
+		return said, err
+	}
+	if said, err := build(); said != "" || !strings.Contains(fmt.Sprint(err), library.ArchiveName) {
+		t.Errorf("without the archive: %q, %v", said, err)
+	}
+	write(t, filepath.Join(dir, library.ArchiveName), string(sdk.Bytes()))
+	for _, edited := range []bool{false, true} {
+		if said, _ := build(); strings.Contains(said, "was edited") != edited {
+			t.Errorf("edited is %t, and the build says %q", edited, said)
+		}
+		write(t, filepath.Join(dir, sdk.Dir(), "added.go"), "")
+	}
+	var said strings.Builder
+	if _, _ = programAt(t.Context(), &said, dir, dir+"/bin"); !strings.Contains(said.String(), "was edited") { // there is nothing to compile
+		t.Errorf("a build for this computer says %q", &said)
 	}
 }

@@ -6,6 +6,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/signal"
 	"path/filepath"
@@ -178,14 +179,14 @@ func (f *pluginFlags) spec(ctx context.Context, path string, args []string, dir 
 		s.Args, s.Env = args, f.env
 		return s, err
 	}
-	s, err := specAt(ctx, path, f.files, dir, goFlags...)
+	s, err := specAt(ctx, f.cmd.ErrOrStderr(), path, f.files, dir, goFlags...)
 	s.Args, s.Env = args, f.env
 	return s, err
 }
 
 // specAt describes the program or project at path with the files of --plugin-files, and without checksums.
-func specAt(ctx context.Context, path string, files []string, dir string, goFlags ...string) (plugins.Spec, error) {
-	program, err := programAt(ctx, path, dir, goFlags...)
+func specAt(ctx context.Context, warnings io.Writer, path string, files []string, dir string, goFlags ...string) (plugins.Spec, error) {
+	program, err := programAt(ctx, warnings, path, dir, goFlags...)
 	if err == nil {
 		err = placeFiles(path, program, files)
 	}

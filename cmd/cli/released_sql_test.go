@@ -78,7 +78,7 @@ func (p sqlProject) blocksFor(t *testing.T, dir string) string {
 	project, settings, _ := p.create(t)
 	source := readAll(t, filepath.Join(dir, filepath.Base(p.file)))
 	write(t, filepath.Join(project, p.file), strings.Replace(source, "package main\n", "package machine\n", 1)) // Go's was in main up to c2e73090
-	program, err := programAt(t.Context(), project, filepath.Join(dir, "bin"))
+	program, err := programAt(t.Context(), t.Output(), project, filepath.Join(dir, "bin"))
 	if err != nil {
 		t.Fatal(err)
 	}

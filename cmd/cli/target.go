@@ -227,7 +227,7 @@ func calling(f func(ctx context.Context, cmd *cobra.Command, t *target, args []s
 func follow(cmd *cobra.Command, f func(ctx context.Context, t *target) error) error {
 	return withTarget(cmd, func(ctx context.Context, t *target) error {
 		if err := t.connect(ctx, cmd); err != nil {
-			return err
+			return t.nameUnreached(cmd, err)
 		}
 		t.nameCluster(cmd)
 		return f(ctx, t)

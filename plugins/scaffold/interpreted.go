@@ -9,9 +9,9 @@ import (
 	"path/filepath"
 )
 
-//go:embed python/*.py python/pyproject.toml python/README.md python/.gitignore
+//go:embed python/*.py python/pyproject.toml python/README.md python/.gitignore python/.gitattributes
 //go:embed python-sql/*.py python-sql/README.md
-//go:embed typescript/*.ts typescript/package.json typescript/tsconfig.json typescript/README.md typescript/.gitignore
+//go:embed typescript/*.ts typescript/package.json typescript/tsconfig.json typescript/README.md typescript/.gitignore typescript/.gitattributes
 //go:embed typescript-sql/*.ts typescript-sql/package.json typescript-sql/README.md
 var interpreted embed.FS
 

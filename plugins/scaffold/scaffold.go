@@ -21,7 +21,7 @@ import (
 	"github.com/diarchy/diarchy/internal/app/library"
 )
 
-//go:embed project/*.go project/machine/*.go project/Makefile project/README.md project/.gitignore
+//go:embed project/*.go project/machine/*.go project/Makefile project/README.md project/.gitignore project/.gitattributes
 //go:embed project-sql/*.go project-sql/machine/*.go project-sql/README.md
 var project embed.FS
 
@@ -175,7 +175,7 @@ func write(dir string, files map[string][]byte) error {
 		}
 	}
 	if err == nil && files[library.ArchiveName] != nil {
-		err = library.Unpack(dir)
+		_, err = library.Unpack(dir)
 	}
 	if err == nil {
 		return nil

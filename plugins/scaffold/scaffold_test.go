@@ -206,3 +206,28 @@ func TestWriteIsAllOrNothing(t *testing.T) {
 		}
 	}
 }
+
+// On Windows, Git converts line endings unless the project forbids it.
+func TestCloneHasTheSameBytesAndNoBuilds(t *testing.T) {
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip(err)
+	}
+	for language, source := range map[string]string{"go": "main.go", "python": "machine.py", "typescript": "machine.ts"} {
+		o := Options{Name: "orders", Dir: t.TempDir(), Source: "../.."}
+		var err error
+		if language == "go" {
+			_, err = New(o)
+		} else {
+			_, err = NewInterpreted(o, language, nil)
+		}
+		if err != nil {
+			t.Fatal(err)
+		}
+		script := exec.Command("sh", "-ec", `touch orders.build; git init -q; git add -A; git -c core.autocrlf=true checkout-index -a --prefix=clone/
+			cmp $0 clone/$0; test ! -e clone/orders.build`, source)
+		script.Dir = o.Dir
+		if out, err := script.CombinedOutput(); err != nil {
+			t.Errorf("%s: %v\n%s", language, err, out)
+		}
+	}
+}

@@ -130,40 +130,44 @@ func (a Archive) isUnpackedIn(dir string) bool {
 	return err == nil && found == len(a)
 }
 
-// unpack gives a project the library's directory, whole or not at all. If that was edited, it is kept beside the new one.
-func (a Archive) unpack(project string) error {
+// unpack gives a project the library's directory, whole or not at all. If that was edited, it is kept beside the new one,
+// and the warning says where.
+func (a Archive) unpack(project string) (warning string, _ error) {
 	dir := filepath.Join(project, a.Dir())
 	if a.isUnpackedIn(dir) {
-		return nil
+		return "", nil
 	}
 	parent := filepath.Dir(dir)
 	if err := os.MkdirAll(parent, 0o755); err != nil {
-		return err
+		return "", err
 	}
 	if ignore := filepath.Join(parent, ".gitignore"); !exists(ignore) {
 		if err := os.WriteFile(ignore, []byte(ignoreAll), 0o644); err != nil {
-			return err
+			return "", err
 		}
 	}
 	aside, err := os.MkdirTemp(parent, "edited-")
 	if err != nil {
-		return err
+		return "", err
 	}
 	staged := filepath.Join(aside, "new")
 	defer os.Remove(aside) // only if it is empty
 	defer os.RemoveAll(staged)
 	if err := writeFiles(staged, a, 0o444); err != nil {
-		return err
+		return "", err
 	}
 	if exists(dir) && !a.isUnpackedIn(dir) {
-		if err := os.Rename(dir, filepath.Join(aside, filepath.Base(dir))); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return err
+		kept := filepath.Join(aside, filepath.Base(dir))
+		if err := os.Rename(dir, kept); err == nil {
+			warning = fmt.Sprintf("warning: %s was edited or incomplete: moved it to %s, and unpacked the SDK again", dir, kept)
+		} else if !errors.Is(err, fs.ErrNotExist) {
+			return "", err
 		}
 	}
 	if err := os.Rename(staged, dir); err != nil && !a.isUnpackedIn(dir) { // another command may have been first
-		return err
+		return "", err
 	}
-	return nil
+	return warning, nil
 }
 
 func writeFiles(dir string, files map[string][]byte, mode fs.FileMode) error {

@@ -14,22 +14,22 @@ import (
 const unpublished = "v0.0.0"
 
 // Unpack extracts the archive of the module that a directory belongs to, if its go.mod uses one. It never changes the
-// library's version, or a file that is committed.
-func Unpack(dir string) error {
+// library's version, or a file that is committed. The warning is "" unless an edited copy was set aside.
+func Unpack(dir string) (warning string, _ error) {
 	project := moduleRoot(dir)
 	mod, err := readMod(project)
 	if err != nil || !isUnpackedDir(replacement(mod)) {
-		return nil // the go command reports a wrong go.mod
+		return "", nil // the go command reports a wrong go.mod
 	}
 	a, err := readArchive(project, replacement(mod))
 	if err != nil {
-		return fmt.Errorf("unpack the SDK: %w; check out that file and go.mod from the same commit, "+
+		return "", fmt.Errorf("unpack the SDK: %w; check out that file and go.mod from the same commit, "+
 			"or take this binary's SDK with 'diarchy plugin renew'", err)
 	}
-	if err := a.unpack(project); err != nil {
-		return fmt.Errorf("unpack the SDK: %w", err)
+	if warning, err = a.unpack(project); err != nil {
+		return "", fmt.Errorf("unpack the SDK: %w", err)
 	}
-	return nil
+	return warning, nil
 }
 
 // Advice returns a sentence for a build that has failed, if its module lacks the library. Otherwise it returns "".
@@ -114,8 +114,16 @@ func (p *Packed) IsCurrent() bool {
 }
 
 // Renew gives the project this binary's library, unpacked too. After an error it can be repeated.
-func (p *Packed) Renew() error {
-	if err := p.ours.unpack(p.project); err != nil || p.IsCurrent() {
+// It calls warn for each edited copy that it sets aside.
+func (p *Packed) Renew(warn func(string)) error {
+	unpack := func(a Archive) error {
+		warning, err := a.unpack(p.project)
+		if warning != "" {
+			warn(warning)
+		}
+		return err
+	}
+	if err := unpack(p.ours); err != nil || p.IsCurrent() {
 		return err
 	}
 	mod, err := raiseRequirements(p.project, p.ours["go.mod"], p.ours["go.sum"])
@@ -130,7 +138,7 @@ func (p *Packed) Renew() error {
 	}
 	// The former library stays unpacked, because the archive may be its only copy.
 	if former, err := readArchive(p.project, p.uses); err == nil {
-		if err := former.unpack(p.project); err != nil {
+		if err := unpack(former); err != nil {
 			return err
 		}
 	}

@@ -21,6 +21,13 @@ func check(t *testing.T, err error) {
 	}
 }
 
+func unpackQuietly(t *testing.T, project string) {
+	t.Helper()
+	if warning, err := Unpack(project); warning != "" || err != nil {
+		t.Fatal(warning, err)
+	}
+}
+
 // cloneWith returns a project as Git checks it out, and the directory that its go.mod names.
 func cloneWith(t *testing.T, source fstest.MapFS) (project, unpacked string) {
 	a, err := ArchiveOf(source)
@@ -41,7 +48,7 @@ func TestCloneIsUnpackedWithoutAnUpgrade(t *testing.T) {
 	var all sync.WaitGroup
 	for range 4 {
 		all.Go(func() {
-			if err := Unpack(project + "/cmd/m"); err != nil {
+			if _, err := Unpack(project + "/cmd/m"); err != nil {
 				t.Error(err)
 			}
 		})
@@ -69,10 +76,14 @@ func TestTarUnpacksTheSame(t *testing.T) {
 func TestEditedLibraryIsSetAside(t *testing.T) {
 	for _, edited := range []string{"fsm/a.go", "fsm/added.go"} {
 		project, unpacked := cloneWith(t, sourceWith("a"))
-		check(t, Unpack(project))
+		unpackQuietly(t, project)
 		check(t, os.RemoveAll(filepath.Join(unpacked, edited)))
 		check(t, os.WriteFile(filepath.Join(unpacked, edited), []byte("edited"), 0o600))
-		check(t, Unpack(project))
+		warning, err := Unpack(project)
+		check(t, err)
+		if !strings.Contains(warning, filepath.Join(project, ".diarchy", "edited-")) {
+			t.Errorf("%s: the warning is %q", edited, warning)
+		}
 		kept, _ := filepath.Glob(project + "/.diarchy/edited-*/*/" + edited)
 		if text, _ := os.ReadFile(filepath.Join(unpacked, edited)); len(kept) != 1 || string(text) == "edited" {
 			t.Errorf("%s has %q, and is kept as %q", edited, text, kept)
@@ -86,11 +97,11 @@ func TestWrongArchiveIsRefused(t *testing.T) {
 	for name, content := range map[string][]byte{"empty": {}, "cut off": right.Bytes()[:100], "of another commit": other.Bytes()} {
 		project, unpacked := cloneWith(t, sourceWith("a"))
 		check(t, os.WriteFile(filepath.Join(project, ArchiveName), content, 0o600))
-		if err := Unpack(project); err == nil || !strings.Contains(err.Error(), "plugin renew") || exists(unpacked) {
+		if _, err := Unpack(project); err == nil || !strings.Contains(err.Error(), "plugin renew") || exists(unpacked) {
 			t.Errorf("%s: %v", name, err)
 		}
-		check(t, PackedIn(project, sourceWith("a")).Renew())
-		check(t, Unpack(project))
+		check(t, PackedIn(project, sourceWith("a")).Renew(func(warning string) { t.Error(warning) }))
+		unpackQuietly(t, project)
 	}
 }
 
@@ -106,7 +117,7 @@ func TestRenewalGivesAnArchive(t *testing.T) {
 		if Advice(project) == "" {
 			t.Errorf("%s: no advice", name)
 		}
-		check(t, PackedIn(project, sourceWith("new")).Renew())
+		check(t, PackedIn(project, sourceWith("new")).Renew(func(warning string) { t.Error(warning) }))
 		if !PackedIn(project, sourceWith("new")).IsCurrent() || Advice(project) != "" {
 			t.Errorf("%s: not renewed", name)
 		}

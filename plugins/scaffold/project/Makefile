@@ -2,8 +2,8 @@ DIARCHY ?= diarchy
 
 .PHONY: build test verify dev sdk
 
-build: sdk ## build the plugin, ./yourplugin
-	go build -o yourplugin .
+build: sdk ## build the plugin, ./yourplugin, with the same bytes as 'diarchy plugin sign'
+	CGO_ENABLED=$${CGO_ENABLED:-0} go build -trimpath -buildvcs=false -o yourplugin .
 
 test: sdk ## run all tests, also in a local cluster
 	go vet ./...
