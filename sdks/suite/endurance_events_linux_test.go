@@ -2,6 +2,7 @@ package suite
 
 import (
 	"fmt"
+	"path/filepath"
 	"slices"
 	"strings"
 	"sync"
@@ -10,6 +11,8 @@ import (
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/endurance"
 	"github.com/diarchy/diarchy/internal/testkit/footprint"
+	"github.com/diarchy/diarchy/internal/testkit/residue"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // An event is something that every cluster meets within a year. It uses only the commands of the page that its comment names.
@@ -39,6 +42,7 @@ var events = map[string]event{
 	"restore":       {endurance.Planned, (*year).restore},
 	"tenants":       {endurance.Planned, (*year).tenants},
 	"engine-switch": {endurance.Planned, (*year).engineSwitch},
+	"purge":         {endurance.Planned, (*year).purge},
 
 	"killed-workers":  {endurance.Planned, (*year).killedWorkers},
 	"consumer-away":   {endurance.Fault, (*year).consumerAway},
@@ -248,6 +252,30 @@ func (y *year) engineSwitch() {
 		y.must("group", "engine", group, engine, "--dry-run")
 		y.must("group", "engine", group, engine)
 		equal(y.t, "the engine of "+group, y.group(group).Engine, engine)
+	}
+}
+
+// docs/operating/deleting-data.md. A password was written to a store by mistake. A ledger and the shop are purged too.
+func (y *year) purge() {
+	store, password := y.anyOf(slices.Concat(stores, y.traffic.small[:2])), y.newName("a password that must go")
+	holders := func() (all []string) {
+		for _, s := range y.servers {
+			paths, err := residue.Find(storage.OS, filepath.Join(y.dir, s.name), password)
+			check(y.t, err)
+			all = append(all, paths...)
+		}
+		return all
+	}
+	y.must("kv", "put", "mistake", password, "--group", store)
+	y.must("kv", "delete", "mistake", "--group", store)
+	if len(holders()) == 0 {
+		y.t.Error("no file has the password, so the event tests nothing")
+	}
+	for _, group := range []string{store, y.anyOf(ledgers), "shop"} {
+		y.must("group", "purge", group, "--confirm", group)
+	}
+	if left := holders(); len(left) > 0 {
+		y.violated(fmt.Sprint("the purge has left the password in ", left))
 	}
 }
 

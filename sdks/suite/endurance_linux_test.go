@@ -46,6 +46,7 @@ func TestEndurance(t *testing.T) {
 	t.Run("year", func(t *testing.T) {
 		y := newYear(t, built)
 		y.live("upgrade", event{endurance.Planned, (*year).upgrade})
+		y.openSmallGroups()
 		y.openShop()
 		for _, name := range round {
 			y.live(name, events[name])
@@ -215,7 +216,23 @@ func (y *year) violated(violations ...string) {
 	}
 }
 
-func (y *year) groups() []string { return append(slices.Clone(loaded), y.tenant) }
+// smallGroups is far above the number of active groups from which a node shares their syncs.
+const smallGroups = 30
+
+// openSmallGroups creates stores on both engines, which each get a write a second from then on.
+func (y *year) openSmallGroups() {
+	y.log.Print("== open the small groups")
+	var names []string
+	for i := range smallGroups {
+		names = append(names, y.newName("kv-small"))
+		y.must("group", "create", names[i], "--engine", []string{"raft", "vsr"}[i%2], "--machine", "builtin:kv")
+	}
+	y.traffic.pause()
+	y.traffic.small = names
+	y.traffic.resume()
+}
+
+func (y *year) groups() []string { return slices.Concat(loaded, y.traffic.small, []string{y.tenant}) }
 
 func (y *year) anyOf(groups []string) string { return groups[y.rand.IntN(len(groups))] }
 

@@ -137,12 +137,21 @@ func (y *year) measure() map[endurance.Gauge]float64 {
 		note(name+", descriptors", fewFDs, p.Descriptors())
 	}
 	var allPlugins footprint.Processes
+	health, _ := y.status() // a cluster that does not answer has been judged already
 	for _, s := range y.servers {
 		family := footprint.Family(s.PID())
 		node, plugins, disk := family[:1], family[1:], footprint.DiskMiB(filepath.Join(y.dir, s.name))
 		noteProcesses("node", cachesMiB, node)
 		allPlugins = append(allPlugins, plugins...)
-		note("node, MiB of disk", groupMiB*float64(len(loadedAndShop)), disk)
+		ofSmallGroups := 0.0 // their allowances together would hide any growth of the rest
+		for _, g := range health.Groups {
+			if slices.Contains(y.traffic.small, g.Name) {
+				own := footprint.DiskMiB(filepath.Join(y.dir, s.name, "groups", g.ID.String()))
+				note("a small group's replica, MiB of disk", groupMiB, own)
+				ofSmallGroups += own
+			}
+		}
+		note("node without the small groups, MiB of disk", groupMiB*float64(len(loadedAndShop)), disk-ofSmallGroups)
 		y.log.Printf("%s has %.0f MiB of memory, %.0f MiB of disk, %.0f descriptors and %d child processes with %.0f MiB",
 			s.name, node.MemoryMiB(), disk, node.Descriptors(), len(plugins), plugins.MemoryMiB())
 	}

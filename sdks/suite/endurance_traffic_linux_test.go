@@ -16,7 +16,7 @@ import (
 
 const (
 	// One write in readEvery is read back. It shares no factor with the number of services or groups.
-	readEvery = 5
+	readEvery = 7
 	// requestTimeout is the default in Python and TypeScript.
 	requestTimeout = 10 * time.Second
 	// A success that takes longer than slowRequest is logged, so that a pause can be traced to its cause.
@@ -34,9 +34,11 @@ type traffic struct {
 	*chronicle
 	// Services send all the time. Jobs send only between events, so no request tells them of a change.
 	services, jobs []user
-	lastKey        atomic.Int64
-	inSpike        atomic.Bool
-	violated       func(string)
+	// small has the small groups. It changes only while the traffic is paused.
+	small    []string
+	lastKey  atomic.Int64
+	inSpike  atomic.Bool
+	violated func(string)
 	// pause stops the services, and waits for their requests.
 	pause func()
 }
@@ -67,15 +69,21 @@ func (tr *traffic) users() []user { return slices.Concat(tr.services, tr.jobs) }
 // resume starts the steady load. It is an open loop: no write waits for another.
 func (tr *traffic) resume() {
 	var requests sync.WaitGroup
-	stop := every(time.Second/time.Duration(*rate), func(i int) {
-		u, group := tr.services[i/len(loaded)%len(tr.services)], loaded[i%len(loaded)]
-		if i%readEvery == 0 {
-			requests.Go(func() { tr.writeAndRead(u, group) })
-		} else {
-			requests.Go(func() { tr.write(u, group, 0) })
+	load := func(groups []string, perSecond int) (stop func()) {
+		if len(groups) == 0 {
+			return func() {}
 		}
-	})
-	tr.pause = func() { stop(); requests.Wait() }
+		return every(time.Second/time.Duration(perSecond), func(i int) {
+			u, group := tr.services[i/len(groups)%len(tr.services)], groups[i%len(groups)]
+			if i%readEvery == 0 {
+				requests.Go(func() { tr.writeAndRead(u, group) })
+			} else {
+				requests.Go(func() { tr.write(u, group, 0) })
+			}
+		})
+	}
+	stopLoaded, stopSmall := load(loaded, *rate), load(tr.small, len(tr.small))
+	tr.pause = func() { stopLoaded(); stopSmall(); requests.Wait() }
 }
 
 // every calls a function at an interval, until stop has returned.
