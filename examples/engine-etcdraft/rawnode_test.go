@@ -68,7 +68,7 @@ func (r *rawNode) Tick() {
 		}
 		return
 	}
-	//lint:ignore SA1019 nothing else lets time pass without raft's own timer
+	// Nothing else lets time pass without raft's own timer.
 	r.node.TickQuiesced()
 	r.ticksLeft--
 	if r.ticksLeft <= 0 {
