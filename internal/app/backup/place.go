@@ -19,7 +19,7 @@ func OpenStore(location string, o S3Options) (Store, error) {
 }
 
 // OpenFile opens a backup at a location. For a directory, or a prefix in S3, it opens the newest
-// complete backup there of the given cluster. For "" it refuses a place with backups of several clusters.
+// complete backup there of the given cluster: see newestToRestore. For "" it refuses a place with backups of several clusters.
 // It also returns the backup's location.
 func OpenFile(ctx context.Context, location string, o S3Options, cluster string) (io.ReadSeekCloser, string, error) {
 	if IsS3(location) {
@@ -43,7 +43,7 @@ func OpenFile(ctx context.Context, location string, o S3Options, cluster string)
 			return r, at, nil
 		}
 	}
-	f, ok := Newest(OfCluster(files, cluster))
+	f, ok := newestToRestore(OfCluster(files, cluster))
 	if !ok && cluster != "" {
 		return nil, "", fmt.Errorf("%s has no complete backup of the cluster %q: 'diarchy backup list' shows what is there", location, cluster)
 	} else if !ok {
@@ -54,6 +54,15 @@ func OpenFile(ctx context.Context, location string, o S3Options, cluster string)
 	}
 	r, err := s.Open(ctx, f.Name)
 	return r, s.Location(f.Name), err
+}
+
+// newestToRestore is Newest, but prefers a backup with data. An Empty one was taken only so that the others expire, and
+// would otherwise hide them from whoever has destroyed the last group by mistake.
+func newestToRestore(files []File) (File, bool) {
+	if f, ok := Newest(slices.DeleteFunc(slices.Clone(files), func(f File) bool { return f.Load == Empty })); ok {
+		return f, true
+	}
+	return Newest(files)
 }
 
 // OfCluster returns the files of a cluster, which is named as in File.Cluster. For "" it returns all.
