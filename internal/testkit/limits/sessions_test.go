@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"strconv"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/fsm/kv"
 )
@@ -46,6 +47,15 @@ var sessionCases = map[string]limitCase{
 			return a.inSession(session, 1, get)
 		}
 		r.edge("a retry", retry, 15)
+	}},
+	"how long the result of a session or a call is kept": {why: "it takes minutes", bubble: func(r *row) {
+		n, get := startNode(r, newKV), kv.GetQuery("first")
+		r.works("open", n.openSession(1))
+		r.works("the first attempt", n.inSession(1, 1, get))
+		time.Sleep(r.duration() - time.Second)
+		r.works("a retry at the limit", n.inSession(1, 1, get))
+		time.Sleep(time.Minute + 5*time.Second)
+		r.refused("a retry past the limit", n.inSession(1, 1, get))
 	}},
 	"results that all sessions of a group keep": {agent: func(r *row, a *agent) {
 		const each = 64_000
