@@ -107,6 +107,8 @@ func TestSessionOutlivesABusyMachine(t *testing.T) {
 				release := busy(r)
 				synctest.Wait()
 				r.appendControl(codec.ControlCloseSession, other[:]...)
+				r.appendControl(codec.ControlExpireResults)
+				r.appendControl(codec.ControlPurge, make([]byte, 8)...)
 				for i := range 10 {
 					if r.send("who"); i == 5 { // a new term needs no applier either
 						r.engine.Lead(true)
