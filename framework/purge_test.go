@@ -3,6 +3,7 @@ package framework_test
 import (
 	"bytes"
 	"context"
+	"encoding/json"
 	"errors"
 	"io"
 	"os"
@@ -115,6 +116,11 @@ func TestPurgeLeavesNothingWhileClientsWrite_extended(t *testing.T) {
 				}
 				for _, name := range rep.Nodes {
 					n := r.nodes[name].Node
+					status, err := n.GroupStatus(t.Context(), "g")
+					r.must(err)
+					if text, _ := json.Marshal(status); bytes.Contains(text, []byte(erased)) {
+						t.Errorf("the status on %s: %s", name, text)
+					}
 					noEntry := func(service.TailEntry) error { return errors.New("there is an entry") }
 					if err := n.TailFrom(t.Context(), "g", service.Token{Number: rep.Number}, noEntry); !errors.Is(err, engine.ErrCompacted) {
 						t.Errorf("the tail on %s: %v", name, err)

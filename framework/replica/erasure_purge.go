@@ -230,9 +230,20 @@ func (p Purge) removeBetweenBatches(a *applier, m PurgeMark) error {
 	}
 	a.tail.DropThrough(m.Point.Number)
 	a.events.DropThrough(service.EventPosition{Number: m.Point.Number, Tick: m.Point.Position, Count: service.AllOutputs})
-	a.recorder.Forget()
+	forgetExceptions(a.shared)
 	defer a.crashes.publishSkipped()
 	return errors.Join(a.crashes.store.Purge(m.Point.Number), a.stored.Purge(m.Entry), a.staged.Purge())
+}
+
+var errCausePurged = errors.New("a purge has removed the cause, because it may quote deleted data")
+
+// forgetExceptions drops what the state machine has said about earlier commands. The status still shows that it has failed.
+func forgetExceptions(s *shared) {
+	s.recorder.Forget()
+	s.handle.ReplaceLossCause(errCausePurged)
+	if f := s.noticeFailure.Load(); f != nil {
+		s.noticeFailure.Store(&noticeFailure{errCausePurged.Error(), f.at})
+	}
 }
 
 // audit reads the directory, so that success does not rest on the steps before. It waits for the temporary files that

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"context"
 	"errors"
 	"testing"
 	"time"
@@ -108,5 +109,21 @@ func TestPurgeNeedsItsLevel(t *testing.T) {
 	withResults(t, level.Purges-1, func(t *testing.T, r *talkRig, _ func(uint64) (service.Receipt, error)) {
 		_, err := r.g.Purge().Begin(t.Context(), PurgeMark{})
 		r.expectRefusal(err, engine.ErrUnsupported, "feature level")
+	})
+}
+
+func TestPurgeDropsTheTextOfAFailedNotice(t *testing.T) {
+	talking(t, func(r *rig, _ *talker) {
+		r.cfg.Machine = func(context.Context) (fsm.Machine, error) { return &failsNotices{}, nil }
+	}, func(t *testing.T, r *talkRig) {
+		r.session(1)
+		r.say(1, "anything")
+		r.must(r.g.CloseSession(t.Context(), service.SessionID{1}))
+		mark, err := r.g.Purge().Mark(t.Context())
+		r.must(err)
+		r.must(r.g.Purge().remove(t.Context(), mark, nil))
+		if m := r.g.Status().Machine; m.NoticeFailure != errCausePurged.Error() || m.Lost != "" {
+			t.Errorf("the notice: %q; the last loss: %q", m.NoticeFailure, m.Lost)
+		}
 	})
 }
