@@ -60,7 +60,7 @@ func (e *replica) admitOne(rpc raft.RPC) {
 		if e.refuseForLostEnd(rpc) || e.refuseRival(rpc) {
 			return
 		}
-		if req, ok := req.(*raft.TimeoutNowRequest); ok && len(req.ID) == 0 { // raft names the sender of its own, in a transfer
+		if req, ok := req.(*raft.TimeoutNowRequest); ok && len(req.ID) == 0 { // a transfer names its sender
 			e.trans.seized.Store(e.store.term.Load() + 1)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 func (t *transport) awaitReturn(id raft.ServerID, term uint64) {
 	for {
 		_, changed := t.logEnd.watch()
-		if !t.peers.isAwaited(id, term) || t.ledTerm() != term || !t.isMember(id) {
+		if !t.peers.silent(id) || t.ledTerm() != term || !t.isMember(id) {
 			return
 		}
 		select {
@@ -33,30 +33,4 @@ func (t *transport) awaitReturn(id raft.ServerID, term uint64) {
 func (t *transport) isMember(id raft.ServerID) bool {
 	latest, _ := t.confs.latest()
 	return slices.ContainsFunc(latest.conf.Servers, func(s raft.Server) bool { return s.ID == id })
-}
-
-// stopAwaiting must be called before raft may transfer leadership to a follower. The transfer can wait for
-// the replication to that follower without a timeout, and raft refuses all proposals meanwhile. raft does not
-// tell when this is over. So if the transfer fails, that follower has raft's long pauses until the term ends,
-// and its replication does not rest.
-func (t *transport) stopAwaiting(id raft.ServerID, term uint64) {
-	t.peers.mu.Lock()
-	t.peers.get(id).transferIn = term
-	t.peers.mu.Unlock()
-	t.logEnd.interrupt()
-}
-
-func (p *peers) isAwaited(id raft.ServerID, term uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	x := p.known[id]
-	return x != nil && x.silent && x.transferIn != term
-}
-
-// mayGetLead reports whether stopAwaiting was called for a follower in the given term.
-func (p *peers) mayGetLead(id raft.ServerID, term uint64) bool {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	x := p.known[id]
-	return x != nil && x.transferIn == term
 }

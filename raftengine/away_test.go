@@ -123,8 +123,6 @@ func TestWaitForAFollowerEnds(t *testing.T) {
 	}
 }
 
-// raft's second transfer to a follower waits for the replication to that follower, and raft refuses all
-// proposals meanwhile.
 func TestTransfersToAFollowerThatIsAway(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		c.Start()

@@ -29,6 +29,8 @@
 //   - VerifyLeader is called only to send heartbeats at once. Its result also counts answers to
 //     heartbeats that were sent before the call. So read.go itself counts the answers to
 //     heartbeats that were sent after the call, and normally sends its own.
+//   - LeadershipTransfer is not used, since it can make a replica refuse all proposals for good.
+//     Engine.Transfer waits for the successor itself, and sends it a TimeoutNow (membership.go).
 //   - RecoverCluster is not used, since it needs a state machine. The log store always tells raft
 //     that it is monotonic (raftLog.IsMonotonic).
 //

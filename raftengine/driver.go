@@ -118,7 +118,7 @@ func (e *replica) watchRaft() {
 		case <-e.reach.alarm:
 			e.onDeadConn()
 		case <-retry.C:
-			if led != 0 && e.needsMarker() {
+			if end := e.campaignEnd.Load(); led != 0 && e.needsMarker() && (end == nil || time.Now().After(*end)) {
 				e.requestMarker()
 			}
 		case <-e.Stopping():
@@ -146,7 +146,7 @@ func (e *replica) watchRaft() {
 			refusal := e.notLeader("")
 			e.refuseProposals(refusal)
 			e.reads.refuse(refusal)
-		case e.needsMarker() || e.transferTried.Load():
+		case e.needsMarker():
 			retry.Reset(markerRetry)
 		}
 		notify.Poke(e.readWake)
@@ -189,21 +189,16 @@ func (e *replica) leadershipChanged(before, now uint64) {
 		e.finishProposals(e.pend.sweep(now, applied, e.errMaybe, e.errMaybe, nil))
 	}
 	if now != 0 {
-		e.transferring.Store(false)
-		e.transferTried.Store(false)
 		e.holdProposals(true)
 		e.reads.lead(now)
 	}
 }
 
-// needsMarker reports whether the leader must propose a marker. There are two possible reasons:
-// proposals wait in the inbox until a marker is in the log, or raft may have refused proposals
-// during a leadership transfer.
+// needsMarker reports whether proposals wait in the inbox until a marker is in the log, and no transfer is in progress.
 func (e *replica) needsMarker() bool {
 	e.Inbox.Lock()
-	holding := e.feeding.holding
-	e.Inbox.Unlock()
-	return !e.transferring.Load() && (holding || e.pend.undispatched() > 0 && e.transferTried.Load())
+	defer e.Inbox.Unlock()
+	return e.feeding.holding && !e.transferring.Load()
 }
 
 // requestMarker tells the goroutine that runs method feed to propose a marker. Once the

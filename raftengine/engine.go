@@ -9,6 +9,7 @@ import (
 	"log/slog"
 	"sync"
 	"sync/atomic"
+	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
@@ -72,8 +73,8 @@ type replica struct {
 	restartWanted atomic.Bool
 	vacancy       atomic.Pointer[idle.Vacancy] // a leader's end that watchRaft has not seen yet (succeed.go)
 	damageFound   atomic.Bool                  // the journal's scrubber found damage
-	transferring  atomic.Bool                  // leadership is being transferred: raft may refuse proposals
-	transferTried atomic.Bool                  // a transfer was tried in this term
+	transferring  atomic.Bool                  // leadership is being transferred: proposals wait
+	campaignEnd   atomic.Pointer[time.Time]    // proposals wait so long for a successor, also if the transfer was cancelled
 	installs      atomic.Uint64
 	restarts      atomic.Uint64
 	hanging       sync.Mutex

@@ -85,8 +85,6 @@ func (e *replica) changeError(err error) error {
 		return nil
 	case errors.Is(err, raft.ErrNotLeader):
 		return e.notLeader("leadership was lost")
-	case errors.Is(err, raft.ErrLeadershipTransferInProgress):
-		return engine.ErrChangeInProgress.Because("leadership is being transferred")
 	case errors.Is(err, raft.ErrEnqueueTimeout):
 		return engine.ErrBusy.Because("the leader did not accept the membership change in time")
 	case strings.HasPrefix(err.Error(), "configuration changed since"):
@@ -123,9 +121,9 @@ const writesPerTransfer = 10
 
 // Transfer implements engine.Engine.
 //
-// raft refuses proposals during a transfer, so they wait in the inbox. raft's future may
-// report a failure although the transfer succeeds a moment later. So Transfer waits
-// until another replica leads, or until raft accepts this replica's entries again.
+// Proposals wait in the inbox until the successor has all entries, and then while it campaigns. raft's own
+// LeadershipTransfer is not used. It waits for the replication to the successor without a timeout, and refuses all
+// proposals meanwhile. If the term ends first, it refuses them in every later term too (hashicorp/raft#696).
 func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	release, err := e.BeginChange()
 	if err != nil {
@@ -137,7 +135,6 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 		return err
 	}
 	e.transferring.Store(true)
-	e.transferTried.Store(true)
 	e.trans.idle.ResetTimeouts()
 	e.holdProposals(false)
 	defer e.endTransfer()
@@ -150,23 +147,52 @@ func (e *replica) Transfer(ctx context.Context, to engine.NodeID) error {
 	case <-e.Stopping():
 		return e.WhyStopped()
 	}
-	r := e.raft.Load()
-	for _, m := range e.confs.membership().Members {
-		if to == "" || to == m.ID {
-			e.trans.stopAwaiting(raft.ServerID(m.ID), r.CurrentTerm())
-		}
+	catchUp, stop := context.WithTimeout(limit, e.set.election+writesPerTransfer/2*e.store.watch.expectedWrite())
+	defer stop()
+	successor, err := awaitSuccessor(catchUp, e, raft.ServerID(to), uint64(s.Term))
+	if err != nil {
+		return err
 	}
-	if to == "" {
-		r.LeadershipTransfer()
-	} else {
-		r.LeadershipTransferToServer(raft.ServerID(to), raft.ServerAddress(to))
+	if successor.ID != "" {
+		e.campaignEnd.Store(new(time.Now().Add(e.set.election)))
+		req := newTimeoutNow()
+		req.ID, req.Addr = []byte(e.id), e.trans.EncodePeer(e.id, e.trans.LocalAddr())
+		e.admin.Go(func() { // it may arrive although it fails, so only the next leader tells
+			_ = e.trans.TimeoutNow(successor.ID, successor.Address, req, new(raft.TimeoutNowResponse))
+		})
 	}
 	return e.AwaitTransfer(limit, e.Status, s.Term)
 }
 
+// awaitSuccessor returns the given voter once it has all entries, or for "" the first such voter that answers
+// heartbeats. It returns no voter and no error if the replica has ceased to lead in the given term.
+func awaitSuccessor(ctx context.Context, e *replica, to raft.ServerID, term uint64) (raft.Server, error) {
+	for {
+		changed := e.Changed()
+		if e.HasStopped() || e.ledTerm() != term {
+			return raft.Server{}, nil
+		}
+		latest, _ := e.confs.latest()
+		for _, s := range latest.conf.Servers {
+			if s.Suffrage != raft.Voter || s.ID == e.id {
+				continue
+			}
+			p := e.trans.peers.copyOf(s.ID)
+			if (s.ID == to || to == "" && !p.silent) && p.term == term && p.match >= e.trans.logEnd.last() {
+				return s, nil
+			}
+		}
+		select {
+		case <-e.trans.peers.heard:
+		case <-changed:
+		case <-ctx.Done():
+			return raft.Server{}, engine.ErrDeadline.Because("leadership stays here: no replica took it in time")
+		}
+	}
+}
+
 // endTransfer lets proposals continue if this replica still leads.
 func (e *replica) endTransfer() {
-	if e.transferring.Swap(false) {
-		e.wake() // watchRaft proposes markers until raft accepts one
-	}
+	e.transferring.Store(false)
+	e.wake() // watchRaft proposes a marker
 }

@@ -5,6 +5,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/hashicorp/raft"
 )
 
@@ -14,6 +15,8 @@ import (
 // a request with stamp r or higher was sent after newRound returned r.
 type peers struct {
 	onAnswer func() // called for a response that may confirm waiting reads; must not block
+	// heard buffers one signal that a replica has answered. Only a transfer of leadership receives from it.
+	heard chan struct{}
 
 	mu      sync.Mutex
 	round   uint64
@@ -34,8 +37,6 @@ type peer struct {
 	silent bool   // the peer did not answer the last heartbeat
 	run    uint64 // identifies the run of raft that answered the last heartbeat; a restart changes it
 
-	transferIn uint64 // the last term in which raft may have tried to transfer leadership to the peer (away.go)
-
 	catchUp        catchUp
 	installedIndex uint64
 	installedTerm  uint64
@@ -49,7 +50,7 @@ const (
 )
 
 func newPeers(onAnswer func()) *peers {
-	return &peers{onAnswer: onAnswer, known: map[raft.ServerID]*peer{}}
+	return &peers{onAnswer: onAnswer, heard: make(chan struct{}, 1), known: map[raft.ServerID]*peer{}}
 }
 
 // get returns the record of a replica, and creates it if necessary. The caller holds mu.
@@ -100,9 +101,9 @@ func (p *peers) answered(id raft.ServerID, req *raft.AppendEntriesRequest, resp 
 	x := p.get(id)
 	x.contact = time.Now()
 	x.inTerm(req.Term)
-	notify := false
+	confirms := false
 	if resp.Success && x.term == req.Term {
-		notify = p.waiting && sent > x.acked
+		confirms = p.waiting && sent > x.acked
 		x.acked = max(x.acked, sent)
 		// The success of a heartbeat confirms no entry. The success of any other request
 		// confirms all entries up to the request's last one.
@@ -110,7 +111,8 @@ func (p *peers) answered(id raft.ServerID, req *raft.AppendEntriesRequest, resp 
 		x.knownCommit = max(x.knownCommit, req.LeaderCommitIndex)
 	}
 	p.mu.Unlock()
-	if notify {
+	notify.Poke(p.heard)
+	if confirms {
 		p.onAnswer()
 	}
 }
@@ -173,6 +175,7 @@ func (p *peers) heartbeat(id raft.ServerID, answered bool, run, last uint64) (fo
 		x.knownCommit = 0
 	}
 	x.silent, x.run = false, run
+	notify.Poke(p.heard)
 	return forgot
 }
 
@@ -232,4 +235,5 @@ func (p *peers) installed(id raft.ServerID, req *raft.InstallSnapshotRequest) {
 		x.installedIndex, x.installedTerm, x.installedTimes = req.LastLogIndex, req.LastLogTerm, 0
 	}
 	x.installedTimes++
+	notify.Poke(p.heard)
 }

@@ -261,14 +261,8 @@ func (p *pending) coveredBySnapshot(index uint64, maybe error) (out []settled) {
 	return out
 }
 
-// undispatched counts the proposals that raft has neither logged nor refused.
+// undispatched counts the proposals that raft has neither logged nor refused. The caller holds mu.
 func (p *pending) undispatched() int {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	return p.undispatchedLocked()
-}
-
-func (p *pending) undispatchedLocked() int {
 	n := 0
 	for seq := p.sent; seq < p.base+uint64(p.count); seq++ {
 		if s := p.at(seq); !s.done && s.index == 0 {
@@ -292,7 +286,7 @@ func (p *pending) dispatched() <-chan struct{} {
 // wake closes the channels in the field "waiting" if raft has logged or refused every proposal. The
 // caller holds mu.
 func (p *pending) wake() {
-	if len(p.waiting) > 0 && p.undispatchedLocked() == 0 {
+	if len(p.waiting) > 0 && p.undispatched() == 0 {
 		for _, w := range p.waiting {
 			close(w)
 		}

@@ -216,7 +216,7 @@ func (p *pipeline) steer(req *raft.AppendEntriesRequest) error {
 		return errFarBehind
 	case len(req.Entries) > 0:
 		p.holdCommit(req, time.Now())
-	case time.Since(p.busy) > pauseAfter && p.t.peers.isUpToDate(p.id, req.Term, req.PrevLogEntry) && !p.t.peers.mayGetLead(p.id, req.Term):
+	case time.Since(p.busy) > pauseAfter && p.t.peers.isUpToDate(p.id, req.Term, req.PrevLogEntry):
 		return errUpToDate
 	}
 	return nil

@@ -12,9 +12,8 @@ import (
 
 // feeding says what may be proposed to raft. The inbox's lock guards it.
 type feeding struct {
-	// holding is true while proposals must wait in the inbox, because raft might refuse them:
-	// during a leadership transfer, and until the new leader's first entry (the marker) is in the
-	// log.
+	// holding is true while proposals must wait in the inbox: during a leadership transfer, and
+	// until the new leader's first entry (the marker) is in the log.
 	holding bool
 	marker  bool // propose a marker next
 }
@@ -88,7 +87,7 @@ func (e *replica) onDispatch(logs []*raft.Log) (inBackground bool) {
 	e.trans.logEnd.appending(logs[len(logs)-1].Index)
 	own, refused, marker := e.pend.dispatch(logs)
 	if len(refused) > 0 {
-		why := e.notLeader("leadership was being transferred")
+		why := e.notLeader("leadership was lost")
 		for i := range refused {
 			refused[i].Err = why
 		}

@@ -10,7 +10,7 @@ import (
 )
 
 // Heartbeats are short, and have their own connection. So they keep a leader whose entries reach nobody, as behind
-// a link that loses long packets. A transfer cannot help, because raft first sends the successor all entries.
+// a link that loses long packets. A transfer cannot help, because the successor first needs all entries.
 //
 // Such a leader falls silent, and its raft steps down when its lease ends. Its last message is a TimeoutNow to the
 // follower with the most entries. If that is lost too, the others elect a leader after their timeouts.

@@ -71,12 +71,11 @@ func (l *logEnd) wake() {
 
 // pauseReplication pauses replication to a follower that is up to date. It returns false if the
 // follower is not up to date. The pause ends before a new entry is stored, so the entry is not
-// delayed. A follower that stops answering heartbeats does not end the pause, but a transfer of leadership does
-// (see stopAwaiting).
+// delayed. A follower that stops answering heartbeats does not end the pause.
 func (t *transport) pauseReplication(id raft.ServerID) bool {
 	term := t.ledTerm()
 	first, changed := t.logEnd.watch()
-	if term == 0 || t.peers.mayGetLead(id, term) || !t.peers.isUpToDate(id, term, first) {
+	if term == 0 || !t.peers.isUpToDate(id, term, first) {
 		return false
 	}
 	limit := time.NewTimer(pauseMax)
@@ -91,7 +90,7 @@ func (t *transport) pauseReplication(id raft.ServerID) bool {
 		}
 		var last uint64
 		last, changed = t.logEnd.watch()
-		if last != first || t.ledTerm() != term || t.peers.mayGetLead(id, term) || !t.peers.isUpToDate(id, term, last) && !t.peers.silent(id) {
+		if last != first || t.ledTerm() != term || !t.peers.isUpToDate(id, term, last) && !t.peers.silent(id) {
 			return true
 		}
 	}

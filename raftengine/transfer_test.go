@@ -1,0 +1,109 @@
+package raftengine
+
+import (
+	"bytes"
+	"errors"
+	"net"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/framework/engine"
+)
+
+// failTransfersDuringASnapshot starts the group, and lets its leader try twice to hand over to a follower that is
+// receiving a snapshot. The snapshot stalls until the returned function is called.
+func failTransfersDuringASnapshot(c *cluster) (l *node, resume func()) {
+	var first atomic.Bool
+	sending, resumed := make(chan struct{}), make(chan struct{})
+	c.tap(func(conn net.Conn, _ bool, b []byte) (int, error) {
+		if bytes.Contains(b, []byte("the state")) && !first.Swap(true) {
+			close(sending)
+			<-resumed
+		}
+		return conn.Write(b)
+	})
+	c.option(trailingLogsOption, "0").Start()
+	l = c.Leader()
+	f := c.Others(l)[0]
+	f.Stop()
+	for range 3 {
+		l.Write(numbered("a", 2*maxAppendEntries)...)
+		l.Snapshot("the state")
+	}
+	f.Start()
+	<-sending
+	for range 2 {
+		if err := l.E.Transfer(l.ctx(within), f.ID); !errors.Is(err, engine.ErrDeadline) {
+			c.T.Errorf("a transfer to a follower that lacks entries: %v", err)
+		}
+	}
+	return l, sync.OnceFunc(func() { close(resumed) })
+}
+
+// raft's own second transfer would refuse all proposals until the snapshot has arrived.
+func TestFailedTransfersDoNotHoldProposals(t *testing.T) {
+	bubble(t, 3, func(_ *testing.T, c *cluster) {
+		l, resume := failTransfersDuringASnapshot(c)
+		defer resume()
+		l.Write("meanwhile")
+	})
+}
+
+// After raft's own transfers, this replica would refuse all proposals in every later term (hashicorp/raft#696).
+func TestLeadsAgainAfterFailedTransfers(t *testing.T) {
+	bubble(t, 3, func(_ *testing.T, c *cluster) {
+		l, resume := failTransfersDuringASnapshot(c)
+		defer resume()
+		l.Cut()
+		c.Until("the leader has stepped down", func() bool { return l.E.Status().Role != engine.RoleLeader })
+		l.Heal()
+		resume()
+		c.Until("it leads again", func() bool {
+			for _, n := range c.Others(l) {
+				_ = n.E.Transfer(n.ctx(within), l.ID) // only the leader can
+			}
+			return l.E.Status().Role == engine.RoleLeader
+		})
+		l.Write("in a later term")
+	})
+}
+
+// A follower that has stopped in an idle group has as many entries as the other.
+func TestTransferToAnyPassesOverASilentFollower(t *testing.T) {
+	for away := range 2 {
+		bubble(t, 3, func(t *testing.T, c *cluster) {
+			c.Start()
+			l := c.Leader()
+			stopped := c.Others(l)[away]
+			stopped.Host.UntilThrough(l.Write("a"))
+			stopped.Stop()
+			time.Sleep(time.Minute) // virtual
+			if err := l.E.Transfer(l.ctx(within), ""); err != nil {
+				t.Errorf("while %s is stopped: %v", stopped.ID, err)
+			}
+		})
+	}
+}
+
+// An entry that the successor lacks would cost it the election, and the group its leader.
+func TestCancelledTransferLetsTheElectionEnd(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		l := c.Leader()
+		to := c.Others(l)[0]
+		to.Host.UntilThrough(l.Write("a"))
+		term := l.E.Status().Term
+		release := to.disk.hang() // it cannot store its new term yet
+		if err := l.E.Transfer(l.ctx(markerRetry), to.ID); err == nil {
+			t.Error("the transfer has not waited for the successor's disk")
+		}
+		time.Sleep(2 * markerRetry) // virtual
+		release()
+		c.Until("another term has a leader", func() bool { return c.Leader().E.Status().Term > term })
+		if got := c.Leader(); got != to || got.E.Status().Term != term+1 {
+			t.Errorf("%s leads in term %d, want %s in term %d", got.ID, got.E.Status().Term, to.ID, term+1)
+		}
+	})
+}
