@@ -231,3 +231,20 @@ func TestCloneHasTheSameBytesAndNoBuilds(t *testing.T) {
 		}
 	}
 }
+
+// Many repositories ignore archives. And a plugin's program, which Git ignores, may have the name of a directory.
+func TestGitAddsAllThatACloneNeeds(t *testing.T) {
+	if _, err := exec.LookPath("git"); err != nil {
+		t.Skip(err)
+	}
+	repository := t.TempDir()
+	if _, err := New(Options{Name: "machine", Dir: filepath.Join(repository, "project"), Module: diarchysource.Source}); err != nil {
+		t.Fatal(err)
+	}
+	script := exec.Command("sh", "-ec", `echo '*.tar.gz' > .gitignore; git init -q; git add -A
+		git ls-files --error-unmatch project/diarchy-sdk.tar.gz project/machine >/dev/null`)
+	script.Dir = repository
+	if out, err := script.CombinedOutput(); err != nil {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
