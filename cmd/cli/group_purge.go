@@ -81,7 +81,7 @@ func (p *purging) run(ctx context.Context) error {
 		return p.refuse(r)
 	}
 	plan := fmt.Sprintf("a purge of group %s deletes:%s", r.Group, bulleted(append([]string{
-		fmt.Sprintf("the log and snapshots: 'group tail', 'group events' and 'group export' no longer reach back to command %d", r.Number),
+		fmt.Sprintf("the log and snapshots: 'group tail', 'group events' and 'group export' lose all commands up to %d", r.Number),
 		"the states from before upgrades: 'group revert' no longer works",
 		"the results of earlier commands: a late retry gets result_gone",
 	}, r.Copies...)))
@@ -117,11 +117,33 @@ func (p *purging) refuse(r purgeRow) error {
 	return &silent{refusal}
 }
 
-// carryOut shows the progress of the new era while it waits.
+// purgeProgress tells the steps of a purge apart by the group's era.
+type purgeProgress struct{ before *pb.GroupInfo }
+
+// stage returns "" for a status that could not be read.
+func (p *purgeProgress) stage(status *pb.GroupStatusResponse) string {
+	info := status.GetInfo()
+	if info == nil {
+		return ""
+	}
+	if p.before == nil {
+		p.before = info
+	}
+	switch {
+	case info.GetSwitch() != nil:
+		return "step 2 of 3: replacing the log and snapshots; 'diarchy group status " + info.GetSpec().GetName() + "' shows it as an engine switch"
+	case info.GetEra() == p.before.GetEra():
+		return "step 1 of 3: checking the state, and waiting for the continuous backup if there is one"
+	}
+	return "step 3 of 3: cleaning the files of each node in turn"
+}
+
+// carryOut shows the progress while it waits.
 func (p *purging) carryOut(ctx context.Context) (r purgeRow, err error) {
+	var progress purgeProgress
 	w := wait{every: 200 * time.Millisecond, out: stagesTo(p.cmd), look: func(ctx context.Context) sight {
 		status, _ := p.group.Status(ctx) // the request itself reports failures
-		return sight{stage: status.GetSwitchProgress()}
+		return sight{stage: progress.stage(status)}
 	}}
 	err = w.run(ctx, func(ctx context.Context) error {
 		m, err := p.group.Purge(ctx, p.confirm)

@@ -8,6 +8,7 @@ import (
 	"sync/atomic"
 	"testing"
 
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/server"
@@ -69,5 +70,25 @@ func TestGroupPurge(t *testing.T) {
 	}
 	if n := purges.Load(); n != 2 {
 		t.Errorf("%d purges, expected the two that were confirmed", n)
+	}
+}
+
+// Most of a purge's time passes before and after its era begins.
+func TestGroupPurgeShowsEveryStep(t *testing.T) {
+	var progress purgeProgress
+	for i, c := range []struct {
+		info *pb.GroupInfo
+		step string
+	}{
+		{nil, ""},
+		{&pb.GroupInfo{Era: 4}, "step 1 of 3"},
+		{&pb.GroupInfo{Era: 4, Switch: &pb.EngineSwitch{Era: 5}}, "step 2 of 3"},
+		{nil, ""},
+		{&pb.GroupInfo{Era: 5}, "step 3 of 3"},
+	} {
+		stage := progress.stage(&pb.GroupStatusResponse{Info: c.info})
+		if step, _, _ := strings.Cut(stage, ":"); step != c.step {
+			t.Errorf("look %d shows %q, expected %q", i, stage, c.step)
+		}
 	}
 }
