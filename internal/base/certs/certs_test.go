@@ -183,6 +183,11 @@ func TestLoadErrorsNameTheFileAndTheProblem(t *testing.T) {
 	damaged := write("damaged", "-----BEGIN CERTIFICATE-----\nAAAA\n-----END CERTIFICATE-----\n")
 	long := write("long", strings.Repeat("x", 2<<20))
 	good := d.files("ca", "n1")
+	der := func(name, path string) string {
+		text, _ := os.ReadFile(path)
+		block, _ := pem.Decode(text)
+		return write(name, string(block.Bytes))
+	}
 	for name, c := range map[string]struct {
 		f    certs.Files
 		want []string
@@ -190,6 +195,9 @@ func TestLoadErrorsNameTheFileAndTheProblem(t *testing.T) {
 		"missing":     {certs.Files{CA: good.CA, Cert: d.path("gone"), Key: good.Key}, []string{"gone", "no such file"}},
 		"no ca":       {certs.Files{Cert: good.Cert, Key: good.Key}, []string{"no certificate file"}},
 		"not PEM":     {certs.Files{CA: good.CA, Cert: text, Key: good.Key}, []string{text, "not a PEM"}},
+		"DER":         {certs.Files{CA: der("ca.der", good.CA)}, []string{"ca.der", "convert it to PEM", "openssl x509"}},
+		"DER key":     {certs.Files{CA: good.CA, Cert: good.Cert, Key: der("key.der", good.Key)}, []string{"key.der", "openssl pkey"}},
+		"PKCS #12":    {certs.Files{CA: write("all.p12", "\x30\x03\x02\x01\x03")}, []string{"all.p12", "convert it to PEM"}},
 		"damaged":     {certs.Files{CA: damaged, Cert: good.Cert, Key: good.Key}, []string{damaged, "damaged"}},
 		"too long":    {certs.Files{CA: long, Cert: good.Cert, Key: good.Key}, []string{long, "over the limit"}},
 		"ca no ca":    {certs.Files{CA: good.Cert, Cert: good.Cert, Key: good.Key}, []string{good.Cert, "not a certificate authority"}},

@@ -458,7 +458,7 @@ func loadPEM(path, what string) ([]*pem.Block, error) {
 	}
 	text, err := textfile.Read(path, fileBytesMax)
 	if err != nil {
-		return nil, fmt.Errorf("read the %s %s: %w", what, path, pathCause(err))
+		return nil, cmp.Or(refuseBinary(path), fmt.Errorf("read the %s %s: %w", what, path, pathCause(err)))
 	}
 	// If files were joined and the first had no newline at its end, package pem would skip both blocks.
 	text = strings.ReplaceAll(strings.ReplaceAll(text, "\ufeff", ""), "----------BEGIN", "-----\n-----BEGIN")
@@ -467,7 +467,7 @@ func loadPEM(path, what string) ([]*pem.Block, error) {
 		blocks = pemBlocks(textfile.TrimLines(text))
 	}
 	if len(blocks) == 0 {
-		return nil, fmt.Errorf("%s is not a PEM file; expected a %s", path, what)
+		return nil, cmp.Or(refuseBinary(path), fmt.Errorf("%s is not a PEM file; expected a %s", path, what))
 	}
 	return blocks, nil
 }
