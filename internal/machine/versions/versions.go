@@ -1,9 +1,11 @@
 // Package versions orders the versions that state machines report in fsm.Opened. Restores and upgrades both ask it.
 //
-// Versions such as "2" or "v1.3.0-rc1" have the order of Semantic Versioning. Other versions have none.
+// Versions such as "2" or "v1.3.0-rc1" have the order of Semantic Versioning. Other versions have none, except that
+// IsDowngrade also knows pre-releases such as "2.0.0rc1".
 package versions
 
 import (
+	"cmp"
 	"fmt"
 	"regexp"
 	"strings"
@@ -21,13 +23,26 @@ func Reads(machine, wrote string) bool {
 // version by chance, as "4071523" and "5.1.2027" are.
 func IsOrdered(version string) bool {
 	compared, _, _ := strings.Cut(version, "+") // the rest has no part in the order
-	return semver.IsValid(withV(version)) && !hashOrDate.MatchString(compared)
+	return semver.IsValid(withV(asSemantic(version))) && !hashOrDate.MatchString(compared)
 }
 
 // IsDowngrade reports whether a change of version certainly leads to an older one. People mean "rc10" to follow
 // "rc9", which Semantic Versioning compares as text.
 func IsDowngrade(from, to string) bool {
-	return IsOrdered(from) && IsOrdered(to) && isLower(splitNumbers(to), splitNumbers(from))
+	return IsOrdered(from) && IsOrdered(to) && isLower(splitNumbers(asSemantic(to)), splitNumbers(asSemantic(from)))
+}
+
+// preRelease matches "2.0.0rc1", "2.0b3" and "2.0.0.beta1", as Python and Ruby write them. A dot tells them from a hash.
+var preRelease = regexp.MustCompile(`^(v?\d+\.\d+)(\.\d+)?[-.]?(a|b|alpha|beta|rc)\.?(\d+)(\+.*)?$`)
+
+// asSemantic turns "2.0b3" into "2.0.0-beta.3". It returns versions that are valid or no pre-releases unchanged.
+func asSemantic(version string) string {
+	m := preRelease.FindStringSubmatch(version)
+	if m == nil || semver.IsValid(withV(version)) {
+		return version
+	}
+	stage := cmp.Or(map[string]string{"a": "alpha", "b": "beta"}[m[3]], m[3])
+	return m[1] + cmp.Or(m[2], ".0") + "-" + stage + "." + m[4]
 }
 
 var letterAndDigit = regexp.MustCompile(`([[:alpha:]])(\d)`)
