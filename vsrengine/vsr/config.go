@@ -104,7 +104,7 @@ var (
 	ErrChanging   = errors.New("vsr: another membership change is in progress")
 	ErrBasedOn    = errors.New("vsr: the membership has changed since it was read; read it again")
 	ErrChange     = errors.New("vsr: the membership does not allow this change")
-	ErrBehind     = errors.New("vsr: too few of the remaining voters have the whole log, so committed commands could be lost; try again when they have caught up")
+	ErrBehind     = errors.New("vsr: too few of the remaining voters respond and have the whole log, so committed commands could be lost; try again when they are up and have caught up")
 	ErrTarget     = errors.New("vsr: the target is not a voter, or is the primary already")
 )
 
