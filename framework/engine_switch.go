@@ -110,6 +110,9 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 		switch unable := placer.CannotRun(v.State, r.Node, nodes[r.Node].Info, switched); {
 		case !r.Reachable && nodes[r.Node].Reached:
 			add("node %s has not started its replica yet: retry in a moment", r.Name)
+		case (!r.Reachable || r.Err != "") && g.HasFixedMembers(v.State):
+			add("the replica on %s does not run, and every member must take part: start it; its engine cannot replace it, so if it is permanently lost, "+
+				"stop the group's writers, run 'diarchy group snapshot save %s FILE', and restore that into a new group", r.Name, s.Name)
 		case !r.Reachable || r.Err != "":
 			add("the replica on %s does not run, and every member must take part: start it, or replace it", r.Name)
 		case r.Machine.State != "running" && r.Machine.State != "slow":

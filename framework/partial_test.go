@@ -140,6 +140,8 @@ func TestPartialEngineIsLeftAlone_extended(t *testing.T) {
 		r.must(os.RemoveAll(nodes[2].dir))
 		r.joinAll(n, "n3")
 		r.expectPossibleAdvice(r.awaitProblem(n, "gone", "diarchy group snapshot save p0"), "p0")
+		_, err := n.SwitchEngine(r.ctx(time.Minute), "p0", service.SwitchRequest{Engine: "raft"})
+		r.refused("a switch", err, engine.ErrConflict, "diarchy group snapshot save p0")
 		r.propose(n, "p0", "with two voters")
 	})
 }

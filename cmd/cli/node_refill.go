@@ -2,10 +2,12 @@ package cli
 
 import (
 	"context"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/spf13/cobra"
 )
@@ -44,9 +46,17 @@ func refill(ctx context.Context, cmd *cobra.Command, t *target, node string) err
 		}
 	}
 	if len(errs) > 0 {
-		return &repeatable{inOneLine(errs), "the command again"}
+		return refillFailure(errs)
 	}
 	return done(cmd, map[string]any{"node": node, "groups": groups}, "no replica is left on a lost disk of %s", node)
+}
+
+// refillFailure advises a repetition, unless all groups that have failed are on engines that cannot replace a replica.
+func refillFailure(errs []error) error {
+	if slices.ContainsFunc(errs, func(err error) bool { return !errors.Is(err, client.ErrUnsupported) }) {
+		return &repeatable{inOneLine(errs), "the command again"}
+	}
+	return inOneLine(errs)
 }
 
 // awaitReturn returns the cluster's health once a node answers. A new one needs some seconds to take over its name.
