@@ -122,6 +122,9 @@ func (r *Run) Serve(ctx context.Context) error {
 			var following sync.WaitGroup
 			defer following.Wait()
 			defer end()
+			for _, g := range r.Groups {
+				following.Go(func() { r.reportStops(ctx, g.Name) })
+			}
 			if r.Project != nil {
 				following.Go(func() { r.follow(ctx, lab) })
 				for _, g := range r.Groups {
