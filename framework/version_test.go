@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/raftengine"
 )
 
 // The restore goes through every node, so it is also forwarded to the leader.
@@ -141,5 +142,55 @@ func TestDowngradeOfAHaltedGroupIsRefusedOnRequest(t *testing.T) {
 		back.RefuseDowngrade = false
 		r.must(nodes[0].ResolveDropping(r.ctx(time.Minute), "orders", back, nil))
 		all("1", "running")
+	})
+}
+
+// leisurelyNotes takes time for each batch.
+type leisurelyNotes struct{ versionedNotes }
+
+func (m *leisurelyNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) error {
+	time.Sleep(100 * time.Millisecond)
+	return m.versionedNotes.Apply(ctx, b, results)
+}
+
+// After a skip, every replica replays the commands that have waited behind the skipped one.
+func TestUpgradeRightAfterASkip(t *testing.T) {
+	t.Run("the leader replays", func(t *testing.T) { upgradeAfterSkip(t, false) })
+	t.Run("only the followers replay", func(t *testing.T) { upgradeAfterSkip(t, true) })
+}
+
+func upgradeAfterSkip(t *testing.T, awaitsLeader bool) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, raftengine.Driver())
+		r.tune = func(c *framework.NodeConfig) {
+			c.Machines = func(_, machine string) (fsm.Factory, error) {
+				_, version, _ := strings.Cut(machine, "@")
+				return func(context.Context) (fsm.Machine, error) {
+					return &leisurelyNotes{versionedNotes{version: version}}, nil
+				}, nil
+			}
+		}
+		nodes := r.form(3)
+		n, ctx := nodes[0], r.ctx(time.Minute)
+		_, err := n.CreateGroup(ctx, service.GroupSpec{Name: "orders", Machine: "plugin:notes@2", Replicas: 3})
+		r.must(err)
+		r.propose(n, "orders", "before")
+		for _, command := range []string{"deadly", "one", "two"} {
+			go func() { _, _ = n.Propose(ctx, "orders", service.Command{Data: []byte(command)}) }() // the halt fails them
+			time.Sleep(20 * time.Millisecond)                                                       // keeps their order
+		}
+		r.eventually("all replicas halt", func() bool {
+			return !slices.ContainsFunc(nodes, func(n *rigNode) bool {
+				s, _ := n.LocalStatus("orders")
+				return s.Machine.State != "halted"
+			})
+		})
+		r.must(n.ResolveDropping(ctx, "orders", service.Resolution{At: 2, Skip: true}, nil))
+		if awaitsLeader { // followers hear of the decision later
+			r.read(n, "orders")
+		}
+		if rep, err := n.UpgradeWith(ctx, "orders", "plugin:notes@3", service.UpgradeOptions{}); err != nil || len(rep.Untried) > 0 {
+			t.Errorf("not tried on %v: %v", rep.Untried, err)
+		}
 	})
 }

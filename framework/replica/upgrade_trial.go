@@ -37,6 +37,7 @@ type Trial struct {
 // Pin is called on the leader before Run. Commit then returns ErrNotUpgraded if a restore or another upgrade
 // comes in between, because the trial says nothing about the state after those.
 func (t Trial) Pin(g *Group) (Trial, error) {
+	awaitReplay(g.a.ctx, g)
 	if err := g.a.checkGate(life.Capture); err != nil { // a replay passes state machines and histories that have ended
 		return t, err
 	}
@@ -44,6 +45,14 @@ func (t Trial) Pin(g *Group) (Trial, error) {
 	_, t.basis.Machine = g.a.handle.OpenedAs()
 	_, _, _, t.basis.History = g.a.progress.Get()
 	return t, nil
+}
+
+// awaitReplay gives a state machine that replays a moment to finish. Every replica replays after a skip, so a
+// trial right after one would otherwise be refused, or find no majority.
+func awaitReplay(ctx context.Context, g *Group) {
+	ctx, cancel := context.WithTimeout(ctx, g.cfg.patience())
+	defer cancel()
+	_ = g.awaitChange(ctx, func() bool { return g.a.life().Phase() != life.Replaying }) // the caller checks the gate
 }
 
 // Run returns ErrInvalid if the replica should not switch to the state machine. A dry run returns that only if the
@@ -66,6 +75,11 @@ func (t Trial) Run(ctx context.Context, g *Group) (fsm.Opened, service.TrialRepo
 		result, err = tryReplayed(ctx, g.a.shared, run)
 	} else {
 		result, err = run.OnPresent(ctx, g.a.captures.trialSource)
+		// Not before the first attempt: a follower may hear of a skip only while the capture is queued.
+		if errors.Is(err, engine.ErrMachineDown) {
+			awaitReplay(ctx, g)
+			result, err = t.on(g, to, progress).OnPresent(ctx, g.a.captures.trialSource)
+		}
 	}
 	if err != nil && g.closing.Load() { // the others can go on without this replica
 		err = engine.ErrStopped.Because("the replica was stopped during the trial of %s; nothing was changed", t.Machine)
