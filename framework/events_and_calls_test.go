@@ -62,6 +62,7 @@ type deskRig struct {
 	t        *testing.T
 	nodes    map[string]*inprocess.Member
 	machines map[string]*durableDesk
+	disks    map[string]*engine.DiskFaults
 	seq      uint64
 }
 
@@ -74,11 +75,11 @@ func atTheDesk(t *testing.T, engines []string, test func(*testing.T, *deskRig)) 
 	for _, name := range engines {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				r := &deskRig{Cluster: noderig.New(t), t: t, nodes: map[string]*inprocess.Member{}, machines: map[string]*durableDesk{}}
+				r := &deskRig{Cluster: noderig.New(t), t: t, nodes: map[string]*inprocess.Member{}, machines: map[string]*durableDesk{}, disks: map[string]*engine.DiskFaults{}}
 				var ids []engine.NodeID
 				for _, node := range deskNodes {
 					m, _ := desk.New(t.Context())
-					r.machines[node] = &durableDesk{Machine: m}
+					r.machines[node], r.disks[node] = &durableDesk{Machine: m}, engine.NewDiskFaults()
 					r.start(node)
 					ids = append(ids, r.nodes[node].Info.ID)
 				}
@@ -99,7 +100,7 @@ func atTheDesk(t *testing.T, engines []string, test func(*testing.T, *deskRig)) 
 func (r *deskRig) start(name string) {
 	machine := r.machines[name]
 	m, err := r.Start(r.t.Context(), framework.NodeConfig{
-		Name: name, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()}, SystemEngine: "vsr",
+		Name: name, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()}, SystemEngine: "vsr", DiskFaults: r.disks[name],
 		Machines: func(string, string) (fsm.Factory, error) {
 			return func(context.Context) (fsm.Machine, error) { return machine, nil }, nil
 		},

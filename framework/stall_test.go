@@ -8,6 +8,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/testkit/desk"
@@ -66,6 +67,46 @@ func TestWaitsLeaveAStalledReplica(t *testing.T) {
 		}
 		if _, err := n.WaitAfter(ctx, "desk", call); err == nil || ctx.Err() != nil {
 			t.Errorf("a wait that no other replica takes must end: %v", err)
+		}
+	})
+}
+
+// Such a leader hears of no successor, and so takes the group for leaderless before it learns that it is behind.
+func TestRequestsLeaveALeaderWhoseDiskHangs(t *testing.T) {
+	atTheDesk(t, []string{"raft", "vsr"}, func(t *testing.T, r *deskRig) {
+		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
+		defer cancel()
+		before := r.say("wait")
+		s, err := r.node("n4").GroupStatus(ctx, "desk")
+		if err != nil {
+			t.Fatal(err)
+		}
+		name := health.Of(&s, s.Leader).Name
+		n, ended := r.node(name), make(chan error, 3)
+		go func() {
+			_, err := n.WaitAfter(ctx, "desk", before)
+			ended <- err
+		}()
+		go func() {
+			_, err := n.NextEvents(ctx, "desk", service.EventQuery{Topic: "a", After: service.AfterCommand(before)})
+			ended <- err
+		}()
+		go func() {
+			ended <- n.TailFrom(ctx, "desk", service.Token{History: before.History, Number: before.Number + 1}, func(service.TailEntry) error { return errHeard })
+		}()
+		synctest.Wait()
+		r.disks[name].Set(engine.DiskFault{Slow: time.Hour})
+		defer r.disks[name].Set(engine.DiskFault{})
+		time.Sleep(time.Second) // until the group's time is old, so that the read writes a tick
+		if _, err := n.Query(ctx, "desk", service.ReadQuery{}); err != nil {
+			t.Errorf("a linearizable read: %v", err)
+		}
+		time.Sleep(10 * time.Second) // longer than a replica waits for a leader
+		r.say("emit a one")
+		for range cap(ended) {
+			if err := <-ended; err != nil && err != errHeard || ctx.Err() != nil {
+				t.Errorf("a wait: %v", err)
+			}
 		}
 	})
 }

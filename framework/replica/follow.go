@@ -3,6 +3,7 @@ package replica
 import (
 	"context"
 	"errors"
+	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -55,6 +56,8 @@ type lookout struct {
 	stalls     *stalls
 	changes    *notify.Signal
 	checkEnded func(context.Context, service.Token) error // of Group
+
+	engineStatus func() engine.Status
 }
 
 // enter returns this replica's state, if it is of the history of the state that a subscriber has
@@ -138,10 +141,17 @@ func (l *lookout) await(ctx context.Context, one, other <-chan struct{}) error {
 	}
 }
 
+// errDiskFails is for a replica whose disk keeps it from hearing of a leader. The others may have one, so it has
+// a code with which nodes and clients turn to them.
+var errDiskFails = engine.ErrNotLeader.Because("this replica has no leader, because its disk hangs or is full: use another node, and see 'diarchy status'")
+
 // stranded returns why this replica gets no new commands, and since when. The error is nil if it
 // gets them.
 func (l *lookout) stranded() (since time.Time, why error) {
 	if since := l.leaders.noneSince(); !since.IsZero() {
+		if w := l.engineStatus().Warning; strings.HasPrefix(w, engine.WarningDiskHangs) || strings.HasPrefix(w, engine.WarningDiskFull) {
+			return since, errDiskFails
+		}
 		return since, engine.ErrNoQuorum.Because("this replica of group %q has had no leader for %s: its node is cut off from the others, or the group has lost its quorum",
 			l.replica.cfg.Identity.Name, time.Since(since).Round(time.Second))
 	}

@@ -287,7 +287,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.timekeeper = timekeeper{replica: s, proposer: &g.proposer}
 	s.source, s.captures.borrower = g.consensus, g.a.borrower
 	g.stalls.replica, g.inspector = s, newInspector(g)
-	g.lookout = lookout{replica: s, leaders: &g.leaders, stalls: &g.stalls, changes: g.changes, checkEnded: g.barrier.checkEnded}
+	g.lookout = lookout{replica: s, leaders: &g.leaders, stalls: &g.stalls, changes: g.changes, checkEnded: g.barrier.checkEnded, engineStatus: g.EngineStatus}
 	s.checker.enabled = true
 	s.kept.Store(findKept(s))
 	a := newApplier(s)

@@ -273,8 +273,8 @@ func (s *shared) excuseCapture(m *service.MachineStatus) {
 // errCapturing has a code with which nodes and clients turn to another replica.
 var errCapturing = engine.ErrNotLeader.Because("this replica's machine captures its state")
 
-// SentAway reports whether an error says that this node's replica is held up: it captures, or has stalled. See also [Staying].
-func SentAway(err error) bool { return err == errCapturing || err == errStalled }
+// SentAway reports whether an error says that this node's replica is held up: it captures, has stalled, or cannot use its disk. See also [Staying].
+func SentAway(err error) bool { return err == errCapturing || err == errStalled || err == errDiskFails }
 
 type stayingKey struct{}
 
