@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/owners"
 	"github.com/diarchy/diarchy/internal/protocol/pacing"
 	"github.com/diarchy/diarchy/internal/protocol/window"
 )
@@ -43,7 +44,7 @@ func newGroup(n *Node, info service.GroupInfo) *group {
 
 // programOwner owns the sessions of programs that embed a node, so that clients with a token can
 // neither use them nor crowd them out. No access can have this name.
-var programOwner = service.OwnerOf("embedding program")
+var programOwner = owners.Program
 
 // sessionsMax is the number of sessions in which a command is tried before it fails with
 // ErrBusy. That many sessions in a row expire only if the group evicts them as soon as they

@@ -3,6 +3,7 @@ package framework_test
 import (
 	"bytes"
 	"errors"
+	"strings"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -64,6 +65,37 @@ func TestRaisedLimitsApplyOnEveryNode(t *testing.T) {
 		if g, err := n.Ensure(ctx, configured); err != nil || g.Limits.Sessions != 60 || g.OriginalLimits().Sessions != 50 {
 			t.Errorf("with the old configuration: %+v, %v", g, err)
 		}
+	})
+}
+
+func TestKeysAreNotFullForARemovedCaller(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(3)
+		n, ctx := nodes[0], r.ctx(5*time.Minute)
+		r.atLevel(level.Max, nodes...)
+		_, err := n.Ensure(ctx, GroupSpec{Name: "notes", Machine: "builtin:notes", Limits: Limits{Keys: 10}})
+		r.must(err)
+		fill := func(caller, keys string) {
+			r.must(n.SetAccess(ctx, service.Grant{Name: caller, Certificate: caller, Rules: []service.AccessRule{{Right: service.MayWrite, Groups: "*"}}}))
+			for _, key := range strings.Split(keys, "") {
+				_, err := n.Propose(ctx, "notes", service.Command{Data: []byte(key), Key: service.IdempotencyKey{Name: key, Owner: service.OwnerOf(caller)}})
+				r.must(err)
+			}
+		}
+		expect := func(name, text string) {
+			r.eventually(name+" says: "+text, func() bool {
+				s, _ := n.GroupStatus(ctx, "notes")
+				p := s.Health.Problems
+				return len(p) == 1 && p[0].Name == name && strings.Contains(p[0].Text, text)
+			})
+		}
+		fill("ann", "123456789")
+		expect("keys-full", "access ann has used 100% of its share")
+		r.must(n.RemoveAccess(ctx, "ann"))
+		expect("near-key-limit", "90% of the limit")
+		fill("bob", "1")
+		expect("keys-full", "access bob has used 100% of its share")
 	})
 }
 

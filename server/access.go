@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/protocol/owners"
 )
 
 // need is the permission that a route or gRPC method requires, and the scope of its requests.
@@ -76,7 +77,7 @@ type caller struct {
 // fileCaller is the holder of a token from the file of a setting. All tokens of one file have the same
 // sessions, so a new line replaces an old one without a loss. No grant can have their owner's name.
 func fileCaller(setting string, all permission) *caller {
-	return &caller{name: setting, all: all, owner: service.OwnerOf("file " + setting)}
+	return &caller{name: setting, all: all, owner: owners.OfFile(setting)}
 }
 
 // listingsMin is the least rate limit for lists of nodes. Even an idle client asks for one every ten seconds.

@@ -67,6 +67,7 @@ func (s sender) replicaFor(group string, r service.ReplicaStatus) service.Replic
 	if !s.mayReadAll(group) {
 		r = withoutTexts(r)
 		r.Consumers = nil // their topics may be keys
+		leaveOut(&r.Usage.KeysCaller)
 		leaveOut(&r.Err)
 		leaveOut(&r.Era.NextErr)
 		r.Leaderships = slices.Clone(r.Leaderships)

@@ -24,7 +24,7 @@ func (n telling) LocalStatus(group string) (service.ReplicaStatus, error) {
 	r.Err, r.Machine.State, r.Machine.Err, r.Machine.Lost = card, "down", card, card
 	r.Machine.Upgrade, r.Machine.Halted = &service.UpgradeStatus{Err: card}, &service.HaltedCommand{Cause: card}
 	r.Machine.Timers.Failure, r.Machine.Kept = card, &service.KeptStatus{Err: card}
-	r.Machine.NoticeFailure = card
+	r.Machine.NoticeFailure, r.Usage.KeysCaller = card, card
 	r.States = service.StateStatus{Damage: card, Result: service.StateResult{Finding: card, Err: card}}
 	r.ArchiveLag, r.ArchiveCheck = &service.ArchiveLag{Cause: card}, &service.ArchiveCheck{Fault: card}
 	r.Machine.SnapshotFailure = &service.SnapshotFailure{Cause: card}

@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/certs"
+	"github.com/diarchy/diarchy/internal/protocol/owners"
 )
 
 // credential identifies a caller: by the SHA-256 of a token, or by a certificate.
@@ -99,7 +100,7 @@ func (c *callers) setTokens(adminToken, readToken string) {
 			next = append(next, credentialOf{credential{token: sha256.Sum256([]byte(t))}, fileCaller(name, all)})
 		}
 	}
-	add(adminToken, "client.token_file", admin)
+	add(adminToken, owners.AdminTokenFile, admin)
 	add(readToken, "client.readonly_token_file", reader)
 	c.replace(&c.files, next)
 }

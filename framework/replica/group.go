@@ -136,6 +136,8 @@ type GroupConfig struct {
 	FreshPeerState func(context.Context, engine.NodeID) (service.ReplicaStatus, bool)
 	// NameOf returns a node's name, for messages. nil means its id.
 	NameOf func(engine.NodeID) string
+	// DescribeOwner names a caller, for messages, or returns "" if it can no longer send commands. nil means that all can.
+	DescribeOwner func(service.Owner) string
 	// FetchPayload gets a staged backup from another node. May be nil.
 	FetchPayload func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error)
 	// Borrow calls Group.Lend on another node. It is only used together with PeerState. If it is nil, a

@@ -24,7 +24,11 @@ type usage struct {
 // Usage returns the size of this replica's state and its quota, as far as it has applied the log.
 func (g *Group) Usage() service.Usage {
 	u := g.a.usage.get()
-	u.Keys, u.KeysPercent = g.a.keys.Load().Usage()
+	table := g.a.keys.Load()
+	u.Keys, u.KeysPercent = table.Usage()
+	if u.KeysPercent >= service.KeysWarnPercent && g.cfg.DescribeOwner != nil {
+		u.KeysCaller, u.KeysPercent = table.FullestCaller(g.cfg.DescribeOwner)
+	}
 	return u
 }
 

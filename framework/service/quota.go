@@ -22,6 +22,9 @@ type Usage struct {
 	// Keys is the number of idempotency keys. At a KeysPercent of 100, some owner can add none.
 	Keys        int `json:"keys,omitempty"`
 	KeysPercent int `json:"keys_percent,omitempty"`
+	// KeysCaller describes that owner, from KeysWarnPercent on. Removed callers then count only towards the group's limit.
+	// It is "" if KeysPercent is of that limit.
+	KeysCaller string `json:"keys_caller,omitempty"`
 }
 
 // OriginalQuota is the quota that the group was created with. A replica that replays the whole log

@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/protocol/owners"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -73,7 +74,8 @@ func (r *Replica) config(record datadir.Record, fsys storage.FS, dir string) (re
 		FreshPeerState: func(ctx context.Context, peer engine.NodeID) (service.ReplicaStatus, bool) {
 			return r.cfg.Others.FreshReplica(ctx, id, peer)
 		},
-		NameOf: func(node engine.NodeID) string { return r.cfg.Views.Get().State.NameOf(node) },
+		DescribeOwner: func(o service.Owner) string { return owners.Describe(o, r.cfg.Views.Get().State.Access) },
+		NameOf:        func(node engine.NodeID) string { return r.cfg.Views.Get().State.NameOf(node) },
 		FetchPayload: func(ctx context.Context, from engine.NodeID, hash [32]byte) (io.ReadCloser, error) {
 			return r.cfg.Others.FetchPayload(ctx, id, from, hash)
 		},

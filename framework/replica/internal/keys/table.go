@@ -1,6 +1,7 @@
 package keys
 
 import (
+	"cmp"
 	"encoding/binary"
 	"errors"
 	"math"
@@ -182,9 +183,36 @@ func (t *Table) Usage() (count, percent int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	for owner, own := range t.byOwner {
-		percent = max(percent, 100*own/max(t.share(owner), own))
+		percent = max(percent, percentOf(own, t.share(owner)))
 	}
-	return len(t.index), max(percent, min(100, 100*len(t.index)/t.limit))
+	return len(t.index), max(percent, percentOf(len(t.index), t.limit))
+}
+
+func percentOf(used, room int) int { return 100 * used / max(room, used) }
+
+// FullestCaller is Usage without the owners for which the function returns "". It returns the function's result for
+// the owner with the most keys, and that owner's percentage. If the table as a whole is fuller, it returns "" and the table's.
+func (t *Table) FullestCaller(describe func(service.Owner) string) (caller string, percent int) {
+	type use struct {
+		owner         service.Owner
+		keys, percent int
+	}
+	var fuller []use
+	t.mu.Lock()
+	whole := percentOf(len(t.index), t.limit)
+	for owner, own := range t.byOwner {
+		if p := percentOf(own, t.share(owner)); p >= whole {
+			fuller = append(fuller, use{owner, own, p})
+		}
+	}
+	t.mu.Unlock() // the applier must not wait for the function
+	slices.SortFunc(fuller, func(a, b use) int { return cmp.Or(b.keys-a.keys, cmp.Compare(a.owner, b.owner)) })
+	for _, u := range fuller {
+		if caller := describe(u.owner); caller != "" {
+			return caller, u.percent
+		}
+	}
+	return "", whole
 }
 
 // Capture returns the table's bytes: an uvarint with the number of expired records among them, which only earlier releases
