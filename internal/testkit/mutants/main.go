@@ -4,7 +4,8 @@
 //
 // A mutant deletes a guard, drops one operand of && or ||, or moves a comparison by one. The
 // package's quick tests are compiled once, through an overlay that contains all mutants, and then
-// run for each of them. The checkout stays unchanged.
+// run for each of them. The checkout stays unchanged. With -also, the quick tests of a second
+// package run after them.
 //
 // A mutant survives if the tests pass. The command fails unless the survivor is listed, with the
 // reason why it is harmless, in the package's testdata/survivors. It also fails for an entry that
@@ -31,6 +32,7 @@ import (
 
 type options struct {
 	dir     string // of the package
+	also    string // the directory of a second package with tests, or empty
 	work    string
 	only    *regexp.Regexp
 	run     string
@@ -46,6 +48,7 @@ func main() {
 		o.only, err = regexp.Compile(s)
 		return err
 	})
+	flag.StringVar(&o.also, "also", "", "also run the tests of the package in this directory, such as ./storage/journal for ./storage/sharedlog")
 	flag.StringVar(&o.run, "run", "", "run only these tests, as in 'go test', to see quickly which mutants a new test notices")
 	flag.IntVar(&o.sample, "sample", 0, "test only so many mutants; 0 for all")
 	flag.Uint64Var(&o.seed, "seed", 1, "draws the sample")
@@ -78,7 +81,11 @@ func run(ctx context.Context, o options, out io.Writer) error {
 	if len(chosen) == 0 {
 		return errors.New("no mutant matches")
 	}
-	tests, err := buildTests(ctx, pkg, o.run)
+	dirs := []string{o.dir}
+	if o.also != "" {
+		dirs = append(dirs, o.also)
+	}
+	tests, err := buildTests(ctx, pkg, dirs, o.run)
 	if err != nil {
 		return err
 	}

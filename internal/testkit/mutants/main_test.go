@@ -78,6 +78,36 @@ is listed, but does not exist: sample.go Gone: delete guard x
 	}
 }
 
+// Each package's tests notice one of the two mutants. Those of the second read their own testdata.
+func TestSecondPackage_extended(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("needs sh")
+	}
+	dir := t.TempDir()
+	writeFiles(t, dir, map[string]string{
+		"go.mod": "module sample\n\ngo 1.26\n", "sample.go": sample, "sample_test.go": sampleTest, "user/testdata/input": "abc",
+		"user/user_test.go": `package user
+
+import (
+	"os"
+	"sample"
+	"testing"
+)
+
+func TestOff(t *testing.T) {
+	if b, _ := os.ReadFile("testdata/input"); sample.Clamp(len(b), 2, false) != 3 {
+		t.Fail()
+	}
+}
+`,
+	})
+	var out strings.Builder
+	o := options{dir: dir, also: filepath.Join(dir, "user"), work: t.TempDir(), only: regexp.MustCompile("drop"), workers: 2}
+	if err := run(t.Context(), o, &out); err != nil || !strings.HasSuffix(out.String(), "0 of 2 mutants survive\n") {
+		t.Errorf("got %v and\n%s", err, &out)
+	}
+}
+
 func TestOnlyTheSameRunResumes(t *testing.T) {
 	dir, mutants := t.TempDir(), []mutant{{number: 1}, {number: 2}}
 	open := func(digest string) *results {

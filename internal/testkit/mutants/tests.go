@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// tests is the compiled test program of a mutated package.
+// tests has the test programs that were compiled with a mutated package.
 type tests struct {
-	dir        string // of the package
-	pattern    string // selects the tests
+	dirs       []string // of the packages whose tests run, one for each program
+	pattern    string   // selects the tests
 	scratch    string
-	digest     []byte // of the pattern, the program and the package's testdata
-	cpuSeconds int    // limit for one run
+	digest     []byte // of the pattern, the programs and their testdata
+	cpuSeconds int    // limit for one run of a program
 }
 
 // A mutant may loop or allocate for ever. Its limit is CPU time, so that a busy computer does not kill a survivor.
@@ -29,12 +29,12 @@ const (
 )
 
 // buildTests compiles the tests, and checks that they pass without a mutant.
-func buildTests(ctx context.Context, p *mutatedPackage, pattern string) (_ *tests, err error) {
+func buildTests(ctx context.Context, p *mutatedPackage, dirs []string, pattern string) (_ *tests, err error) {
 	scratch, err := os.MkdirTemp("", "mutants")
 	if err != nil {
 		return nil, err
 	}
-	t := &tests{dir: p.dir, pattern: pattern, scratch: scratch, cpuSeconds: 3600}
+	t := &tests{dirs: dirs, pattern: pattern, scratch: scratch, cpuSeconds: 3600}
 	defer func() {
 		if err != nil {
 			t.remove()
@@ -44,10 +44,12 @@ func buildTests(ctx context.Context, p *mutatedPackage, pattern string) (_ *test
 	if err != nil {
 		return nil, err
 	}
-	build := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay, "-o", t.program())
-	build.Dir = p.dir
-	if out, err := build.CombinedOutput(); err != nil {
-		return nil, fmt.Errorf("compile the tests: %w\n%s", err, out)
+	for i, dir := range dirs {
+		build := exec.CommandContext(ctx, "go", "test", "-c", "-vet=off", "-ldflags=-s -w", "-overlay", overlay, "-o", t.program(i))
+		build.Dir = dir
+		if out, err := build.CombinedOutput(); err != nil {
+			return nil, fmt.Errorf("compile the tests in %s: %w\n%s", dir, err, out)
+		}
 	}
 	passed, baseline, err := t.run(ctx, 0)
 	if err != nil {
@@ -60,7 +62,7 @@ func buildTests(ctx context.Context, p *mutatedPackage, pattern string) (_ *test
 	return t, t.computeDigest()
 }
 
-func (t *tests) program() string { return filepath.Join(t.scratch, "tests") }
+func (t *tests) program(i int) string { return filepath.Join(t.scratch, fmt.Sprint("tests", i)) }
 
 func (t *tests) remove() { _ = os.RemoveAll(t.scratch) }
 
@@ -84,7 +86,7 @@ func (t *tests) computeDigest() error {
 		sum.Write(b)
 		return err
 	}
-	err := filepath.WalkDir(filepath.Join(t.dir, "testdata"), func(path string, d fs.DirEntry, err error) error {
+	visit := func(path string, d fs.DirEntry, err error) error {
 		switch {
 		case errors.Is(err, fs.ErrNotExist):
 			return nil
@@ -92,8 +94,11 @@ func (t *tests) computeDigest() error {
 			return err
 		}
 		return add(path)
-	})
-	err = errors.Join(err, add(t.program()))
+	}
+	var err error
+	for i, dir := range t.dirs {
+		err = errors.Join(err, filepath.WalkDir(filepath.Join(dir, "testdata"), visit), add(t.program(i)))
+	}
 	t.digest = sum.Sum(nil)
 	return err
 }
@@ -106,17 +111,22 @@ type usage struct {
 
 // run runs the quick tests with a mutant, or without one for number 0.
 func (t *tests) run(ctx context.Context, number int) (passed bool, u usage, err error) {
-	cmd := exec.CommandContext(ctx, "sh", "-c", limited, "sh", fmt.Sprint(t.cpuSeconds),
-		t.program(), "-test.failfast", "-test.run="+t.pattern, "-test.skip="+slowerTests, "-test.timeout=10m")
-	cmd.Dir = t.dir
-	cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", variable, number), "GOMAXPROCS=1")
-	u.output, err = cmd.CombinedOutput()
-	if ctx.Err() != nil {
-		return false, u, ctx.Err()
+	for i, dir := range t.dirs {
+		cmd := exec.CommandContext(ctx, "sh", "-c", limited, "sh", fmt.Sprint(t.cpuSeconds),
+			t.program(i), "-test.failfast", "-test.run="+t.pattern, "-test.skip="+slowerTests, "-test.timeout=10m")
+		cmd.Dir = dir
+		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", variable, number), "GOMAXPROCS=1")
+		u.output, err = cmd.CombinedOutput()
+		if ctx.Err() != nil {
+			return false, u, ctx.Err()
+		}
+		if cmd.ProcessState == nil {
+			return false, u, err
+		}
+		u.cpu += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
+		if err != nil {
+			return false, u, nil
+		}
 	}
-	if cmd.ProcessState == nil {
-		return false, u, err
-	}
-	u.cpu = cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-	return err == nil, u, nil
+	return true, u, nil
 }
