@@ -1,0 +1,92 @@
+package journal_test
+
+import (
+	"bytes"
+	"syscall"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/diarchy/diarchy/storage/memfs"
+	"github.com/diarchy/diarchy/vsrengine/vsr"
+)
+
+// These tests are about a segment that has a part of the log, while the shared log has the rest.
+
+const firstSegmentOfNode = "node/groups/0/log/0000000000000000.seg"
+
+func TestEntryBeforeTheDeferredOnesCanBeRead(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 2)
+		n.open()
+		defer n.close()
+		o, w := n.owners[0], n.chains[0].run(1, 50)[0]
+		o.store(w)
+		n.attach()
+		if body, err := o.j.Body(w.Entry.Op, w.Entry.Checksum); err != nil || !bytes.Equal(body, w.Entry.Body) {
+			t.Errorf("read %d bytes: %v", len(body), err)
+		}
+	})
+}
+
+// The bad block reads as zeros each time, so its writes must be applied together.
+func TestBacklogRewritesABadBlock(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := busyNode(t)
+		defer n.close()
+		left := n.crashed()
+		left.fs.Unreadable(firstSegmentOfNode, left.firstDeferredBlock(), blockBytes)
+		left.applyBacklog()
+		left.fs.Readable()
+		left.expectWhole("after the block was written again")
+	})
+}
+
+// The last block also has an entry that only the segment has. Zeros in place of an unreadable block would destroy it.
+func TestBacklogWaitsForAnUnreadableSegment(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := busyNode(t)
+		defer n.close()
+		n.attach()
+		o := n.owners[0]
+		o.store(n.chains[0].run(1, 2*blockBytes)...)
+		n.fs.Fail(memfs.Write, framesFile, syscall.EIO)
+		o.store(n.chains[0].run(1, 10)...)
+		left := n.crashed()
+		left.fs.Unreadable(firstSegmentOfNode, blockBytes, 64*blockBytes)
+		left.applyBacklog()
+		left.fs.Readable()
+		left.expectWhole("when the disk works again")
+	})
+}
+
+func TestFailedJournalWithoutDeferredWrites(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := busyNode(t)
+		defer n.close()
+		o := n.owners[0]
+		o.store(n.chains[0].run(2, 100<<10)...) // too large for the shared log; the second begins a new segment
+		n.fs.Fail(memfs.Write, "groups/0/record", syscall.EIO)
+		o.append(vsr.Write{Kind: vsr.WriteRecord, Record: record(2)})
+		time.Sleep(time.Second)
+		if o.j.Close() == nil {
+			t.Fatal("the journal has not failed")
+		}
+		found := o.open()
+		n.expectEntries("opened again", 0, &found.State)
+	})
+}
+
+// firstDeferredBlock returns the offset of the first empty block in the first segment of journal 0.
+func (n *node) firstDeferredBlock() int64 {
+	used := len(bytes.TrimRight(n.fs.Bytes(firstSegmentOfNode), "\x00"))
+	return int64((used + blockBytes - 1) / blockBytes * blockBytes)
+}
+
+// applyBacklog opens and closes the shared log of a stopped node.
+func (n *node) applyBacklog() {
+	n.openLog(2)
+	if err := n.log.Close(); err != nil {
+		n.t.Fatal(err)
+	}
+}
