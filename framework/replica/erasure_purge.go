@@ -159,15 +159,36 @@ func (p Purge) Finish(ctx context.Context, m PurgeMark, copies []string) (unknow
 	if err := p.checkState(m); err != nil {
 		return nil, err
 	}
-	if opened, _ := p.g.a.handle.OpenedAs(); opened.Capabilities.Durable {
-		if _, err := p.g.Shrink(ctx); err != nil {
-			return nil, err
-		}
+	if err := p.reload(ctx, m); err != nil {
+		return nil, err
 	}
 	if err := p.remove(ctx, m, copies); err != nil {
 		return nil, err
 	}
 	return p.audit(ctx, m)
+}
+
+// reload replaces the state machine with one that has seen nothing but a snapshot of the new era, and the log after it.
+// The old one may remember more than its state: the key-value machine keeps recent changes for watches.
+func (p Purge) reload(ctx context.Context, m PurgeMark) error {
+	if opened, _ := p.g.a.handle.OpenedAs(); opened.Capabilities.Durable {
+		_, err := p.g.Shrink(ctx)
+		return err
+	}
+	if err := p.g.makeWayForRestart(ctx); err != nil {
+		return err
+	}
+	err := p.g.a.startAnew(ctx, func(a *applier) error {
+		if err := p.checkState(m); err != nil {
+			return err
+		}
+		a.closeMachine(toShrink, nil)
+		return nil
+	})
+	if err != nil {
+		return err
+	}
+	return p.g.awaitRebuilt(ctx)
 }
 
 // checkEra returns nil if neither the log nor a snapshot is from before the purge's entry.

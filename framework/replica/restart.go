@@ -28,7 +28,7 @@ const (
 	toSkip                         // a command has thrown, and may have left some of its effects
 	toUndo                         // the machine has executed a command that the group has skipped
 	toRebuild                      // another replica's state replaces this one's
-	toShrink                       // smaller files with the same state replace the machine's
+	toShrink                       // the same state is loaded again, without what was deleted from it
 	toSpare                        // the node lacks the memory for the machine
 	afterLoss                      // the machine has died, has hung, or could not start
 	withoutState                   // there is no state to start from

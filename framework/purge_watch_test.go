@@ -1,0 +1,45 @@
+package framework_test
+
+import (
+	"bytes"
+	"errors"
+	"testing"
+	"time"
+
+	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/fsm/kv"
+)
+
+// TestPurgeDropsTheChangesForWatches: the key-value machine keeps recent changes in memory, with their values.
+func TestPurgeDropsTheChangesForWatches(t *testing.T) {
+	switching(t, plainKV, func(t *testing.T, r *switchRig) {
+		ask := func(w *kv.Watch) (isExposed bool, _ error) {
+			a, err := r.group.Query(t.Context(), w.Query(), client.ReadOptions{})
+			r.must(err)
+			_, err = w.Answer(a.Value, [16]byte{})
+			return bytes.Contains(a.Value, []byte(erased)), err
+		}
+		earlier := func() *kv.Watch { return kv.ContinueWatch("", false, kv.Position{Number: 1}) }
+		r.writeAndDelete()
+		caughtUp := earlier()
+		if isExposed, err := ask(caughtUp); !isExposed || err != nil {
+			t.Fatalf("before the purge, the watch lacks the text: %v", err)
+		}
+		_, err := r.purge()
+		r.must(err)
+		if isExposed, err := ask(earlier()); isExposed || !errors.Is(err, kv.ErrCompacted) {
+			t.Errorf("an earlier position: exposed %v, %v", isExposed, err)
+		}
+		if _, err := ask(caughtUp); err != nil {
+			t.Errorf("a watch that had caught up: %v", err)
+		}
+
+		r.propose(kv.Put(erased, nil, time.Second))
+		time.Sleep(time.Minute)
+		_, err = r.purge()
+		r.must(err)
+		if isExposed, _ := ask(kv.ContinueWatch("", false, kv.Position{Number: 4})); isExposed {
+			t.Error("a key that has expired after the last command is exposed")
+		}
+	})
+}
