@@ -156,7 +156,7 @@ func (l *Log) Repair(logs []*raft.Log) error {
 func (l *Log) Cut(index uint64) error {
 	l.mu.Lock()
 	flags := uint32(flagCut)
-	if index <= l.first {
+	if index <= l.first || l.last == 0 {
 		flags |= flagBegins
 	}
 	l.mu.Unlock()

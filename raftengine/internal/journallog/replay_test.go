@@ -112,8 +112,15 @@ func TestEntryDamagedTwice(t *testing.T) {
 	}
 }
 
-// Damage no longer matters when the whole log has been truncated, even after a restart.
+// Damage no longer matters when the whole log has been truncated, even after a restart. A repair truncates from
+// index 1 if the damage has left no entry.
 func TestTruncatedLogReportsNoDamage(t *testing.T) {
+	for _, from := range []uint64{0, 1} {
+		t.Run(fmt.Sprint("from ", from), func(t *testing.T) { truncateDamagedLog(t, from) })
+	}
+}
+
+func truncateDamagedLog(t *testing.T, from uint64) {
 	l := newJournalTest(t)
 	defer func() { l.close() }()
 	l.must(l.StoreLogs(entries(1, 1, 10)))
@@ -127,7 +134,10 @@ func TestTruncatedLogReportsNoDamage(t *testing.T) {
 	if d, err := l.Damage(0); err != nil || !d.Uncertain {
 		t.Fatalf("without its first file: %+v, %v", d, err)
 	}
-	l.must(l.Cut(0))
+	if from > 0 {
+		l.must(l.DeleteRange(1, 10))
+	}
+	l.must(l.Cut(from))
 	l.must(l.StoreLogs(entries(3, 20, 22)))
 	l.close()
 	l.open()
