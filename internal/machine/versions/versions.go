@@ -1,13 +1,14 @@
 // Package versions orders the versions that state machines report in fsm.Opened. Restores and upgrades both ask it.
 //
-// Versions such as "2" or "v1.3.0-rc1" have the order of Semantic Versioning. Other versions have none, except that
-// IsDowngrade also knows pre-releases such as "2.0.0rc1".
+// Versions such as "2" or "v1.3.0-rc1" have the order of Semantic Versioning, except where people mean another: see
+// isLower. Other versions have none, except that IsDowngrade also knows pre-releases such as "2.0.0rc1".
 package versions
 
 import (
 	"cmp"
 	"fmt"
 	"regexp"
+	"strconv"
 	"strings"
 
 	"golang.org/x/mod/semver"
@@ -26,10 +27,9 @@ func IsOrdered(version string) bool {
 	return semver.IsValid(withV(asSemantic(version))) && !hashOrDate.MatchString(compared)
 }
 
-// IsDowngrade reports whether a change of version certainly leads to an older one. People mean "rc10" to follow
-// "rc9", which Semantic Versioning compares as text.
+// IsDowngrade reports whether a change of version certainly leads to an older one.
 func IsDowngrade(from, to string) bool {
-	return IsOrdered(from) && IsOrdered(to) && isLower(splitNumbers(asSemantic(to)), splitNumbers(asSemantic(from)))
+	return IsOrdered(from) && IsOrdered(to) && isLower(asSemantic(to), asSemantic(from))
 }
 
 // preRelease matches "2.0.0rc1", "2.0b3" and "2.0.0.beta1", as Python and Ruby write them. A dot tells them from a hash.
@@ -45,13 +45,6 @@ func asSemantic(version string) string {
 	return m[1] + cmp.Or(m[2], ".0") + "-" + stage + "." + m[4]
 }
 
-var letterAndDigit = regexp.MustCompile(`([[:alpha:]])(\d)`)
-
-// splitNumbers turns "1.0.0-rc9" into "1.0.0-rc.9".
-func splitNumbers(version string) string {
-	return letterAndDigit.ReplaceAllString(strings.TrimPrefix(version, "v"), "$1.$2")
-}
-
 // RefuseDowngrade returns the error for a downgrade that nobody has asked for, or nil for any other change.
 func RefuseDowngrade(from, to string) error {
 	if !IsDowngrade(from, to) {
@@ -62,9 +55,32 @@ func RefuseDowngrade(from, to string) error {
 		"unless the group is halted, 'diarchy group revert' returns to the earlier data too", to, from)
 }
 
+// isLower departs from Semantic Versioning twice. People mean "rc10" to follow "rc9", which it compares as text. And
+// 'git describe' calls the fourth commit after a tag "v1.2.0-4-g3f0c2a9", which it takes for a prerelease of that tag.
 func isLower(a, b string) bool {
-	a, b = withV(a), withV(b)
-	return semver.IsValid(a) && semver.IsValid(b) && semver.Compare(a, b) < 0
+	tagA, commitsA := cutCommits(a)
+	tagB, commitsB := cutCommits(b)
+	tagA, tagB = withV(splitNumbers(tagA)), withV(splitNumbers(tagB))
+	return semver.IsValid(tagA) && semver.IsValid(tagB) && cmp.Or(semver.Compare(tagA, tagB), cmp.Compare(commitsA, commitsB)) < 0
+}
+
+var gitDescribe = regexp.MustCompile(`^(.+)-(\d{1,9})-g[[:xdigit:]]{6,}(-dirty)?$`)
+
+// cutCommits splits the output of 'git describe'. Any other version is a tag with no commits after it.
+func cutCommits(version string) (tag string, commits int) {
+	m := gitDescribe.FindStringSubmatch(version)
+	if m == nil {
+		return version, 0
+	}
+	commits, _ = strconv.Atoi(m[2]) // nine digits fit
+	return m[1], commits
+}
+
+var letterAndNumber = regexp.MustCompile(`([[:alpha:]])0*(\d)`)
+
+// splitNumbers turns "1.0.0-rc9" and "1.0.0-rc09" into "1.0.0-rc.9".
+func splitNumbers(version string) string {
+	return letterAndNumber.ReplaceAllString(strings.TrimPrefix(version, "v"), "$1.$2")
 }
 
 // hashOrDate matches six hexadecimal digits, which YYMMDD has too, or a year.

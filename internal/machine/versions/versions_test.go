@@ -18,11 +18,28 @@ func TestReads(t *testing.T) {
 	}
 }
 
+// TestReadsOnlyEarlier has pairs that Semantic Versioning orders the other way, and their neighbors.
+func TestReadsOnlyEarlier(t *testing.T) {
+	for _, c := range [][2]string{
+		{"1.0.0-rc10", "1.0.0-rc9"}, {"1.0.0-rc10", "1.0.0-rc09"}, {"2.0.0", "1.0.0-a01"},
+		{"v1.2.0-4-g3f0c2a9", "v1.2.0"}, {"v1.2.0-10-g3f0c2a9", "v1.2.0-9-g9f0c2a9-dirty"},
+		{"v1.2.1", "v1.2.0-4-g3f0c2a9"}, {"v1.2.0", "v1.2.0-rc1-4-g3f0c2a9"},
+	} {
+		if later, earlier := c[0], c[1]; !Reads(later, earlier) || Reads(earlier, later) {
+			t.Errorf("%q does not follow %q", later, earlier)
+		}
+	}
+	if a, b := "v1.2.0-4-g3f0c2a9", "v1.2.0-4-g9f0c2a9"; Reads(a, b) || Reads(b, a) {
+		t.Error("two branches have an order")
+	}
+}
+
 func TestIsDowngrade(t *testing.T) {
 	for _, c := range [][2]string{
 		{"2", "1"}, {"10", "9"}, {"v1.10.0", "1.9.3"}, {"1.1", "1"}, {"1.0.0", "1.0.0-rc1"}, {"1.0.4712", "1.0.4711"},
 		{"2.0.0+3f0c2a9", "1.0.0+20270104"}, {"12028", "12027"}, {"v1.0.0-rc10", "1.0.0-rc9"}, {"1.0.0-rc1", "1.0.0-beta12"},
 		{"2.0.0", "2.0.0rc1"}, {"2.0.0rc1", "1.9"}, {"2.0rc10", "2.0.0-rc9"}, {"2.0b1", "2.0a7"}, {"2.0.0b2", "2.0.0-beta.1"}, {"2", "2.0.0.beta1+x"},
+		{"1.0.0-rc02", "1.0.0-rc01"},
 	} {
 		if newer, older := c[0], c[1]; !IsDowngrade(newer, older) || IsDowngrade(older, newer) {
 			t.Errorf("%q is not newer than %q", newer, older)
