@@ -213,10 +213,11 @@ var versionField = regexp.MustCompile(`(?:fsm\.Opened|sqlite\.TypedConfig|(?:sql
 // versionInGo returns the version that a machine's Open or its Config gives as a literal, or "". It looks in a project's
 // main package, and in the directories just below it.
 func versionInGo(dir string) string {
-	own, _ := filepath.Glob(filepath.Join(dir, "*.go"))
-	below, _ := filepath.Glob(filepath.Join(dir, "*", "*.go"))
+	project := os.DirFS(dir) // its path is no pattern
+	own, _ := fs.Glob(project, "*.go")
+	below, _ := fs.Glob(project, "*/*.go")
 	for _, file := range append(own, below...) {
-		source, _ := os.ReadFile(file) // the compiler says why not
+		source, _ := fs.ReadFile(project, file) // the compiler says why not
 		if m := versionField.FindSubmatch(source); m != nil && !strings.HasSuffix(file, "_test.go") {
 			return string(m[1])
 		}
