@@ -7,6 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 )
 
@@ -40,6 +41,26 @@ func TestPurgeDropsTheChangesForWatches(t *testing.T) {
 		r.must(err)
 		if isExposed, _ := ask(kv.ContinueWatch("", false, kv.Position{Number: 4})); isExposed {
 			t.Error("a key that has expired after the last command is exposed")
+		}
+	})
+}
+
+// A plugin or a wrapper hides the machine's ForgetChanges.
+func TestPurgeRestartsAMachineThatCannotForget(t *testing.T) {
+	switching(t, func() fsm.Machine { return struct{ fsm.Machine }{kv.New()} }, func(t *testing.T, r *switchRig) {
+		isExposed := func() bool {
+			a, err := r.group.Query(t.Context(), kv.ContinueWatch("", false, kv.Position{Number: 1}).Query(), client.ReadOptions{})
+			r.must(err)
+			return bytes.Contains(a.Value, []byte(erased))
+		}
+		r.writeAndDelete()
+		if !isExposed() {
+			t.Fatal("before the purge, the watch lacks the text")
+		}
+		_, err := r.purge()
+		r.must(err)
+		if isExposed() {
+			t.Error("after the purge, the watch has the text")
 		}
 	})
 }

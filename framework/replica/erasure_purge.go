@@ -159,7 +159,7 @@ func (p Purge) Finish(ctx context.Context, m PurgeMark, copies []string) (unknow
 	if err := p.checkState(m); err != nil {
 		return nil, err
 	}
-	if err := p.reload(ctx, m); err != nil {
+	if err := p.forget(ctx, m); err != nil {
 		return nil, err
 	}
 	if err := p.remove(ctx, m, copies); err != nil {
@@ -168,17 +168,33 @@ func (p Purge) Finish(ctx context.Context, m PurgeMark, copies []string) (unknow
 	return p.audit(ctx, m)
 }
 
-// reload replaces the state machine with one that has seen nothing but a snapshot of the new era, and the log after it.
-// The old one may remember more than its state: the key-value machine keeps recent changes for watches.
-func (p Purge) reload(ctx context.Context, m PurgeMark) error {
+// A forgetter is a state machine that drops what it remembers beside its state. The key-value machine keeps recent
+// changes for watches, which a restart would end.
+type forgetter interface {
+	ForgetChanges(number uint64, time int64)
+}
+
+// forget leaves the replica with a state machine that remembers nothing from before the mark. Unless that is a forgetter,
+// it is replaced with one that has seen only a snapshot of the new era, and the log after it.
+func (p Purge) forget(ctx context.Context, m PurgeMark) error {
 	if opened, _ := p.g.a.handle.OpenedAs(); opened.Capabilities.Durable {
 		_, err := p.g.Shrink(ctx)
+		return err
+	}
+	err := p.g.a.startAnew(ctx, func(a *applier) error {
+		if f, ok := a.machine.(forgetter); ok {
+			f.ForgetChanges(m.Point.Number, m.Point.Time)
+			return nil
+		}
+		return errors.ErrUnsupported
+	})
+	if err != errors.ErrUnsupported {
 		return err
 	}
 	if err := p.g.makeWayForRestart(ctx); err != nil {
 		return err
 	}
-	err := p.g.a.startAnew(ctx, func(a *applier) error {
+	err = p.g.a.startAnew(ctx, func(a *applier) error {
 		if err := p.checkState(m); err != nil {
 			return err
 		}

@@ -82,6 +82,21 @@ func (m *Machine) trimRecent(bytesMax int) {
 	m.share.resize(m.recent.bytes)
 }
 
+// ForgetChanges drops what the machine keeps for watches, up to the command with the given number and the group's
+// time after it. A purge calls it, because those changes have deleted keys and values.
+func (m *Machine) ForgetChanges(number uint64, time int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	bytesKept := 0
+	for _, c := range m.recent.after(number) {
+		isEarlierTick := bytesKept == 0 && c.number == number+1 && c.at != 0 && c.at <= time
+		if !isEarlierTick {
+			bytesKept += len(c.key) + len(c.value) + changedOverhead
+		}
+	}
+	m.trimRecent(bytesKept)
+}
+
 func (r *recent) trim(bytesMax int) {
 	for r.bytes > bytesMax {
 		c := &r.changes[r.first]
