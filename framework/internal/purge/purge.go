@@ -225,14 +225,8 @@ func (r *run) carryOut(ctx context.Context) error {
 		return err
 	}
 	members := r.status.Placed
-	if obstacles := r.obstacles(ctx); len(obstacles) > 0 {
-		return errors.New(strings.Join(obstacles, "; "))
-	}
-	if !slices.Equal(members, r.status.Placed) {
-		return errors.New("its members have changed")
-	}
-	if err := r.cfg.NewEra(ctx, &r.status); err != nil {
-		return fmt.Errorf("replace the log: %w", err)
+	if err := r.replaceLog(ctx, members); err != nil {
+		return err
 	}
 	for _, id := range r.members() {
 		if err := r.finishOn(ctx, id, true); err != nil {
@@ -250,6 +244,26 @@ func (r *run) carryOut(ctx context.Context) error {
 		}
 	}
 	return r.checkHistory(ctx)
+}
+
+// replaceLog returns when the group has an era that begins after the purge's entry. The first one may not: NewEra joins
+// that of another purge, which can have ended the old log already.
+func (r *run) replaceLog(ctx context.Context, members []engine.NodeID) error {
+	for range 2 {
+		if obstacles := r.obstacles(ctx); len(obstacles) > 0 {
+			return errors.New(strings.Join(obstacles, "; "))
+		}
+		if !slices.Equal(members, r.status.Placed) {
+			return errors.New("its members have changed")
+		}
+		if err := r.cfg.NewEra(ctx, &r.status); err != nil {
+			return fmt.Errorf("replace the log: %w", err)
+		}
+		if g := r.cfg.Views.Get().ByID[r.target.Info.ID]; g != nil && g.Era.Base >= r.mark.Entry {
+			return nil
+		}
+	}
+	return errors.New("another purge is in progress")
 }
 
 func (r *run) finishOn(ctx context.Context, id engine.NodeID, isMember bool) error {
