@@ -135,6 +135,30 @@ func withSavedAdders(c *NodeConfig) {
 	}
 }
 
+func TestDestroyedGroupLeavesTheSharedLog(t *testing.T) {
+	const secret = "\x00ines.7Qx@example.org" // as a command, it adds 0
+	dir, disk := withoutRealFiles(t), memfs.New()
+	runOn(t, disk, dir, "vsr", func(n memoryNode) {
+		n.form()
+		n.keepBusy()
+		n.must("add", func(ctx context.Context) error {
+			_, err := n.Propose(ctx, "g0", service.Command{Data: []byte(secret)})
+			return err
+		})
+		if held, _ := residue.Find(disk, filepath.Join(dir, "shared-log"), secret); len(held) == 0 {
+			n.t.Fatal("the command is not in the shared log")
+		}
+		n.must("destroy", func(ctx context.Context) error { return n.DestroyGroup(ctx, "g0", "g0") })
+		time.Sleep(time.Minute) // virtual
+		if left, err := residue.Find(disk, dir, secret); err != nil || len(left) > 0 {
+			n.t.Errorf("left in %v, %v", left, err)
+		}
+		if sum := n.addTo(1, 0); sum != busyRounds {
+			n.t.Errorf("another group has the sum %d, want %d", sum, busyRounds)
+		}
+	})
+}
+
 // A power cut follows each step of a purge that syncs or removes something, while the shared log has the newest writes of
 // other groups too.
 func TestPowerCutAtEveryStepOfAPurge_extended(t *testing.T) {

@@ -161,7 +161,7 @@ func (n *Node) connectControllers() {
 	n.reconciler = reconciler.New(reconciler.Config{
 		ID: c.ID, Tick: c.Tick, Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Room: n.room, Lineage: n.lineage,
 		Replicas: n.replicas, Survey: n.survey, Catalogue: n.catalogue, Levels: n.levels, Registration: n.registration,
-		Changed: n.changed, Log: n.log,
+		SharedLog: n.sharedLog, Changed: n.changed, Log: n.log,
 	})
 	n.builds = builds.New(builds.Config{
 		ID: c.ID, Name: c.Name, Tick: c.Tick, CallTimeout: c.CallTimeout, Now: c.Now,

@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"log/slog"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -21,6 +22,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
 // Config is what a Reconciler needs of its node. framework.NodeConfig documents the settings.
@@ -29,6 +31,7 @@ type Config struct {
 	Tick time.Duration
 
 	Dir          *datadir.Dir
+	SharedLog    *sharedlog.Log
 	Identity     *identity.Identity
 	Views        *view.Latest
 	Gossip       *gossip.Listener
@@ -44,23 +47,26 @@ type Config struct {
 	Log     *slog.Logger
 }
 
-// A Reconciler compares the node's replicas with the catalogue, and acts on the difference. It has one goroutine.
+// A Reconciler compares the node's replicas with the catalogue, and acts on the difference. One goroutine does that, and
+// another erases the shared log.
 type Reconciler struct {
 	cfg       *Config
 	leftovers *leftovers
+	eraseWake chan struct{} // signals that a destroyed group's replica is gone
 }
 
 // New returns a Reconciler that has not started.
 func New(c Config) *Reconciler {
-	return &Reconciler{cfg: &c, leftovers: &leftovers{cfg: &c, unmarked: map[engine.UUID]bool{}}}
+	return &Reconciler{cfg: &c, leftovers: &leftovers{cfg: &c, unmarked: map[engine.UUID]bool{}}, eraseWake: make(chan struct{}, 1)}
 }
 
 // Start runs the reconciler. The function that it returns ends it and waits, and may be called again.
 func (rc *Reconciler) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(ctx)
-	done := make(chan struct{})
-	go func() { defer close(done); rc.run(ctx) }()
-	return func() { cancel(); <-done }
+	var running sync.WaitGroup
+	running.Go(func() { rc.run(ctx) })
+	running.Go(func() { rc.eraseSharedLog(ctx) })
+	return func() { cancel(); running.Wait() }
 }
 
 // run makes this node run the replicas that the catalogue places on it. It runs at
@@ -297,9 +303,28 @@ func (rc *Reconciler) removeDestroyed(ctx context.Context, v *view.View) {
 			rc.cfg.Log.Error("the data of a destroyed group could not be removed", "group", t.Name, "err", err)
 			continue
 		}
+		notify.Poke(rc.eraseWake)
 		if _, err := rc.cfg.Catalogue.Propose(ctx, catalogue.Command{Op: catalogue.OpCleaned, ID: t.ID, Target: rc.cfg.ID}, nil); err != nil {
 			rc.cfg.Log.Debug("the catalogue could not be told of the removal yet", "group", t.Name, "err", err)
 		}
+	}
+}
+
+// erasePause limits how often the shared log is overwritten while tenants come and go.
+const erasePause = time.Minute
+
+// eraseSharedLog removes the commands of destroyed groups, which a quiet node would never overwrite.
+func (rc *Reconciler) eraseSharedLog(ctx context.Context) {
+	for {
+		select {
+		case <-rc.eraseWake:
+		case <-ctx.Done():
+			return
+		}
+		if err := rc.cfg.SharedLog.Erase(ctx); err != nil { // the node reports a shared log that fails
+			notify.Poke(rc.eraseWake)
+		}
+		notify.Sleep(ctx, erasePause)
 	}
 }
 
