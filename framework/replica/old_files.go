@@ -25,6 +25,8 @@ type oldFiles struct {
 	through engine.Position
 	// buildDoubt is nil if the next state machine is of the build that has run the log.
 	buildDoubt error
+	// othersBytes is the space that the node's other replicas need for their loads. It is set by announce.
+	othersBytes int64
 }
 
 // oldFilesOf describes the files of the applier's present or last state machine. A Playback has none that matter.
@@ -44,10 +46,18 @@ func oldFilesOf(a *applier, through engine.Position) oldFiles {
 	return f
 }
 
+// announce tells the node's other replicas of the load, until end is called. Several that each saw the same free space
+// would fill the disk together, fail together, and try again together.
+func (f *oldFiles) announce() (end func()) {
+	f.othersBytes, end = f.replica.launcher.Budget.BeginReplacement(f.bytes)
+	return end
+}
+
 // place decides where a state of so many bytes is loaded. The error is set for budget.Nowhere, and says what to do.
 // The snapshot and the log are read only if the result depends on them.
 func (f oldFiles) place(ctx context.Context, newBytes int64) (budget.Placement, error) {
 	r := budget.Replacement{Disk: f.replica.launcher.Budget.Disk(), OldBytes: f.bytes, NewBytes: newBytes, Old: budget.Superseded}
+	r.Disk.Free = max(0, r.Disk.Free-f.othersBytes)
 	if r.Placement() == budget.Beside {
 		return budget.Beside, nil
 	}

@@ -103,6 +103,21 @@ func TestReplayDeletesTheOldFilesOnlyIfItMust(t *testing.T) {
 	}
 }
 
+func TestReplayLeavesSpaceForOtherReplicas(t *testing.T) {
+	onHalfFullDisk(t, func(t *testing.T, b *bulkyRig) {
+		_, end := b.cfg.MachineBudget.BeginReplacement(bulkyBytes)
+		b.loseEvents(func() { b.disk.Space(2 * bulkyBytes) })
+		b.expectBacklog("1 2 3")
+		if b.hasOldFiles() {
+			t.Error("the replica has taken the space that another load needs")
+		}
+		end()
+		if others, _ := b.cfg.MachineBudget.BeginReplacement(0); others != 0 {
+			t.Errorf("%d bytes are still announced", others)
+		}
+	})
+}
+
 func TestReplayKeepsTheLastGoodCopy(t *testing.T) {
 	for reason, spoil := range map[string]func(*bulkyRig){
 		"snapshot cannot be read": (*bulkyRig).damageSnapshot,

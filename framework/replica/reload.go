@@ -152,7 +152,9 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 		return at, nil
 	}
 	if a.opened.Capabilities.Durable { // also without a position: a crash may have left files
-		if err := oldFilesOf(a, a.machineStoredTo).makeWayForSnapshot(a); err != nil {
+		old := oldFilesOf(a, a.machineStoredTo)
+		defer old.announce()()
+		if err := old.makeWayForSnapshot(a); err != nil {
 			return at, err
 		}
 	}

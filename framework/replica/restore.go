@@ -190,7 +190,9 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 		a.st.active = statefile.ActiveMachine{Name: r.Machine, Since: at}
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
-		if err := oldFilesOf(a, at).makeWayForBackup(a, r); err != nil {
+		old := oldFilesOf(a, at)
+		defer old.announce()()
+		if err := old.makeWayForBackup(a, r); err != nil {
 			return err
 		}
 	}

@@ -28,6 +28,7 @@ type Budget struct {
 	memory, disk pool
 	running      [Purposes]atomic.Bool // for the exclusive ones
 	borrowers    atomic.Int32          // grants that may have memory from the reserve
+	replacing    atomic.Int64          // the bytes of BeginReplacement
 }
 
 // A pool is one resource of a node.

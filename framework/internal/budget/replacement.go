@@ -47,3 +47,9 @@ func (r Replacement) Placement() Placement {
 	}
 	return Nowhere
 }
+
+// BeginReplacement announces that a replica is about to load a state of about so many bytes. It returns the bytes of the
+// node's other such loads, whose space this one cannot count on. The caller must call end once.
+func (b *Budget) BeginReplacement(bytes int64) (others int64, end func()) {
+	return b.replacing.Add(bytes) - bytes, func() { b.replacing.Add(-bytes) }
+}
