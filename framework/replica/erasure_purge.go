@@ -297,8 +297,9 @@ func (p Purge) audit(ctx context.Context, m PurgeMark) ([]string, error) {
 	}
 	err = p.await(ctx, purgePatience, func() error {
 		p.g.inspector.Forget(began)
+		era := EraDir(dir.Root, p.g.Eras().Now.ID) // another purge or a switch may have prepared it meanwhile
 		for _, path := range passing {
-			if _, err := dir.FS.Lstat(path); !errors.Is(err, fs.ErrNotExist) {
+			if _, err := dir.FS.Lstat(path); path != era && !errors.Is(err, fs.ErrNotExist) {
 				return fmt.Errorf("%s is still in use, or cannot be removed: wait for running backups, or restart the node", path)
 			}
 		}
