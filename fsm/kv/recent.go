@@ -42,6 +42,9 @@ const recentBytesMax = 8 << 20
 
 const changedOverhead = 96
 
+// size is the memory that keeping the change takes.
+func (c *changed) size() int { return len(c.key) + len(c.value) + changedOverhead }
+
 // note records a change that the present command or tick has made.
 func (m *Machine) note(kind ChangeKind, it *item) {
 	c := changed{item: it, number: m.exec.index, kind: kind}
@@ -54,7 +57,7 @@ func (m *Machine) note(kind ChangeKind, it *item) {
 		c.at = m.exec.now
 	}
 	m.recent.changes = append(m.recent.changes, c)
-	m.recent.bytes += len(c.key) + len(c.value) + changedOverhead
+	m.recent.bytes += c.size()
 }
 
 // appendEvents appends an event for each change after the first "count". Its topic is the key. No
@@ -69,7 +72,7 @@ func (r *recent) appendEvents(out []fsm.Output, count int) []fsm.Output {
 // cut removes the changes of a transaction that was undone.
 func (r *recent) cut(count int) {
 	for _, c := range r.changes[count:] {
-		r.bytes -= len(c.key) + len(c.value) + changedOverhead
+		r.bytes -= c.size()
 	}
 	clear(r.changes[count:])
 	r.changes = r.changes[:count]
@@ -91,7 +94,7 @@ func (m *Machine) ForgetChanges(number uint64, time int64) {
 	for _, c := range m.recent.after(number) {
 		isEarlierTick := bytesKept == 0 && c.number == number+1 && c.at != 0 && c.at <= time
 		if !isEarlierTick {
-			bytesKept += len(c.key) + len(c.value) + changedOverhead
+			bytesKept += c.size()
 		}
 	}
 	m.trimRecent(bytesKept)
@@ -105,7 +108,7 @@ func (r *recent) trim(bytesMax int) {
 		} else {
 			r.dropped = c.number
 		}
-		r.bytes -= len(c.key) + len(c.value) + changedOverhead
+		r.bytes -= c.size()
 		*c = changed{}
 		r.first++
 	}
