@@ -138,25 +138,41 @@ func withSavedAdders(c *NodeConfig) {
 func TestDestroyedGroupLeavesTheSharedLog(t *testing.T) {
 	const secret = "\x00ines.7Qx@example.org" // as a command, it adds 0
 	dir, disk := withoutRealFiles(t), memfs.New()
+	expectErased := func(n memoryNode, disk *memfs.FS, when string) {
+		time.Sleep(2 * time.Minute) // virtual
+		if left, err := residue.Find(disk, dir, secret); err != nil || len(left) > 0 {
+			n.t.Errorf("%s: left in %v, %v", when, left, err)
+		}
+		if sum := n.addTo(1, 0); sum != busyRounds {
+			n.t.Errorf("%s: another group has the sum %d, want %d", when, sum, busyRounds)
+		}
+	}
+	destroy := func(n memoryNode, group string) {
+		n.must("destroy", func(ctx context.Context) error { return n.DestroyGroup(ctx, group, group) })
+		time.Sleep(5 * time.Second)
+	}
+	var cut *memfs.FS
 	runOn(t, disk, dir, "vsr", func(n memoryNode) {
 		n.form()
 		n.keepBusy()
+		destroy(n, "g4") // so the next erasure has to wait
+		for range busyRounds {
+			for g := range busyGroups - 1 {
+				n.addTo(g, 0)
+			}
+		}
 		n.must("add", func(ctx context.Context) error {
 			_, err := n.Propose(ctx, "g0", service.Command{Data: []byte(secret)})
 			return err
 		})
-		if held, _ := residue.Find(disk, filepath.Join(dir, "shared-log"), secret); len(held) == 0 {
+		destroy(n, "g0")
+		cut = disk.Crash(rand.New(rand.NewPCG(1, 1)))
+		if held, _ := residue.Find(cut, filepath.Join(dir, "shared-log"), secret); len(held) == 0 {
 			n.t.Fatal("the command is not in the shared log")
 		}
-		n.must("destroy", func(ctx context.Context) error { return n.DestroyGroup(ctx, "g0", "g0") })
-		time.Sleep(time.Minute) // virtual
-		if left, err := residue.Find(disk, dir, secret); err != nil || len(left) > 0 {
-			n.t.Errorf("left in %v, %v", left, err)
-		}
-		if sum := n.addTo(1, 0); sum != busyRounds {
-			n.t.Errorf("another group has the sum %d, want %d", sum, busyRounds)
-		}
+		expectErased(n, disk, "on the running node")
 	})
+	runOn(t, cut, dir, "vsr", func(n memoryNode) { expectErased(n, cut, "after a power cut before the erasure") })
 }
 
 // A power cut follows each step of a purge that syncs or removes something, while the shared log has the newest writes of
