@@ -181,14 +181,15 @@ func (p Purge) forget(ctx context.Context, m PurgeMark) error {
 		_, err := p.g.Shrink(ctx)
 		return err
 	}
+	hasForgotten := false
 	err := p.g.a.startAnew(ctx, func(a *applier) error {
 		if f, ok := a.machine.(forgetter); ok {
 			f.ForgetChanges(m.Point.Number, m.Point.Time)
-			return nil
+			hasForgotten = true
 		}
-		return errors.ErrUnsupported
+		return nil
 	})
-	if err != errors.ErrUnsupported {
+	if err != nil || hasForgotten {
 		return err
 	}
 	if err := p.g.makeWayForRestart(ctx); err != nil {

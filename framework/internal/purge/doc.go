@@ -5,8 +5,9 @@
 //  2. The replicas compare their states, and one loads its own on a spare state machine. Nothing has changed so far.
 //  3. The leader commits an entry that drops older results, and waits for the continuous backup.
 //  4. The group begins an era with the same settings, which replaces every log and snapshot.
-//  5. One member after the other restarts its state machine, on new files, and deletes its caches and copies. Every node
-//     deletes the group's replicas that it has set aside, and overwrites its shared log.
+//  5. One member after the other restarts its state machine, on new files, and deletes its caches and copies. builtin:kv
+//     only drops its recent changes. Every node deletes the group's replicas that it has set aside, and overwrites its
+//     shared log.
 //
 // It stores nothing, and never resumes: after an interruption, the next purge begins at step 1.
 //
