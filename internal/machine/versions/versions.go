@@ -1,7 +1,7 @@
 // Package versions orders the versions that state machines report in fsm.Opened. Restores and upgrades both ask it.
 //
 // Versions such as "2" or "v1.3.0-rc1" have the order of Semantic Versioning, except where people mean another: see
-// isLower. Other versions have none, except that IsDowngrade also knows pre-releases such as "2.0.0rc1".
+// isLower. So have pre-releases such as "2.0.0rc1". Other versions have none.
 package versions
 
 import (
@@ -29,7 +29,7 @@ func IsOrdered(version string) bool {
 
 // IsDowngrade reports whether a change of version certainly leads to an older one.
 func IsDowngrade(from, to string) bool {
-	return IsOrdered(from) && IsOrdered(to) && isLower(asSemantic(to), asSemantic(from))
+	return IsOrdered(from) && IsOrdered(to) && isLower(to, from)
 }
 
 // preRelease matches "2.0.0rc1", "2.0b3" and "2.0.0.beta1", as Python and Ruby write them. A dot tells them from a hash.
@@ -60,7 +60,7 @@ func RefuseDowngrade(from, to string) error {
 func isLower(a, b string) bool {
 	tagA, commitsA := cutCommits(a)
 	tagB, commitsB := cutCommits(b)
-	tagA, tagB = withV(splitNumbers(tagA)), withV(splitNumbers(tagB))
+	tagA, tagB = withV(splitNumbers(asSemantic(tagA))), withV(splitNumbers(asSemantic(tagB)))
 	return semver.IsValid(tagA) && semver.IsValid(tagB) && cmp.Or(semver.Compare(tagA, tagB), cmp.Compare(commitsA, commitsB)) < 0
 }
 

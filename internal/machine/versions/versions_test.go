@@ -24,6 +24,7 @@ func TestReadsOnlyEarlier(t *testing.T) {
 		{"1.0.0-rc10", "1.0.0-rc9"}, {"1.0.0-rc10", "1.0.0-rc09"}, {"2.0.0", "1.0.0-a01"},
 		{"v1.2.0-4-g3f0c2a9", "v1.2.0"}, {"v1.2.0-10-g3f0c2a9", "v1.2.0-9-g9f0c2a9-dirty"},
 		{"v1.2.1", "v1.2.0-4-g3f0c2a9"}, {"v1.2.0", "v1.2.0-rc1-4-g3f0c2a9"},
+		{"2.0.0rc1", "1.9.0"}, {"2.0.0", "2.0.0rc1"}, {"2.0rc10", "2.0b3"},
 	} {
 		if later, earlier := c[0], c[1]; !Reads(later, earlier) || Reads(earlier, later) {
 			t.Errorf("%q does not follow %q", later, earlier)
