@@ -6,6 +6,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/protocol/owners"
 )
 
 // Keyed sends one command with an idempotency key. The group executes it once, whichever node's program repeats it
@@ -71,7 +72,7 @@ func (k Keyed[C, R]) CallQuery(ctx context.Context, name string, args, result an
 }
 
 func (k Keyed[C, R]) execute(ctx context.Context, data []byte) (service.Receipt, error) {
-	key := service.IdempotencyKey{Name: k.key, Owner: programOwner}
+	key := service.IdempotencyKey{Name: k.key, Owner: owners.Program}
 	if err := key.Validate(); err != nil {
 		return service.Receipt{}, err
 	}

@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
+	"github.com/diarchy/diarchy/internal/protocol/owners"
 )
 
 // These lines do not compile if packages lifeline and service differ in a limit.
@@ -139,7 +140,7 @@ func (s *session) recall(c service.Command) {
 
 // KeepAlive implements lifeline.Remote.
 func (s *session) KeepAlive(ctx context.Context, _ int) *lifeline.Failure {
-	return s.ask(ctx, func(node service.Callers) error { return node.KeepAlive(ctx, s.g.name, s.id, programOwner) })
+	return s.ask(ctx, func(node service.Callers) error { return node.KeepAlive(ctx, s.g.name, s.id, owners.Program) })
 }
 
 // Await implements lifeline.Remote.
@@ -175,7 +176,7 @@ func (s *session) ask(ctx context.Context, request func(service.Callers) error) 
 }
 
 func (s *session) calls(history [16]byte, numbers ...uint64) service.Calls {
-	return service.Calls{Session: s.id, Owner: programOwner, History: history, Numbers: numbers}
+	return service.Calls{Session: s.id, Owner: owners.Program, History: history, Numbers: numbers}
 }
 
 func callOf(r service.Receipt) lifeline.Call {

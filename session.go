@@ -42,10 +42,6 @@ func newGroup(n *Node, info service.GroupInfo) *group {
 	return &group{n: n, name: info.Name, window: info.Limits.WithDefaults().SessionWindow, turn: make(chan struct{}, 1)}
 }
 
-// programOwner owns the sessions of programs that embed a node, so that clients with a token can
-// neither use them nor crowd them out. No access can have this name.
-var programOwner = owners.Program
-
 // sessionsMax is the number of sessions in which a command is tried before it fails with
 // ErrBusy. That many sessions in a row expire only if the group evicts them as soon as they
 // are opened.
@@ -102,7 +98,7 @@ func (s *session) send(ctx context.Context, c service.Command) (r service.Receip
 	if err != nil {
 		return r, false, fmt.Errorf("group %q: %w: %w", g.name, err, engine.ErrDeadline.Because("%d commands are in flight, and this one was not sent", g.window))
 	}
-	c.Session = service.Session{ID: s.id, Seq: seq, Owner: programOwner}
+	c.Session = service.Session{ID: s.id, Seq: seq, Owner: owners.Program}
 	r, sentBefore, err = s.execute(ctx, c)
 	if errors.Is(err, engine.ErrSessionExpired) {
 		s.line.End(failureOf(err))
@@ -176,7 +172,7 @@ func (g *group) newSession(ctx context.Context, timeout time.Duration) (*session
 	_, _ = rand.Read(s.id[:]) // never fails
 	sent := time.Now()
 	_, err := g.n.persist(ctx, false, func() error {
-		return g.n.Framework().OpenSession(ctx, g.name, s.id, service.SessionOptions{Owner: programOwner, Timeout: timeout})
+		return g.n.Framework().OpenSession(ctx, g.name, s.id, service.SessionOptions{Owner: owners.Program, Timeout: timeout})
 	})
 	if err == nil && timeout != 0 {
 		err = errorOf(s.line.Keep(ctx, timeout, sent), engine.No)

@@ -7,7 +7,8 @@ import "github.com/diarchy/diarchy/framework/service"
 // AdminTokenFile is the setting whose tokens may write.
 const AdminTokenFile = "client.token_file"
 
-// Program is the owner for programs that embed a node.
+// Program is the owner for programs that embed a node, so that clients with a token can neither use their sessions
+// nor crowd them out. No access can have this name.
 var Program = service.OwnerOf("embedding program")
 
 // OfFile returns the owner for all tokens in the file of a setting.
