@@ -27,7 +27,7 @@ without root. The report then shows latency against the least that is possible t
 --sites gives your own layout: the report has the latency from each site for each place
 of the leader, and what the loss of each site costs.
 
-An engine can have variants (raft:stock, raft:wal, raft:boltdb, raft:packed, vsr:disk,
+An engine can have variants (raft:stock, raft:wal, raft:boltdb, raft:packed=false, vsr:disk,
 vsr:memory) and options of its group, joined by +: raft:boltdb+heartbeat=200ms+election=200ms.
 raft:stock is hashicorp/raft with its own defaults and raft-boltdb, behind Diarchy's adapters.
 

@@ -256,7 +256,8 @@ func groupRebuildCommand() *cobra.Command {
 			"Use it for a replica that was quarantined, or whose state differs from the others'.\n" +
 			"The group keeps serving. If the command is interrupted, run it again.\n\n" +
 			"A group's only replica, or a leader whose file is corrupt, builds its state machine's file\n" +
-			"again from its own snapshot and log. It keeps the old file, and does not serve meanwhile.",
+			"again from its own snapshot and log. It keeps the old file if both fit on the disk,\n" +
+			"and does not serve meanwhile.",
 		Example: "  diarchy group rebuild orders n3", Args: exactly("GROUP", "NODE"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			return follow(cmd, func(ctx context.Context, t *target) error {
