@@ -48,6 +48,7 @@ import "embed"
 //go:embed internal/base/files/durable/*[^t].go
 //go:embed internal/base/files/filehash/*[^t].go
 //go:embed internal/base/files/filelock/*[^t].go
+//go:embed internal/base/files/glob/*[^t].go
 //go:embed internal/base/files/textfile/*[^t].go
 //go:embed internal/base/flow/*/*[^t].go internal/base/flow/*/*[^s]t.go
 //go:embed internal/base/hlog/*[^t].go

@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 	"github.com/diarchy/diarchy/internal/base/system/memlimit"
 	"golang.org/x/sys/unix"
 )
@@ -116,8 +117,7 @@ func hasFlag(path, name string) bool {
 // removeEmptyGroups removes groups of hosts that were killed. A group that still has
 // processes stays, because the kernel refuses to remove it.
 func removeEmptyGroups(parent string) {
-	found, _ := filepath.Glob(filepath.Join(parent, memoryGroupPrefix+"*"))
-	for _, dir := range found {
+	for _, dir := range glob.In(parent, memoryGroupPrefix+"*") {
 		host, _, _ := strings.Cut(strings.TrimPrefix(filepath.Base(dir), memoryGroupPrefix), "-")
 		if pid, err := strconv.Atoi(host); err == nil && errors.Is(syscall.Kill(pid, 0), syscall.ESRCH) {
 			_ = os.Remove(dir)

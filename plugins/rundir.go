@@ -9,6 +9,8 @@ import (
 	"path/filepath"
 	"runtime"
 	"strconv"
+
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 )
 
 // A runDir is this host's own directory below the configured run directory: "p0", "p1"
@@ -176,8 +178,7 @@ func (d *runDir) lockExists() bool {
 // removeAbandoned removes the directories of killed hosts: their lock is free. It ignores
 // directories without a lock file, because a host may be creating the lock file at this moment.
 func removeAbandoned(base string) {
-	found, _ := filepath.Glob(filepath.Join(base, "p[0-9]*", lockName))
-	for _, name := range found {
+	for _, name := range glob.In(base, "p[0-9]*/"+lockName) {
 		lock, err := os.OpenFile(name, os.O_RDWR, 0)
 		if err != nil {
 			continue

@@ -20,6 +20,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/internal/app/library"
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 	"github.com/diarchy/diarchy/internal/base/system/shebang"
 	"github.com/diarchy/diarchy/sdks/python"
 	"github.com/diarchy/diarchy/sdks/typescript"
@@ -213,11 +214,8 @@ var versionField = regexp.MustCompile(`(?:fsm\.Opened|sqlite\.TypedConfig|(?:sql
 // versionInGo returns the version that a machine's Open or its Config gives as a literal, or "". It looks in a project's
 // main package, and in the directories just below it.
 func versionInGo(dir string) string {
-	project := os.DirFS(dir) // its path is no pattern
-	own, _ := fs.Glob(project, "*.go")
-	below, _ := fs.Glob(project, "*/*.go")
-	for _, file := range append(own, below...) {
-		source, _ := fs.ReadFile(project, file) // the compiler says why not
+	for _, file := range append(glob.In(dir, "*.go"), glob.In(dir, "*/*.go")...) {
+		source, _ := os.ReadFile(file) // the compiler says why not
 		if m := versionField.FindSubmatch(source); m != nil && !strings.HasSuffix(file, "_test.go") {
 			return string(m[1])
 		}

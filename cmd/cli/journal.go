@@ -13,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 	"github.com/spf13/cobra"
 )
 
@@ -149,11 +150,7 @@ func findJournals(path string) ([]foundJournal, error) {
 		return found[len(found)-1:], nil // raft's journal is a directory in that of its engine
 	}
 	for _, pattern := range []string{"engine*", "replica/engine*"} {
-		dirs, _ := fs.Glob(os.DirFS(dir), pattern)
-		for i := range dirs {
-			dirs[i] = filepath.Join(dir, dirs[i])
-		}
-		if found := journalsByFiles(dirs...); len(found) > 0 {
+		if found := journalsByFiles(glob.In(dir, pattern)...); len(found) > 0 {
 			return found, nil
 		}
 	}
@@ -230,7 +227,7 @@ type inspector struct {
 
 func hasAnyFile(dir string, patterns ...string) bool {
 	for _, p := range patterns {
-		if found, _ := fs.Glob(os.DirFS(dir), p); len(found) > 0 {
+		if len(glob.In(dir, p)) > 0 {
 			return true
 		}
 	}

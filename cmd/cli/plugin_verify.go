@@ -18,6 +18,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/lab/dev"
@@ -250,7 +251,7 @@ func sourceOf(path string) string {
 	if info, err := os.Stat(path); err != nil || !info.IsDir() {
 		path = filepath.Dir(path)
 	}
-	if found, err := filepath.Glob(filepath.Join(path, "*.go")); err != nil || len(found) == 0 {
+	if len(glob.In(path, "*.go")) == 0 {
 		return ""
 	}
 	return path

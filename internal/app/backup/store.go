@@ -17,6 +17,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/base/files/durable"
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 )
 
 // Store is a place for backups. It ignores files that are not named like a backup.
@@ -101,8 +102,7 @@ func saveTo(ctx context.Context, c Cluster, s Store, o SaveOptions) (File, *Summ
 const leftoverAge = 24 * time.Hour
 
 func removeLeftovers(dir string) {
-	old, _ := filepath.Glob(filepath.Join(dir, "diarchy-*"+partialExt))
-	for _, path := range old {
+	for _, path := range glob.In(dir, "diarchy-*"+partialExt) {
 		if info, err := os.Stat(path); err == nil && time.Since(info.ModTime()) > leftoverAge {
 			_ = os.Remove(path)
 		}

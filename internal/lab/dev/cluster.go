@@ -18,6 +18,7 @@ import (
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 	"github.com/diarchy/diarchy/internal/trace"
 )
 
@@ -154,8 +155,7 @@ func (cl *Cluster) record() error {
 
 // sameNodes returns an error if dir holds the data of a cluster with another number of nodes.
 func sameNodes(dir string, want int) error {
-	found, _ := filepath.Glob(filepath.Join(dir, "n*", "data"))
-	if have := len(found); have > 0 && have != want {
+	if have := len(glob.In(dir, "n*/data")); have > 0 && have != want {
 		return fmt.Errorf("%s holds %d nodes, not %d: use --nodes %d, or another directory", dir, have, want, have)
 	}
 	return nil

@@ -8,6 +8,7 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/internal/base/files/filelock"
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 )
 
@@ -63,8 +64,7 @@ func Leftovers() []string { return leftovers(shorttemp.Parents(homePattern)...) 
 func leftovers(parents ...string) []string {
 	var found, out []string
 	for _, parent := range parents {
-		dirs, _ := filepath.Glob(filepath.Join(parent, homePattern+"*"))
-		found = append(found, dirs...)
+		found = append(found, glob.In(parent, homePattern+"*")...)
 	}
 	slices.Sort(found)
 	found = slices.Compact(found) // TMPDIR may be /dev/shm

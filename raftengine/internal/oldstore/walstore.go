@@ -10,8 +10,8 @@ import (
 	"log/slog"
 	"os"
 	"path/filepath"
-	"slices"
 
+	"github.com/diarchy/diarchy/internal/base/files/glob"
 	"github.com/diarchy/diarchy/internal/base/hlog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/storage"
@@ -28,11 +28,7 @@ func openWAL(path string, c WALConfig) (logstore.Backend, error) {
 		return nil, fmt.Errorf("make log directory: %w", err)
 	}
 	meta := filepath.Join(path, metadb.FileName)
-	segments, err := filepath.Glob(filepath.Join(path, "*.wal"))
-	if err != nil {
-		return nil, fmt.Errorf("look for log files: %w", err)
-	}
-	slices.Sort(segments) // by age: only the newest two can have unsynced data
+	segments := glob.In(path, "*.wal") // by age: only the newest two can have unsynced data
 	if err := forgetCached(append(segments[max(0, len(segments)-2):], meta)...); err != nil {
 		return nil, err
 	}
