@@ -90,6 +90,39 @@ func TestRequestsOfOneBatchAreRoutedEachByTheRule(t *testing.T) {
 	})
 }
 
+// A node without a replica does not see elections. If it kept naming the leader that it once found, two such nodes that
+// have both led could send a client back and forth for ever.
+func TestRedirectFollowsTheLeader(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		r := newRig(t, newSharedWorld().driver())
+		nodes := r.form(4)
+		r.create(nodes[0], "notes", 3)
+		r.propose(nodes[0], "notes", "x")
+		_, followers, others := hosts(t, r, nodes, "notes")
+		r.propose(others[0], "notes", "x")
+		redirects := []func() error{
+			func() error {
+				_, err := others[0].Propose(r.ctx(beforeGivenUp), "notes", Command{Data: []byte("n"), NoForward: true})
+				return err
+			},
+			func() error {
+				_, err := others[0].Query(r.ctx(beforeGivenUp), "notes", ReadQuery{NoForward: true})
+				return err
+			},
+		}
+		for i, redirect := range redirects {
+			next := followers[i]
+			if err := next.Transfer(r.ctx(beforeGivenUp), "notes", next.name); err != nil {
+				t.Fatal(err)
+			}
+			r.eventually("the redirect names the new leader", func() bool {
+				var e *Error
+				return errors.As(redirect(), &e) && e.Leader == next.ID()
+			})
+		}
+	})
+}
+
 // outcast is an engine that is no member of its group once "out" is set, and knows no leader.
 type outcast struct {
 	refusing

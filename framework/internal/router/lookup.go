@@ -66,7 +66,13 @@ func (r *Router) CurrentLeader(group engine.UUID) engine.NodeID {
 }
 
 // notHereError is the error for a request that must not be forwarded, although another node leads.
+//
+// If the leader is only a hint, this also starts a search. Nothing else would correct the hint, because this node does not
+// learn whether the client is served there.
 func (r *Router) notHereError(t Target, leader engine.NodeID) error {
+	if !r.willHearLeader(t) {
+		r.searchLeader(t.Info, false)
+	}
 	if t.Local != nil {
 		return replica.NotLeader(engine.Status{Leader: leader})
 	}
