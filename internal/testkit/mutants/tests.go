@@ -111,9 +111,11 @@ type usage struct {
 
 // run runs the quick tests with a mutant, or without one for number 0.
 func (t *tests) run(ctx context.Context, number int) (passed bool, u usage, err error) {
+	// A mutant that deadlocks uses no CPU time. This limit leaves room for a busy computer.
+	timeout := fmt.Sprintf("-test.timeout=%ds", min(60+10*t.cpuSeconds, 600))
 	for i, dir := range t.dirs {
 		cmd := exec.CommandContext(ctx, "sh", "-c", limited, "sh", fmt.Sprint(t.cpuSeconds),
-			t.program(i), "-test.failfast", "-test.run="+t.pattern, "-test.skip="+slowerTests, "-test.timeout=10m")
+			t.program(i), "-test.failfast", "-test.run="+t.pattern, "-test.skip="+slowerTests, timeout)
 		cmd.Dir = dir
 		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", variable, number), "GOMAXPROCS=1")
 		u.output, err = cmd.CombinedOutput()
