@@ -148,13 +148,27 @@ func (e erasure) run(t *testing.T, engine, program string) {
 			t.Errorf("nothing was planted in %s:\n%s", place, held)
 		}
 	}
-	before, err := g.Checksum(ctx)
+	last, err := g.Propose(ctx, []byte(e.other))
 	check(t, err)
+	before := checksumAt(t, g, last.Token.Number)
 	eventually.NoError(t, "the purge", func() error { _, err := g.Purge(ctx, engine); return err })
 	if held := holders(); held != "" {
 		t.Errorf("left in:\n%s", held)
 	}
-	if after, err := g.Checksum(ctx); err != nil || after.GetSha256() != before.GetSha256() {
-		t.Errorf("the state was %v, and is %v, %v", before, after, err)
+	if after := checksumAt(t, g, last.Token.Number); after != before {
+		t.Errorf("the state's checksum was %s, and is %s", before, after)
 	}
+}
+
+// checksumAt waits until the first node's replica, which may be a follower, has executed a command.
+func checksumAt(t *testing.T, g *client.Group, number uint64) (sha256 string) {
+	eventually.NoError(t, "the first node has caught up", func() error {
+		sum, err := g.Checksum(eventually.Context(t))
+		if err == nil && sum.GetNumber() < number {
+			err = fmt.Errorf("it is at command %d of %d", sum.GetNumber(), number)
+		}
+		sha256 = sum.GetSha256()
+		return err
+	})
+	return sha256
 }
