@@ -109,12 +109,12 @@ stress: ## repeat the gate's Go tests on a busy computer for 30 minutes; STRESS=
 # Elsewhere these tests skip themselves if they find no Python. With DIARCHY_PYTHON they fail.
 DIARCHY_PYTHON ?= $(shell python3 -I -c 'import grpc' 2>/dev/null && echo python3 || echo /usr/bin/python3)
 test-python: ## the quick tests of the Python package; needs grpcio and protobuf, and DIARCHY_PYTHON picks the interpreter
-	@DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(call marked,python,-count=1 -skip _long)
+	@DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(call marked,python,-count=1 -p 4 -skip _long)
 
 # Elsewhere these tests skip themselves until the package's node_modules are there.
 test-typescript: $(NPM_TOOLS) ## the quick tests of the TypeScript package
 	cd sdks/typescript && npm test
-	@$(call marked,typescript,-count=1 -skip _long)
+	@$(call marked,typescript,-count=1 -p 4 -skip _long)
 	@$(NODE_HAS_SQL) || echo "left out: TypeScript's machines on SQLite, which need Node 24.16 (make test-typescript-sql)"
 
 # Elsewhere these tests skip themselves on an older Node. Their names have SQL in them.
@@ -133,8 +133,8 @@ nightly-status: ## the last commit on which each of its stages passed
 
 # Our own code on the path of every command. vsrengine takes longer than all these, so only test-race has it.
 CORE = ./server ./client ./framework/replica ./framework/peer ./framework/eras ./framework/streamnet
-test-race-core: ## the gate's tests of a few packages under the race detector
-	@$(call race,$(CORE),-p 3 $(SKIP_OTHERS))
+test-race-core: ## the quick tests of a few packages under the race detector
+	@$(call race,$(CORE),-p 3 -skip '_extended|$(OTHER_MARKS)')
 
 test-race: ## all tests under the race detector
 	@$(call race,$(filter-out $(foreach p,$(call having,^//test:norace),$(p) $(p)/%),$(PACKAGES)),-p 3 -skip _alone)
@@ -145,7 +145,7 @@ test-long: ## the Go tests that are too slow for the gate
 	$(call marked,alone,-p 1) && exit $$failed
 
 test-released: ## the programs of all releases, and the nodes of the newest; make procedures and test-long have the nodes of each
-	@$(call run-named,Released[A-Za-z0-9]*_long)
+	@$(call run-named,Released[A-Za-z0-9]*_long,-p 4)
 	@$(call marked,releases,-long -short)
 
 SIMULATED = -count=1 -v -run '^TestShipped$$'

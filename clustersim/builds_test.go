@@ -28,7 +28,7 @@ func TestOtherBuildsAreChecked_long(t *testing.T) {
 	}
 }
 
-func TestStatesOfOtherBuildsAreChecked_extended(t *testing.T) {
+func TestStatesOfOtherBuildsAreChecked_long(t *testing.T) {
 	mixed := func(engine string, steps ...plan.Step) plan.Plan {
 		p := smallPlan(engine, append(steps, plan.Step{Kind: operator.MixedBuildKind})...)
 		p.Length = time.Second

@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/sinks"
 )
 
-func TestConsumersAreChecked_extended(t *testing.T) {
+func TestConsumersAreChecked_long(t *testing.T) {
 	create, durable := atSecond(0, operator.ConsumerKind), plan.Step{Kind: operator.FeedKind}
 	cramped := plan.Step{Kind: operator.OneCopyKind}
 	for _, engine := range []string{"raft", "vsr"} {

@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
 
-func TestCopiesAreChecked_extended(t *testing.T) {
+func TestCopiesAreChecked_long(t *testing.T) {
 	t.Run("a clone", func(t *testing.T) { expect(t, "", smallPlan("vsr", atSecond(1, operator.CloneKind))) })
 	t.Run("an image", func(t *testing.T) { expect(t, "", smallPlan("raft", atSecond(1, operator.ImageKind))) })
 	t.Run("a crash loses the marks", func(t *testing.T) {
@@ -17,7 +17,7 @@ func TestCopiesAreChecked_extended(t *testing.T) {
 	})
 }
 
-func TestCopyWithoutMarksIsFound_extended(t *testing.T) {
+func TestCopyWithoutMarksIsFound_long(t *testing.T) {
 	unmarked := plan.Step{Kind: "no node makes a mark", At: plan.BeforeStart}
 	expect(t, "replicas agree", smallPlan("raft", unmarked, atSecond(1, operator.ImageKind)), planted.Copies()...)
 }

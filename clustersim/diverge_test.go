@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
-func TestDivergenceIsChecked_extended(t *testing.T) {
+func TestDivergenceIsChecked_long(t *testing.T) {
 	diverging := func(engine string, steps ...plan.Step) plan.Plan {
 		p := smallPlan(engine, append(steps, plan.Step{Kind: "a machine diverges"})...)
 		p.Length = time.Second

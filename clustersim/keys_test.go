@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
-func TestKeysAndLimitsAreChecked_extended(t *testing.T) {
+func TestKeysAndLimitsAreChecked_long(t *testing.T) {
 	retries, limits, tickets := plan.Step{Kind: clients.KeysKind, At: plan.BeforeStart}, atSecond(3, operator.LimitsKind), plan.Step{Kind: operator.TicketKind}
 	for _, engine := range []string{"raft", "vsr"} {
 		t.Run(engine, func(t *testing.T) { expect(t, "", smallPlan(engine, retries, tickets, limits)) })

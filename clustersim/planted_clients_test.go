@@ -40,7 +40,7 @@ func TestWrongAnswersAreFound_extended(t *testing.T) {
 	}
 }
 
-func TestStaleEarlyAnswersAreFound_extended(t *testing.T) {
+func TestStaleEarlyAnswersAreFound_long(t *testing.T) {
 	slow := plan.Step{Kind: "slow plugins", At: 2 * time.Second, For: 18 * time.Second, Seed: 1}
 	p := smallPlan("vsr", slow)
 	p.Seed, p.Length, p.Setup.PluginDelay = 82, 20*time.Second, 100*time.Microsecond
@@ -49,7 +49,7 @@ func TestStaleEarlyAnswersAreFound_extended(t *testing.T) {
 	t.Run("planted", func(t *testing.T) { expect(t, "linearizable", p, planted.Answers()...) })
 }
 
-func TestRejectedCommandsThatTakeEffectAreFound_extended(t *testing.T) {
+func TestRejectedCommandsThatTakeEffectAreFound_long(t *testing.T) {
 	spike := plan.Step{Kind: "load spike", At: 2 * time.Second, For: 4 * time.Second, Seed: 1}
 	for _, engine := range []string{"raft", "vsr"} {
 		t.Run(engine, func(t *testing.T) { expect(t, "", smallPlan(engine, spike)) })
@@ -58,7 +58,7 @@ func TestRejectedCommandsThatTakeEffectAreFound_extended(t *testing.T) {
 	t.Run("planted", func(t *testing.T) { expect(t, "a rejected command never takes effect", p, planted.Answers()...) })
 }
 
-func TestWrongLocksAndLostJobsAreFound_extended(t *testing.T) {
+func TestWrongLocksAndLostJobsAreFound_long(t *testing.T) {
 	for fault, check := range map[string]string{
 		"locks are never held":  "a lock has one holder",
 		"a waiter is overtaken": "fencing tokens rise",
@@ -73,7 +73,7 @@ func TestWrongLocksAndLostJobsAreFound_extended(t *testing.T) {
 	}
 }
 
-func TestMishandledGiveUpsAreFound_extended(t *testing.T) {
+func TestMishandledGiveUpsAreFound_long(t *testing.T) {
 	for fault, check := range map[string]string{
 		"a late give-up takes the job back": "a job has one worker",
 		"takes are never given up":          "a take that is given up gets no job",

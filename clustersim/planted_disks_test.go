@@ -35,12 +35,12 @@ func TestChecksOfDisksAndDisasters_long(t *testing.T) {
 	}
 }
 
-func TestCheckOfReplays_extended(t *testing.T) {
+func TestCheckOfReplays_long(t *testing.T) {
 	export := plan.Step{Kind: "export and replay", At: 2 * time.Second, For: 3 * time.Second}
 	expect(t, operator.ReplayIsExact, smallPlan("vsr", plan.Step{Kind: "old entries get lost", At: plan.BeforeStart}, export), planted.Disks()...)
 }
 
-func TestChecksOfShortages_extended(t *testing.T) {
+func TestChecksOfShortages_long(t *testing.T) {
 	for _, c := range []struct{ check, fault, task string }{
 		{operator.ShortageRefuses, "everything frees room", "outgrown nodes"},
 		{operator.ShortageDeletes, "nothing frees room", "outgrown nodes"},

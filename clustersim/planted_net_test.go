@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
-func TestLeaksAreFound_extended(t *testing.T) {
+func TestLeaksAreFound_long(t *testing.T) {
 	for leak, check := range map[string]string{
 		"many goroutines": bounds.Goroutines, "many sockets": bounds.Connections, "many open files": bounds.OpenFiles,
 		"one goroutine": bounds.LeavesNone, "one socket": bounds.LeavesNone, "one open file": bounds.LeavesNone,
@@ -25,7 +25,7 @@ func TestLeaksAreFound_extended(t *testing.T) {
 	}
 }
 
-func TestAReplicaThatNeverCatchesUpIsFound_extended(t *testing.T) {
+func TestAReplicaThatNeverCatchesUpIsFound_long(t *testing.T) {
 	p := smallPlan("vsr", plan.Step{Kind: "wasted link", At: plan.BeforeStart}, plan.Step{Kind: "lasting slow link", At: time.Second, For: time.Minute})
 	expect(t, faults.CatchesUp, p, planted.WastedLink())
 }

@@ -18,7 +18,7 @@ func atSecond(second float64, kind string) plan.Step {
 	return plan.Step{Kind: kind, At: time.Duration(second * float64(time.Second)), For: time.Minute, Seed: 1}
 }
 
-func TestWrongAdviceIsFound_extended(t *testing.T) {
+func TestWrongAdviceIsFound_long(t *testing.T) {
 	for _, c := range []struct {
 		check       string
 		fault, task plan.Step
@@ -45,18 +45,18 @@ func TestWrongAdviceIsFound_extended(t *testing.T) {
 	}
 }
 
-func TestTimeThatIsFarAheadIsFound_extended(t *testing.T) {
+func TestTimeThatIsFarAheadIsFound_long(t *testing.T) {
 	p := smallPlan("vsr", atSecond(3, "all clocks are a year ahead"), atSecond(3, "clock is a year ahead"))
 	p.Length = ample
 	expect(t, "one clock sets no group's time", p, planted.Operator()...)
 }
 
-func TestFormerMembersThatAcknowledgeAreFound_extended(t *testing.T) {
+func TestFormerMembersThatAcknowledgeAreFound_long(t *testing.T) {
 	p := smallPlan("vsr", atSecond(3, "former members reach no survivor"), atSecond(3, "lost quorum that returns"))
 	expect(t, "former members acknowledge nothing", p, planted.Operator()...)
 }
 
-func TestClusterThatDoesNotFormIsFound_extended(t *testing.T) {
+func TestClusterThatDoesNotFormIsFound_long(t *testing.T) {
 	p := smallPlan("raft", plan.Step{Kind: "last disk hangs for ever", At: plan.BeforeStart})
 	expect(t, "the cluster forms", p, planted.Operator()...)
 }

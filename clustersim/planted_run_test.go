@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
 
-func TestARunThatNeverEndsFails_extended(t *testing.T) {
+func TestARunThatNeverEndsFails_long(t *testing.T) {
 	endless := world.Kind{Kind: plan.Kind{Name: "endless step"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
 		for _, c := range w.Computers { // time passes quickly without nodes
 			c.Disable()

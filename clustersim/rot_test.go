@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
 
-func TestRotIsChecked_extended(t *testing.T) {
+func TestRotIsChecked_long(t *testing.T) {
 	rotting := func(engine string, steps ...plan.Step) plan.Plan {
 		p := smallPlan(engine, append(steps, plan.Step{Kind: operator.RotKind})...)
 		p.Length = 5 * time.Second

@@ -8,7 +8,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
-func TestEarlyStaleReadsAreFound_extended(t *testing.T) {
+func TestEarlyStaleReadsAreFound_long(t *testing.T) {
 	restarting := func(engine string, steps ...plan.Step) plan.Plan {
 		p := smallPlan(engine, append(steps, atSecond(0, "probe stale reads"), plan.Step{Kind: planted.SlowReturn, For: 8 * time.Second})...)
 		p.Seed, p.Length, p.Setup.PluginDelay = 82, 11*time.Second, 100*time.Microsecond

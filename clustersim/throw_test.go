@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
 )
 
-func TestSkipsAreChecked_extended(t *testing.T) {
+func TestSkipsAreChecked_long(t *testing.T) {
 	throwing := func(engine string, steps ...plan.Step) plan.Plan {
 		p := smallPlan(engine, append(steps, plan.Step{Kind: "commands throw"})...)
 		p.Length = time.Second

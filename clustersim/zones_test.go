@@ -21,7 +21,7 @@ func TestAZoneFailsAndReturns_long(t *testing.T) {
 	}
 }
 
-func TestAGroupThatNeedsAZoneIsFound_extended(t *testing.T) {
+func TestAGroupThatNeedsAZoneIsFound_long(t *testing.T) {
 	p := smallPlan("vsr", plan.Step{Kind: planted.FalseZones, At: plan.BeforeStart}, plan.Step{Kind: operator.ZoneKind, For: time.Second})
 	p.Length, p.Setup.Zones = time.Second, 2
 	expect(t, operator.ZoneIsOutlived, p, planted.Zones()...)
@@ -39,7 +39,7 @@ func TestASiteIsLost_long(t *testing.T) {
 	}
 }
 
-func TestAStandbyThatLacksACommandIsFound_extended(t *testing.T) {
+func TestAStandbyThatLacksACommandIsFound_long(t *testing.T) {
 	p := smallPlan("vsr", plan.Step{Kind: planted.StandbyMisses, At: plan.BeforeStart}, plan.Step{Kind: operator.SiteKind, Seed: 1})
 	p.Length, p.Setup.Nodes, p.Setup.Zones = time.Second, 6, 2
 	expect(t, operator.StandbyTakesOver, p, planted.Zones()...)

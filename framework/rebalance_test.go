@@ -212,7 +212,7 @@ func TestTheClusterKeepsAnOperatorsChoice_extended(t *testing.T) {
 	})
 }
 
-func TestAZoneThatReturnsWaitsForReplaceAfter_extended(t *testing.T) {
+func TestAZoneThatReturnsWaitsForReplaceAfter_long(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newRig(t, newSharedWorld().driver())
 		r.inZones("abca", func(c *NodeConfig) { c.ReplaceAfter = 3 * longEnough / 2 })

@@ -179,7 +179,7 @@ func TestAStandbyHasLearnersAndNoVotes_extended(t *testing.T) {
 	})
 }
 
-func TestAPlannedSwitchOfSitesLosesNothing_extended(t *testing.T) {
+func TestAPlannedSwitchOfSitesLosesNothing_long(t *testing.T) {
 	onBothEngines(t, func(t *testing.T, driver EngineDriver) {
 		s := newTwoSites(t, driver, nil)
 		first, ctx := s.east[0], s.ctx(time.Hour)
@@ -349,7 +349,7 @@ func TestASiteThatHasDrainedTheOtherDoesNotBecomeItsStandby_extended(t *testing.
 	})
 }
 
-func TestASiteThatHasDrainedTheOtherReportsItsTakeOver_extended(t *testing.T) {
+func TestASiteThatHasDrainedTheOtherReportsItsTakeOver_long(t *testing.T) {
 	for name, isMutual := range map[string]bool{"one side drains": false, "both do": true} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {

@@ -16,14 +16,36 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/promises"
 )
 
-func TestReleasedSQL_long(t *testing.T)       { sqlInGo.opensReleased(t) }
-func TestReleasedSQL_python(t *testing.T)     { sqlInPython.opensReleased(t, "deployed") }
-func TestReleasedSQL_typescript(t *testing.T) { sqlInTypeScript.opensReleased(t) }
+func TestReleasedSQL_long(t *testing.T) { sqlInGo.opensReleased(t, releasesWithSQL(t)) }
+
+func TestNewestReleasedSQL_python(t *testing.T) {
+	_, newest := splitNewest(releasesWithSQL(t))
+	sqlInPython.opensReleased(t, newest, "deployed")
+}
+
+func TestOlderReleasedSQL_long_python(t *testing.T) {
+	older, _ := splitNewest(releasesWithSQL(t))
+	sqlInPython.opensReleased(t, older, "deployed")
+}
+
+func TestNewestReleasedSQL_typescript(t *testing.T) {
+	_, newest := splitNewest(releasesWithSQL(t))
+	sqlInTypeScript.opensReleased(t, newest)
+}
+
+func TestOlderReleasedSQL_long_typescript(t *testing.T) {
+	older, _ := splitNewest(releasesWithSQL(t))
+	sqlInTypeScript.opensReleased(t, older)
+}
 
 // releasesWithSQL are the releases that have machines on SQLite, deployed programs and a continuous backup.
 func releasesWithSQL(t *testing.T) []string {
 	all := promises.Releases(t)
 	return all[slices.Index(all, "6e846194"):]
+}
+
+func splitNewest(releases []string) (older, newest []string) {
+	return releases[:len(releases)-1], releases[len(releases)-1:]
 }
 
 // continuousIn is the block with which the releases were recorded.
@@ -33,9 +55,9 @@ func continuousIn(dir string) string {
 
 // opensReleased gives the databases that record-sql.sh has made to the same source, built with today's library.
 // A deployed group runs the program that the release has stored.
-func (p sqlProject) opensReleased(t *testing.T, deployed ...string) {
+func (p sqlProject) opensReleased(t *testing.T, releases []string, deployed ...string) {
 	t.Parallel()
-	for _, release := range releasesWithSQL(t) {
+	for _, release := range releases {
 		t.Run(release, func(t *testing.T) {
 			root := tempHere(t)
 			promises.Unpack(t, "sql-"+release, root)

@@ -79,7 +79,7 @@ func backUpAtOnce(t *testing.T, clusters ...*rig) int {
 	return len(files)
 }
 
-func TestACopyDoesNotDisplaceScheduledBackups_extended(t *testing.T) {
+func TestACopyDoesNotDisplaceScheduledBackups_long(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		real, staging := r.withCopy()
 		if n := backUpAtOnce(t, real, staging); n != 2 {

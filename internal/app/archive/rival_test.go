@@ -36,7 +36,7 @@ func (r *rig) plantRival(piece, folder string) {
 
 // A copy of the group checks the line just before this leader appends, and its upload completes just after. It begins no
 // line of its own, because it is shut down or its feature level is too low. A restore would take its object.
-func TestALeaderNoticesACopyThatWroteAtTheSameMoment_extended(t *testing.T) {
+func TestALeaderNoticesACopyThatWroteAtTheSameMoment_long(t *testing.T) {
 	for name, c := range map[string]struct {
 		folder string
 		atEnd  bool
