@@ -72,7 +72,7 @@ func New(o Options) (*Host, error) {
 	o.Logger = cmp.Or(o.Logger, slog.New(slog.DiscardHandler))
 	o.StartTimeout = cmp.Or(o.StartTimeout, startTimeout)
 	h := &Host{options: o, log: o.Logger, index: x, staged: map[string]staged{}, given: map[string]int{}, linger: copyLinger, running: map[*process]struct{}{}}
-	h.starts = newStartQueue(runtime.GOMAXPROCS(0), o.StartTimeout)
+	h.starts = newStartQueue(min(runtime.GOMAXPROCS(0), runtime.NumCPU()), o.StartTimeout)
 	if err := h.admit(x.specs); err != nil {
 		return nil, errors.Join(err, h.dir.close())
 	}

@@ -6,6 +6,7 @@ package memlimit
 import (
 	"math"
 	"os"
+	"runtime"
 	"runtime/debug"
 	"sync/atomic"
 )
@@ -55,7 +56,13 @@ var (
 //
 // If GOMEMLIMIT is set, it then counts for [Measure]. If not, Go is made to collect garbage before the
 // process reaches its lowest limit: otherwise the heap grows to twice the data in it.
+//
+// On a single CPU, it lets Go run two threads, as Go does under a CPU quota. Near a limit, the kernel evicts the node's
+// code. With one thread, every goroutine's page fault would also stop the one that must kill a growing plugin in time.
 func OwnProcess() {
+	if runtime.NumCPU() == 1 && os.Getenv("GOMAXPROCS") == "" {
+		runtime.GOMAXPROCS(2)
+	}
 	owned.Store(true)
 	steers.Store(os.Getenv("GOMEMLIMIT") == "")
 	steer(ofSystem(), usageNow(), 0)
