@@ -58,7 +58,7 @@ func (o *Operator) Large() {
 	end := o.w.Steps.Begin()
 	upgrade, restore := v.runLarge(ctx, func(node string) { o.w.Fail(TrialsFit, "%s has loaded a second state of %s", node, v.group) })
 	switch {
-	case upgrade == nil:
+	case upgrade == nil && v.upgraded.GetTrial() != nil: // without a trial, an earlier upgrade had already switched
 		o.w.Fail(TrialsFit, "%s was upgraded, although no node has the memory for both versions", v.group)
 	case errors.Is(restore, client.ErrNoRoom), errors.Is(restore, client.ErrInvalid):
 		o.w.Fail(LargeRestores, "%s refuses its own backup: %v", v.group, restore)
