@@ -2,12 +2,16 @@ package raftengine
 
 import (
 	"context"
+	"errors"
 	"net"
+	"slices"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/hashicorp/raft"
 )
 
 // slowStreams sends raft's requests to one node at a limited rate.
@@ -15,11 +19,12 @@ type slowStreams struct {
 	engine.Streams
 	to        engine.NodeID
 	perSecond int
+	sent      *atomic.Int64 // bytes
 }
 
 type slowConn struct {
 	net.Conn
-	perSecond int
+	link slowStreams
 }
 
 func (s slowStreams) Dial(ctx context.Context, to engine.NodeID, plane engine.Plane, g engine.GroupIdentity) (net.Conn, error) {
@@ -27,22 +32,29 @@ func (s slowStreams) Dial(ctx context.Context, to engine.NodeID, plane engine.Pl
 	if err != nil || to != s.to || plane != engine.PlaneRaft {
 		return c, err
 	}
-	return slowConn{c, s.perSecond}, nil
+	return slowConn{c, s}, nil
 }
 
 func (c slowConn) Write(b []byte) (int, error) {
-	time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(c.perSecond))
-	return c.Conn.Write(b)
+	time.Sleep(time.Duration(len(b)) * time.Second / time.Duration(c.link.perSecond))
+	n, err := c.Conn.Write(b)
+	c.link.sent.Add(int64(n))
+	return n, err
 }
 
 // slowFollower starts a group. Its third replica is stopped, and is behind a slow link.
-func slowFollower(c *cluster, perSecond int) (leader, follower *node) {
+// The result "sent" counts the bytes that the first leader sends over that link.
+func slowFollower(c *cluster, perSecond int) (leader, follower *node, sent *atomic.Int64) {
 	follower = c.Nodes[2]
+	counts := map[*node]*atomic.Int64{}
 	for _, n := range c.inMemory().option(trailingLogsOption, "0").Others(follower) {
-		n.changeStreams(func(s engine.Streams) engine.Streams { return slowStreams{s, follower.ID, perSecond} })
+		count := new(atomic.Int64)
+		counts[n] = count
+		n.changeStreams(func(s engine.Streams) engine.Streams { return slowStreams{s, follower.ID, perSecond, count} })
 		n.Start()
 	}
-	return c.Leader(), follower
+	leader = c.Leader()
+	return leader, follower, counts[leader]
 }
 
 // The snapshot takes 10 s to send, and the leader compacts its log every second.
@@ -51,7 +63,7 @@ func TestCatchUpWhileTheLeaderCompacts_extended(t *testing.T) {
 	for name, written := range map[string]int{"slower writes": link * 7 / 10, "faster writes": link * 2} {
 		t.Run(name, func(t *testing.T) {
 			bubble(t, 3, func(t *testing.T, c *cluster) {
-				l, f := slowFollower(c, link)
+				l, f, _ := slowFollower(c, link)
 				var longest engine.Position
 				for second := range 100 {
 					if second == 3 {
@@ -79,10 +91,36 @@ func TestCatchUpWhileTheLeaderCompacts_extended(t *testing.T) {
 func TestCatchUpOverASlowLink(t *testing.T) {
 	bubble(t, 3, func(t *testing.T, c *cluster) {
 		const link = 50_000
-		l, f := slowFollower(c, link)
+		l, f, _ := slowFollower(c, link)
 		last := l.Write(strings.Repeat("a", 15*link), strings.Repeat("b", 15*link))
 		f.Start()
 		f.Host.UntilThrough(last)
 		f.Host.UntilThrough(l.Write(strings.Repeat("c", 15*link))) // on a pipeline
+	})
+}
+
+// The follower would refuse the request, which takes a minute. Until then it would share the link with the next leader's.
+func TestFormerLeaderGivesUpALargeRequest(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		const link = 50_000
+		l, f, sent := slowFollower(c, link)
+		last := l.Write(slices.Repeat([]string{strings.Repeat("a", 10*link)}, 6)...)
+		f.Start()
+		for sent.Load() < link {
+			time.Sleep(time.Second)
+		}
+		again := &raft.AppendEntriesRequest{Term: l.E.ledTerm(), PrevLogEntry: 1}
+		if err := l.E.Transfer(l.ctx(within), c.Others(l, f)[0].ID); err != nil {
+			t.Fatal(err)
+		}
+		before := sent.Load()
+		time.Sleep(time.Minute)
+		if more := sent.Load() - before; more > link*int64(transportTimeout/time.Second)+progressBytes {
+			t.Errorf("the former leader has sent %d more bytes", more)
+		}
+		if err := l.E.trans.AppendEntries(raft.ServerID(f.ID), raft.ServerAddress(f.ID), again, new(raft.AppendEntriesResponse)); !errors.Is(err, errTermEnded) {
+			t.Errorf("another request of its term: %v", err)
+		}
+		f.Host.UntilThrough(last)
 	})
 }

@@ -27,6 +27,8 @@ type streamLayer struct {
 	cancel   context.CancelFunc
 	// awaitStorage blocks incoming requests while this replica's storage hangs.
 	awaitStorage func() error
+	// term returns the newest term that this replica knows.
+	term func() uint64
 	// onDead is called when raft closes a connection that it had dialed, and that is stuck. The nodes may not have given it up
 	// yet: after earlier dead connections, their audit is more patient than raft's timeout. It is also called when a dial gets no answer.
 	onDead func(raft.ServerID)
@@ -150,7 +152,9 @@ type layerConn struct {
 	net.Conn
 	layer *streamLayer
 	to    raft.ServerID // "" if the connection was accepted
-	until time.Time     // the argument of SetDeadline; used only by the goroutine that sends a request
+	// Only the goroutine that sends a request uses until and term.
+	until time.Time // the argument of SetDeadline
+	term  uint64    // in which the request began
 	// unanswered is the number of bytes written since the last read.
 	unanswered atomic.Int64
 }
@@ -162,10 +166,16 @@ func (c *layerConn) Read(b []byte) (int, error) {
 	return n, err
 }
 
-// SetDeadline implements net.Conn.
+// SetDeadline implements net.Conn. raft calls it before a single request.
 func (c *layerConn) SetDeadline(t time.Time) error {
-	c.until = t
+	c.until, c.term = t, c.layer.term()
 	return c.Conn.SetDeadline(t)
+}
+
+// SetWriteDeadline implements net.Conn. raft calls it before a request on a pipeline.
+func (c *layerConn) SetWriteDeadline(t time.Time) error {
+	c.term = c.layer.term()
+	return c.Conn.SetWriteDeadline(t)
 }
 
 // progressBytes is how much of a large request must be sent within transportTimeout.
@@ -173,7 +183,8 @@ const progressBytes = 64 << 10
 
 // Write implements net.Conn. raft allows transportTimeout for a request of any size, so over a slow
 // link it would begin the same request again and again. Therefore Write extends the deadline while a
-// large request makes progress.
+// large request makes progress, and its term lasts. The follower would refuse the entries of an earlier
+// term, and after several elections they would take most of the link.
 func (c *layerConn) Write(b []byte) (int, error) {
 	if c.to != "" {
 		if latest, _ := c.layer.latest.Load(c.to); latest != c {
@@ -189,8 +200,8 @@ func (c *layerConn) Write(b []byte) (int, error) {
 		n, err := c.Conn.Write(part)
 		written += n
 		c.unanswered.Add(int64(n))
-		if next := time.Now().Add(transportTimeout); err == nil && next.After(c.until) {
-			err = c.SetDeadline(next)
+		if next := time.Now().Add(transportTimeout); err == nil && next.After(c.until) && c.layer.term() == c.term {
+			c.until, err = next, c.Conn.SetDeadline(next)
 		}
 		if err != nil {
 			return written, err

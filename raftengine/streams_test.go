@@ -13,7 +13,7 @@ func TestTransferredCountsTheRequestUnderWay(t *testing.T) {
 		_, _ = io.CopyN(io.Discard, far, 3*progressBytes)
 		_, _ = far.Write([]byte{1})
 	}()
-	c := &layerConn{Conn: near, layer: new(streamLayer), to: "b"}
+	c := &layerConn{Conn: near, layer: &streamLayer{term: func() uint64 { return 1 }}, to: "b"}
 	if n, err := c.Write(make([]byte, 3*progressBytes)); err != nil || c.layer.transferred("b") != int64(n) {
 		t.Errorf("before the response: %d, %v", c.layer.transferred("b"), err)
 	}

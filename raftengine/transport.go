@@ -88,6 +88,7 @@ var (
 	_ raft.WithPreVote = (*transport)(nil)
 
 	errStorageHangs = errors.New("raftengine: this replica's storage hangs, so it takes no part")
+	errTermEnded    = errors.New("raftengine: the request's term has ended")
 	errStopped      = errors.New("raftengine: stopped")
 )
 
@@ -104,7 +105,7 @@ func newTransport(c *engine.Config, e *replica) (*transport, error) {
 		onStart: func() { e.store.scanning.Store(false) }, trace: e.trace,
 	}
 	t.gate = newGate(t.closed)
-	layer.awaitStorage = t.awaitStorage
+	layer.awaitStorage, layer.term = t.awaitStorage, e.store.term.Load
 	layer.onDead = func(id raft.ServerID) {
 		t.peers.noteDeadConn(id)
 		notify.Poke(e.reach.alarm)
@@ -164,6 +165,9 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	}
 	if traced.IsHeartbeat(req) && !t.stock {
 		return t.sendHeartbeat(id, to, req, resp)
+	}
+	if req.Term < t.layer.term() { // raft may try once more before it notices
+		return errTermEnded
 	}
 	confine(req, t.durableIndex())
 	sent := t.peers.stamp()
