@@ -93,9 +93,10 @@ func engineCompacted(b *engineGroup) {
 }
 
 // compact writes commands and takes snapshots until the given replicas have discarded the
-// beginning of their logs.
+// beginning of their logs, well beyond the present end. After a switch of engines, a log does not begin at 1.
 func (b *engineGroup) compact(ns ...*member) {
 	b.t.Helper()
+	end := b.leader().e.Status().Last
 	for range 100 {
 		p := b.write(times(1000, 100)...)
 		least := ^engine.Position(0)
@@ -104,7 +105,7 @@ func (b *engineGroup) compact(ns ...*member) {
 			n.snapshot(1000)
 			least = min(least, n.e.Status().First)
 		}
-		if least > 500 {
+		if least > end+500 {
 			return
 		}
 	}
