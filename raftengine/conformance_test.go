@@ -23,7 +23,7 @@ func TestConformance_extended(t *testing.T) {
 			t.Skip("elections time out on a busy machine; make conformance runs this test")
 		}
 		enginetest.Run(t, enginetest.Start{
-			Driver: raftengine.Driver(), Options: map[string]string{"trailing_logs": "1000"}, Real: true,
+			Driver: raftengine.Driver(), Options: map[string]string{"trailing_logs": "50"}, Real: true,
 			Heartbeat: 300 * time.Millisecond, Election: 300 * time.Millisecond,
 		})
 	})
@@ -36,13 +36,15 @@ func TestConformance_long(t *testing.T) {
 		t.Skip("with the race detector, only the journal is tested, to save time")
 	}
 	for _, variant := range []struct {
-		name, option, value, trailing string
+		name, store, packed, trailing string
 		skip                          func(string) string
 	}{
-		{"unpacked", "packed", "false", "1000", enginerig.Busiest},
-		{"wal", "log_store", "wal", "1000", enginerig.OnStores}, {"boltdb", "log_store", "boltdb", "1000", enginerig.OnStores},
+		{"unpacked", "journal", "false", "1000", enginerig.Busiest},
+		{"wal", "wal", "false", "1000", enginerig.OnStores},
+		{"boltdb", "boltdb", "false", "1000", enginerig.OnStores},
+		{"packed_wal", "wal", "true", "50", enginerig.OnStores},
 	} {
-		options := map[string]string{variant.option: variant.value, "trailing_logs": variant.trailing}
+		options := map[string]string{"log_store": variant.store, "packed": variant.packed, "trailing_logs": variant.trailing}
 		t.Run(variant.name, func(t *testing.T) {
 			enginetest.Run(t, enginetest.Start{Driver: raftengine.Driver(), Options: options, Skip: variant.skip})
 		})
