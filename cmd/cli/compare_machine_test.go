@@ -37,7 +37,7 @@ func TestCompareOwnWorkload_long(t *testing.T) {
 		"--fault", "overload", "--engines", "vsr", "--nodes", "1", "--clients", "4", "--repeat", "1", "--duration", "500ms")
 	code := c.wait(t)
 	text := strings.Join(strings.Fields(c.output()), " ")
-	if code != 0 || strings.Contains(text, "is ignored") || !strings.Contains(text, "the state machine rejected") || !strings.Contains(text, "vsr serves") {
+	if code != 0 || strings.Contains(text, "is ignored") || !strings.Contains(text, "The state machine rejected") || !strings.Contains(text, "vsr serves") {
 		t.Errorf("exit code %d:\n%s", code, c.output())
 	}
 }
