@@ -61,23 +61,28 @@ func (w *watchdog) observe(s sample) string {
 	return ""
 }
 
+// takeSample returns the state of this worker, and the size of its heap.
+func takeSample() (s sample, heapBytes uint64) {
+	figures := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/sched/goroutines/runnable:goroutines"}}
+	metrics.Read(figures)
+	cpu, err := cputime.Used()
+	// Where CPU time is unknown, a run that spins counts as blocked.
+	s = sample{cpu: cpu, isRunnable: err == nil && figures[1].Value.Uint64() > 0}
+	if info, err := os.Stdout.Stat(); err == nil {
+		s.outputBytes = info.Size()
+	}
+	return s, figures[0].Value.Uint64()
+}
+
 // watch ends this worker, with the stacks of its goroutines, if its run hangs or takes too much memory.
 // A worker has GOMAXPROCS=1, so a goroutine that has work is runnable while this one runs.
 func watch() {
 	var w watchdog
-	figures := []metrics.Sample{{Name: "/memory/classes/heap/objects:bytes"}, {Name: "/sched/goroutines/runnable:goroutines"}}
 	for range time.Tick(samplePause) {
-		metrics.Read(figures)
-		heapBytes, runnable := figures[0].Value.Uint64(), figures[1].Value.Uint64()
+		s, heapBytes := takeSample()
 		if heapBytes > mostMemory {
 			debug.SetTraceback("all")
 			panic(fmt.Sprintf("the run uses more than %d MiB of memory", mostMemory>>20))
-		}
-		cpu, err := cputime.Used()
-		// Where CPU time is unknown, a run that spins counts as blocked.
-		s := sample{cpu: cpu, isRunnable: err == nil && runnable > 0}
-		if info, err := os.Stdout.Stat(); err == nil {
-			s.outputBytes = info.Size()
 		}
 		if why := w.observe(s); why != "" {
 			fmt.Println(stoppedPrefix + why)
