@@ -2,12 +2,17 @@ package archive_test
 
 import (
 	"bytes"
+	"errors"
 	"fmt"
 	"slices"
 	"strings"
+	"sync"
 	"testing"
+	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/app/backup"
@@ -122,6 +127,38 @@ func TestANodeThatStopsShipsItsLastCommands(t *testing.T) {
 		}
 		r.propose("a")
 		r.cluster.Stop(leader.Member)
+		leader.stop()
+		if s := r.spans(); s[0].LastCommand != 1 {
+			t.Errorf("%+v", s)
+		}
+	})
+}
+
+// The writer sees the same when the applier has answered a command, and is slow to spool it.
+func TestANodeThatStopsShipsWhatItAppliesAfterTheHandover(t *testing.T) {
+	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
+		leader := r.leader()
+		for _, n := range r.nodes {
+			n.cutOff.Store(n != leader)
+		}
+		replicas := leader.Node.Replicas()
+		g := replicas[slices.IndexFunc(replicas, func(g *replica.Group) bool { return g.Identity().Name == "g" })]
+		held := make(chan struct{})
+		r.held.Store(&held)
+		var calls sync.WaitGroup
+		calls.Go(func() {
+			if _, err := leader.Node.Propose(r.ctx, "g", service.Command{Data: []byte("a")}); !errors.Is(err, engine.ErrMaybe) {
+				t.Errorf("the handover did not overtake the command: %v", err)
+			}
+		})
+		synctest.Wait()
+		calls.Go(func() { r.cluster.Stop(leader.Member) })
+		for changed := g.EngineChanged(); g.EngineStatus().Role == engine.RoleLeader; changed = g.EngineChanged() {
+			<-changed
+		}
+		synctest.Wait() // until the writer has shipped what the spool had at the handover
+		close(held)
+		calls.Wait()
 		leader.stop()
 		if s := r.spans(); s[0].LastCommand != 1 {
 			t.Errorf("%+v", s)

@@ -50,6 +50,9 @@ func (m *list) Open(context.Context) (fsm.Opened, error) {
 }
 
 func (m *list) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) error {
+	if held := m.rig.held.Load(); held != nil {
+		<-*held
+	}
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.rig.longestBatch.Store(max(m.rig.longestBatch.Load(), int64(len(b.Entries))))
@@ -92,8 +95,9 @@ type rig struct {
 	copies  int
 
 	signers      atomic.Pointer[programs.Signers]
-	process      atomic.Pointer[fsm.Process] // of the machines that start
-	removed      atomic.Pointer[string]      // a machine that the nodes lack
+	process      atomic.Pointer[fsm.Process]   // of the machines that start
+	removed      atomic.Pointer[string]        // a machine that the nodes lack
+	held         atomic.Pointer[chan struct{}] // Apply waits until it is closed
 	otherBuild   atomic.Bool
 	cannotLoad   atomic.Bool // a state that is not empty
 	longestBatch atomic.Int64

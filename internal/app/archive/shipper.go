@@ -25,9 +25,9 @@ type shipper struct {
 	// since. The line then begins with the group's creation, even if the store is away until after a snapshot.
 	young bool
 
-	// led is true from the first round as leader until the round after the last.
+	// led is true from the first round as leader until the round after the last, and for a round that owesRound asks for.
 	led bool
-	// course is nil unless the replica has led since it was read.
+	// course is nil unless the replica has led since it was read. It lasts until the first round as follower.
 	course *course
 	// tag is that of the line which the group is known to write in a place, or "".
 	tag   string
@@ -61,6 +61,7 @@ func (s *shipper) run(ctx, last context.Context) {
 	for due, ending := time.Now(), false; ; {
 		changed := s.group.EngineChanged()
 		leads := !ending && s.group.EngineStatus().Role == engine.RoleLeader
+		s.led = s.led || ending && s.owesRound()
 		if now := time.Now(); leads != s.led || !now.Before(due) || s.isCrowded() {
 			due = now.Add(s.Pace.Every)
 			if !s.round(life, last, leads) {
@@ -87,6 +88,12 @@ func (s *shipper) run(ctx, last context.Context) {
 	}
 }
 
+// owesRound reports whether a replica that has just ceased to lead has applied commands since it last shipped. A leader
+// that closes hands over before it has spooled all that it answers, and its successor may be closing too.
+func (s *shipper) owesRound() bool {
+	return s.course != nil && s.feed.Applied().Number > s.course.end.Number
+}
+
 // isCrowded reports whether a whole piece is waiting. A follower gives the leader the time to ship it.
 func (s *shipper) isCrowded() bool {
 	after, enough := s.heard.End, 2*s.Pace.PieceBytes
@@ -101,6 +108,9 @@ func (s *shipper) round(life, last context.Context, leads bool) bool {
 	began, a := time.Now(), s.admission.Load()
 	if a.place != s.place {
 		s.course, s.tag, s.heard, s.place = nil, "", service.Archived{}, a.place
+	}
+	if !s.led {
+		s.course = nil
 	}
 	if !leads && !s.led {
 		s.follow(life)
@@ -133,7 +143,7 @@ func (s *shipper) round(life, last context.Context, leads bool) bool {
 	if s.led = leads; leads {
 		s.feed.PublishBehind(new(s.behind))
 	} else {
-		s.course, s.behind.Cause = nil, ""
+		s.behind.Cause = ""
 		s.feed.Publish(nil)
 		s.feed.PublishBehind(nil)
 		s.feed.PublishCheck(nil)
