@@ -251,10 +251,16 @@ func TestARestoreDoesNotPickOneOfTwoPasts_extended(t *testing.T) {
 			return int(s.Last)
 		}
 		eventually.True(t, "the logs are equally long", func() bool {
-			lead := logEnd(real) - logEnd(other)
-			real.propose(slices.Repeat([]string{"b"}, 1+max(-lead, 0))...)
+			// Positions have gaps, so their difference does not say how many commands a log lacks.
+			for logEnd(real) < logEnd(other) {
+				real.propose("b")
+			}
+			for logEnd(other) < logEnd(real) {
+				other.propose("x")
+			}
+			real.propose("b")
 			time.Sleep(3 * time.Second) // or both would record their digests in the same simulated nanosecond
-			other.propose(slices.Repeat([]string{"x"}, 1+max(lead, 0))...)
+			other.propose("x")
 			time.Sleep(3 * time.Second)
 			return logEnd(real) == logEnd(other)
 		})
