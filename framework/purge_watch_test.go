@@ -45,6 +45,54 @@ func TestPurgeDropsTheChangesForWatches(t *testing.T) {
 	})
 }
 
+// The position of an idle watch lags behind the changes of other keys, until its next report of progress.
+func TestPurgeKeepsIdleWatchesRunning_extended(t *testing.T) {
+	for name, changeOtherKey := range map[string]func(*switchRig){
+		"delete": func(r *switchRig) { r.propose(kv.Delete(erased)) },
+		"expiry": func(*switchRig) { time.Sleep(5 * time.Second) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			switching(t, plainKV, func(t *testing.T, r *switchRig) {
+				r.propose(kv.Put(erased, nil, 4*time.Second))
+				var watches []<-chan error
+				for _, n := range r.nodes { // one has no replica; on the others, several watches share a feed
+					for range 3 {
+						watches = append(watches, r.watchOnce(n.Info.ClientAddr, "k"))
+					}
+				}
+				time.Sleep(time.Second)
+				changeOtherKey(r)
+				_, err := r.purge()
+				r.must(err)
+				time.Sleep(time.Minute)
+				r.propose(kv.Put("k", nil, 0))
+				for _, ended := range watches {
+					if err := <-ended; err != nil {
+						t.Error(err)
+					}
+				}
+			})
+		})
+	}
+}
+
+// watchOnce watches a prefix through one node, until the first change or error.
+func (r *switchRig) watchOnce(addr, prefix string) <-chan error {
+	c, err := client.New(client.Config{Addresses: []string{addr}, Dial: r.Dial})
+	r.must(err)
+	r.t.Cleanup(func() { _ = c.Close() })
+	ended := make(chan error, 1)
+	go func() {
+		for change, err := range c.Group("g").KV().WatchPrefix(r.t.Context(), prefix, client.WatchOptions{From: "now"}) {
+			if err != nil || change.Kind != kv.Progress {
+				ended <- err
+				return
+			}
+		}
+	}()
+	return ended
+}
+
 // A plugin or a wrapper hides the machine's ForgetChanges.
 func TestPurgeRestartsAMachineThatCannotForget(t *testing.T) {
 	switching(t, func() fsm.Machine { return struct{ fsm.Machine }{kv.New()} }, func(t *testing.T, r *switchRig) {

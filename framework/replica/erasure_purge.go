@@ -70,6 +70,9 @@ func (p Purge) Retained(m PurgeMark) (all []string) {
 	return all
 }
 
+// IsWatched reports whether a client waits for the replica's events, as an idle watch of keys does.
+func (p Purge) IsWatched() bool { return p.g.a.events.IsAwaited() }
+
 // Copies returns the paths at which the replica keeps earlier states and commands for its operator.
 func (p Purge) Copies() (paths []string, _ error) {
 	dir := p.g.a.dataDir

@@ -2,7 +2,8 @@
 // takes the steps in order, and each node does its own part:
 //
 //  1. The leader marks the present state. Each node lists the copies that it would delete. A dry run ends here.
-//  2. The replicas compare their states, and one loads its own on a spare state machine. Nothing has changed so far.
+//  2. The replicas compare their states, and one loads its own on a spare state machine. Idle watches get time to pass
+//     the mark. Nothing has changed so far.
 //  3. The leader commits an entry that drops older results, and waits for the continuous backup.
 //  4. The group begins an era with the same settings, which replaces every log and snapshot.
 //  5. One member after the other restarts its state machine, on new files, and deletes its caches and copies. builtin:kv

@@ -31,9 +31,10 @@ type step struct {
 
 // A reply has what its step returns.
 type reply struct {
-	Mark    replica.PurgeMark `json:"mark,omitzero"`
-	Copies  []string          `json:"copies,omitempty"`
-	Remains []string          `json:"remains,omitempty"`
+	Mark      replica.PurgeMark `json:"mark,omitzero"`
+	Copies    []string          `json:"copies,omitempty"`
+	Remains   []string          `json:"remains,omitempty"`
+	IsWatched bool              `json:"is_watched,omitempty"`
 }
 
 // eraseWithin is how long the shared log may take to get empty.
@@ -89,7 +90,7 @@ func (p *Purger) list(group engine.UUID) (r reply, err error) {
 	if g := p.cfg.Replicas.Live(group); g != nil && err == nil {
 		var own []string
 		own, err = g.Purge().Copies()
-		r.Copies = append(r.Copies, own...)
+		r.Copies, r.IsWatched = append(r.Copies, own...), g.Purge().IsWatched()
 	}
 	return r, err
 }

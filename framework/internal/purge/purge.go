@@ -26,6 +26,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/protocol/kvwatch"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
@@ -63,6 +64,9 @@ const (
 	planWithin = time.Minute
 	// resultGrace is the least time from the mark until results are dropped, for clients that are fetching one.
 	resultGrace = 2 * time.Second
+	// watchGrace replaces resultGrace if the group is watched. An idle watch passes the changes of other keys only
+	// when it reports progress. If those were dropped earlier, it would end as if it had missed some.
+	watchGrace = kvwatch.ProgressEvery + 3*time.Second
 )
 
 // outOfReach is in every report.
@@ -74,6 +78,7 @@ type run struct {
 	target router.Target
 	status service.GroupStatus
 	mark   replica.PurgeMark
+	grace  time.Duration // resultGrace or watchGrace
 	// copies has an entry for each node that has answered.
 	copies map[engine.NodeID][]string
 	// retained is what the leader has reported last, and remains what the nodes have.
@@ -83,7 +88,7 @@ type run struct {
 
 // Purge purges a group. After ErrMaybe it is incomplete, and has to be repeated. After any other error it has deleted nothing.
 func (p *Purger) Purge(ctx context.Context, group string, isDryRun bool) (service.PurgeReport, error) {
-	r := &run{Purger: p, copies: map[engine.NodeID][]string{}}
+	r := &run{Purger: p, grace: resultGrace, copies: map[engine.NodeID][]string{}}
 	err := r.plan(ctx, group)
 	switch {
 	case err != nil:
@@ -174,6 +179,9 @@ func (r *run) listCopies(ctx context.Context) {
 			for _, path := range replies[i].Copies {
 				r.report.Copies = append(r.report.Copies, n.Name+": "+path)
 			}
+			if replies[i].IsWatched {
+				r.grace = watchGrace
+			}
 		case slices.Contains(r.status.Placed, n.ID):
 			r.report.Obstacles = append(r.report.Obstacles, fmt.Sprintf("node %s cannot list its files: %s", n.Name, reason(errs[i])))
 		default:
@@ -201,7 +209,7 @@ func (r *run) verify(ctx context.Context) error {
 	}
 	for _, id := range r.members() {
 		if _, err = r.ask(ctx, id, step{Name: stepTry}); err == nil {
-			notify.Sleep(ctx, resultGrace-time.Since(marked))
+			notify.Sleep(ctx, r.grace-time.Since(marked))
 			if ctx.Err() != nil {
 				return errors.New("the time limit has passed during its checks")
 			}
