@@ -21,7 +21,7 @@ func TestTakeoversAreChecked_long(t *testing.T) {
 	}
 	for fault, check := range map[string]string{
 		planted.HeirCommitsEarly: world.FileHasOneVersion,
-		planted.HeirSkipsBatches: operator.TakeoverLosesNothing,
+		planted.HeirSkipsBatches: world.TakeoverLosesNothing,
 	} {
 		t.Run(fault, func(t *testing.T) {
 			expect(t, check, takingOver("vsr", plan.Step{Kind: fault, At: plan.BeforeStart}), planted.Takeovers()...)

@@ -20,8 +20,6 @@ import (
 const (
 	// TakeoverKind is the step that TakeOver looks for. It does nothing among the faults.
 	TakeoverKind = "versions take over a file"
-	// TakeoverLosesNothing is the check that the replicas end with equal states, which have every acknowledged command.
-	TakeoverLosesNothing = "a takeover loses nothing"
 
 	crashedInTakeover = "a crash during a takeover"
 	takeovers         = 8
@@ -90,7 +88,7 @@ func (t *takingOver) write(ctx context.Context) {
 		case err != nil:
 			pause = 200 * time.Millisecond
 		case binary.LittleEndian.Uint64(got.Value) != next:
-			t.w.Fail(TakeoverLosesNothing, "%d was acknowledged, and then the group is at %d", next-1, binary.LittleEndian.Uint64(got.Value))
+			t.w.Fail(world.TakeoverLosesNothing, "%d was acknowledged, and then the group is at %d", next-1, binary.LittleEndian.Uint64(got.Value))
 			return
 		default:
 			t.acknowledged.Store(next)
@@ -163,7 +161,7 @@ func (t *takingOver) compare() {
 		}
 		for s, replicas := range states {
 			if len(states) > 1 || s.Last < t.acknowledged.Load() {
-				t.w.Fail(TakeoverLosesNothing, "%d was acknowledged, and so many replicas have each state: %+v", t.acknowledged.Load(), states)
+				t.w.Fail(world.TakeoverLosesNothing, "%d was acknowledged, and so many replicas have each state: %+v", t.acknowledged.Load(), states)
 				return
 			} else if replicas == len(t.computers) {
 				return

@@ -38,6 +38,8 @@ func (c *Computer) Judge(text string) {
 		w.judgeVerdict(c, text)
 	case strings.Contains(text, ledger.RotFinding):
 	case strings.Contains(text, "replica quarantined") && w.isRebuilt(groupOf(text)):
+	case strings.Contains(text, "replica quarantined") && groupOf(text) == HeirloomGroup: // the states differ, before the operator has compared them
+		w.Fail(TakeoverLosesNothing, "%s says: %s", c.Name, text)
 	case strings.Contains(text, "is halted before") && groupOf(text) == BrittleGroup: // the operator judges that
 	case strings.Contains(text, "past has changed") && w.isRebuilt(groupOf(text)):
 	case strings.Contains(text, "/replica is gone") && (w.Ledger.Expected(groupOf(text), ledger.Destroy) || c.WasShort.Load()):

@@ -16,6 +16,8 @@ const (
 	HeirloomGroup = "heirloom"
 	// FileHasOneVersion is the check that no version opens, writes or answers from a file that another has changed.
 	FileHasOneVersion = "a machine's file has one version"
+	// TakeoverLosesNothing is the check that the replicas end with equal states, which have every acknowledged command.
+	TakeoverLosesNothing = "a takeover loses nothing"
 	// TakenOver counts the takeovers that replicas have finished.
 	TakenOver = "a version takes over a file"
 
