@@ -335,6 +335,7 @@ func TestLostEndBehindATornWrite(t *testing.T) {
 			return nil
 		})
 		time.Sleep(time.Minute)
+		synctest.Wait()
 		const segment = "node/groups/0/log/0000000000000000.seg"
 		end := len(bytes.TrimRight(torn.fs.Bytes(segment), "\x00"))
 		torn.fs.FlipAll(segment, int64(end-2000), bytes.Repeat([]byte{1}, 2000)) // the last two records, and the mark
@@ -464,7 +465,7 @@ func (n *node) failSegments() {
 		return nil
 	})
 	time.Sleep(time.Minute)
-	if n.owners[0].failed == nil {
+	if synctest.Wait(); n.owners[0].failed == nil {
 		n.t.Fatal("the journal has not failed")
 	}
 	_ = n.owners[0].j.Close()
