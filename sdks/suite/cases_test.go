@@ -4,6 +4,7 @@ package suite
 
 import (
 	"encoding/json"
+	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
@@ -96,7 +97,7 @@ func toDesk(text string) request {
 }
 
 func refusals(t *testing.T, c *cluster) {
-	d := c.connect(t)
+	d := c.connectPatiently(t)
 	d.fails(request{Op: "put", Group: "nowhere", Key: "k"}, "no_such_group", "no")
 	d.fails(toDesk(strings.Repeat("x", 5<<20)), "too_large", "no")
 	equal(t, "the refusal", d.fails(toDesk("answer x"), "refused", "yes").Message, "nobody waits")
@@ -404,17 +405,29 @@ func lock(t *testing.T, c *cluster) {
 	a.fails(request{Op: "unlock", Name: "l"}, "conflict", "no")
 }
 
+// On a busy computer, keep-alives can be too late for a short ttl. The holder must then be the one
+// that has given up: "conflict" would mean that the group took the lock from it.
 func lostLock(t *testing.T, c *cluster) {
 	c.roles(t, "kv")
-	living, dying := c.connect(t), c.connect(t)
-	kept := living.do(request{Op: "lock", Name: "kept", Key: "kept", TTL: 3}).Number
-	dying.do(request{Op: "lock", Key: "left", TTL: 4})
-	dying.kill()
-	living.do(request{Op: "lock", Key: "left", TTL: 3})
-	equal(t, "the lock that is kept alive, after its ttl", living.do(request{Op: "get", Key: "kept"}).Number, kept)
+	living := c.connect(t)
+	awaitLoss := func() {
+		living.do(request{Op: "lost", Name: "kept"})
+		living.fails(request{Op: "unlock", Name: "kept"}, "session_expired", "no")
+	}
+	eventually.WithMoreTime(t, func(factor int) error {
+		dying, left, scale := c.connect(t), fmt.Sprint("left/", factor), float64(factor)
+		token := living.do(request{Op: "lock", Name: "kept", Key: "kept", TTL: 3 * scale}).Number
+		dying.do(request{Op: "lock", Key: left, TTL: 4 * scale})
+		dying.kill()
+		living.do(request{Op: "lock", Key: left, TTL: forever})
+		if living.do(request{Op: "get", Key: "kept"}).Number != token {
+			awaitLoss()
+			return errors.New("the lock that is kept alive has not outlasted its ttl")
+		}
+		return nil
+	})
 	c.cutOff()
-	living.do(request{Op: "lost", Name: "kept"})
-	living.fails(request{Op: "unlock", Name: "kept"}, "session_expired", "no")
+	awaitLoss()
 }
 
 // A client replaces a session that has made room for another, but never for a command that may have been executed in it.

@@ -87,13 +87,22 @@ func (s subject) start(t testing.TB, nodes int, more string, secure *tls.Config)
 
 // connect starts a client that is given the addresses of some nodes, or else of all.
 func (c *cluster) connect(t *testing.T, nodes ...*dev.Node) *driver {
-	var s settings
+	return startDriver(t, c.command, settings{Addresses: c.relayAddresses(nodes...)})
+}
+
+// connectPatiently starts a client that never gives up on a slow node. After an attempt that it has given up, a
+// client must report even a refusal as "maybe", and a busy computer could cause that during a long upload.
+func (c *cluster) connectPatiently(t *testing.T) *driver {
+	return startDriver(t, c.command, settings{Addresses: c.relayAddresses(), DeadAfter: eventually.Patience.Seconds()})
+}
+
+func (c *cluster) relayAddresses(nodes ...*dev.Node) (all []string) {
 	for n, r := range c.relays {
 		if len(nodes) == 0 || slices.Contains(nodes, n) {
-			s.Addresses = append(s.Addresses, r.addr)
+			all = append(all, r.addr)
 		}
 	}
-	return startDriver(t, c.command, s)
+	return all
 }
 
 // roles waits until all replicas of a group work.

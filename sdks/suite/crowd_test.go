@@ -151,7 +151,7 @@ func slowGroupBesideCrowd(t *testing.T, c *cluster) {
 }
 
 func oddCommandsInCrowd(t *testing.T, c *cluster) {
-	d := c.connect(t)
+	d := c.connectPatiently(t)
 	w := c.startCrowd(t, d)
 	var long []func() reply
 	for _, bytes := range []int{900_000, 60_000} {

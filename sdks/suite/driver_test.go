@@ -27,6 +27,8 @@ type settings struct {
 	CA   string `json:"ca"`
 	Cert string `json:"cert"`
 	Key  string `json:"key"`
+	// DeadAfter is how many seconds a node may be silent. 0 stands for the client's default.
+	DeadAfter float64 `json:"dead_after"`
 }
 
 // A request has one of these operations. Each may take the seconds in "timeout".
