@@ -156,7 +156,8 @@ func TestANodeThatStopsShipsWhatItAppliesAfterTheHandover(t *testing.T) {
 		for changed := g.EngineChanged(); g.EngineStatus().Role == engine.RoleLeader; changed = g.EngineChanged() {
 			<-changed
 		}
-		synctest.Wait() // until the writer has shipped what the spool had at the handover
+		time.Sleep(testPace.Every) // the writer ships what the spool had at the handover, and has a round as follower
+		synctest.Wait()
 		close(held)
 		calls.Wait()
 		leader.stop()

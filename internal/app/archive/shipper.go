@@ -27,7 +27,7 @@ type shipper struct {
 
 	// led is true from the first round as leader until the round after the last, and for a round that owesRound asks for.
 	led bool
-	// course is nil unless the replica has led since it was read. It lasts until the first round as follower.
+	// course is nil unless the replica has led since it was read.
 	course *course
 	// tag is that of the line which the group is known to write in a place, or "".
 	tag   string
@@ -88,10 +88,11 @@ func (s *shipper) run(ctx, last context.Context) {
 	}
 }
 
-// owesRound reports whether a replica that has just ceased to lead has applied commands since it last shipped. A leader
+// owesRound reports whether the replica has applied commands since it last shipped, and knows of no later upload. A leader
 // that closes hands over before it has spooled all that it answers, and its successor may be closing too.
 func (s *shipper) owesRound() bool {
-	return s.course != nil && s.feed.Applied().Number > s.course.end.Number
+	shippedLast := s.heard != (service.Archived{}) && !s.hearsay
+	return shippedLast && s.feed.Applied().Number > s.heard.Number
 }
 
 // isCrowded reports whether a whole piece is waiting. A follower gives the leader the time to ship it.
@@ -108,9 +109,6 @@ func (s *shipper) round(life, last context.Context, leads bool) bool {
 	began, a := time.Now(), s.admission.Load()
 	if a.place != s.place {
 		s.course, s.tag, s.heard, s.place = nil, "", service.Archived{}, a.place
-	}
-	if !s.led {
-		s.course = nil
 	}
 	if !leads && !s.led {
 		s.follow(life)
@@ -143,7 +141,7 @@ func (s *shipper) round(life, last context.Context, leads bool) bool {
 	if s.led = leads; leads {
 		s.feed.PublishBehind(new(s.behind))
 	} else {
-		s.behind.Cause = ""
+		s.course, s.behind.Cause = nil, ""
 		s.feed.Publish(nil)
 		s.feed.PublishBehind(nil)
 		s.feed.PublishCheck(nil)
