@@ -36,7 +36,7 @@ var lanes = [][]struct {
 	{{"keys", keys}, {"errors", refusals}, {"skipped", skipped}, {"lost answers", lostAnswers}, {"other cluster", otherCluster}, {"security", security}, {"rotation", rotation}, {"watch", watch}},
 	{{"history", faultyHistory}, {"events and calls", eventsAndCalls}, {"many calls", manyCalls}, {"sign-up", signUp}},
 	{{"cloned process", clonedProcess}, {"lock", lock}, {"lost lock", lostLock}, {"evicted session", evictedSession}},
-	{{"deferred by key", deferredByKey}, {"evicted with key", evictedWithKey}, {"repeat by key", repeatByKey}},
+	{{"deferred by key", deferredByKey}, {"evicted with key", evictedWithKey}, {"repeat by key", repeatByKey}, {"holder on a silent node", holderOnSilentNode}},
 	{
 		{"consumer", consumer}, {"consumer takeover", consumerTakeover}, {"consumer after a restore", consumerAfterRestore},
 		{"consumer undoes", consumerUndoes}, {"consumer after a corrected restore", consumerAfterCorrectedRestore},

@@ -83,6 +83,35 @@ func holderAfterOutages(t *testing.T, c *cluster) {
 	d.fails(request{Op: "unlock", Name: "l"}, "conflict", "no")
 }
 
+// A client with slow queries waits for a node longer than a lock's ttl. Its keep-alives must not.
+func holderOnSilentNode(t *testing.T, c *cluster) {
+	eventually.WithMoreTime(t, func(factor int) error {
+		c.mend()
+		leader, _ := c.roles(t, "kv")
+		d, key, ttl := c.connectPatiently(t), fmt.Sprint("silent/", factor), 3*factor
+		token := d.do(request{Op: "lock", Key: key, TTL: float64(ttl)}).Number
+		c.relays[leader].muteAt.Store(new(""))
+
+		_, err := c.store().Put(eventually.Context(t), "hourglass", nil, 2*time.Duration(ttl)*time.Second)
+		check(t, err)
+		eventually.True(t, "twice the ttl has passed", func() bool { return c.revision(t, "hourglass") == 0 })
+		if c.revision(t, key) != token {
+			return errors.New("the lock was lost, although two nodes respond")
+		}
+		if !c.relays[leader].lost.Load() {
+			return errors.New("the client has not used the silent node")
+		}
+		return nil
+	})
+}
+
+// revision returns 0 if the key does not exist.
+func (c *cluster) revision(t *testing.T, key string) int64 {
+	item, _, _, err := c.store().Get(eventually.Context(t), key, client.ReadOptions{})
+	check(t, err)
+	return int64(item.Revision)
+}
+
 func waiterAfterOutage(t *testing.T, c *cluster) {
 	d, holder := c.connect(t), c.take(t, "standby")
 	granted := c.queue(t, d, request{Op: "lock", Name: "l", Key: "standby", TTL: 3})

@@ -71,6 +71,8 @@ interface Traits {
   query?: boolean;
   /** The node may wait so long before it answers. */
   waitsMs?: number;
+  /** So many requests of its kind are still in flight. It begins that many nodes after the route's. */
+  earlier?: number;
 }
 
 /** One request with its retries. */
@@ -97,6 +99,7 @@ export class Attempts {
     this.#limit = limit;
     this.#traits = traits;
     this.#address = route.address;
+    for (let i = 0; i < (traits.earlier ?? 0); i++) this.#address = this.#cluster.after(this.#address);
   }
 
   /** Returns the answer to a call. `before` may end the request before each attempt. */

@@ -9,7 +9,7 @@ import { Attempts, type Route } from "./retry.js";
 import type { Answer } from "./stream.js";
 import { currentTraceparent } from "./tracing.js";
 import { type ProposeOptions, Result, toBytes, toToken } from "./values.js";
-import { Limit, milliseconds, Places, sleep } from "./waiting.js";
+import { Limit, milliseconds, onAbort, Places, sleep, within } from "./waiting.js";
 
 const WINDOW = 256;
 
@@ -168,10 +168,29 @@ export class Session implements AsyncDisposable {
     if (this.ttlMs) void this.#keepAlive(this.ttlMs, sentAt);
   }
 
-  async #renew(limit: Limit): Promise<number> {
-    const attempts = new Attempts(this.route, limit, { upkeep: true });
+  /** Returns when the confirmed keep-alive was sent. */
+  async #renew(limit: Limit, earlier = 0): Promise<number> {
+    const attempts = new Attempts(this.route, limit, { upkeep: true, earlier });
     await attempts.ask((rpc, call) => rpc.keepAlive(this.#names, call));
     return attempts.sentAt;
+  }
+
+  /** Sends further keep-alives until one has a response, because one node may hang, and all may be slow. */
+  async #renewOverlapping(everyMs: number): Promise<number> {
+    const stop = new AbortController();
+    const undo = onAbort(this.signal, () => stop.abort());
+    const limit = new Limit(this.#goodUntil - performance.now(), stop.signal);
+    const inFlight: Promise<number>[] = [];
+    try {
+      for (;;) {
+        inFlight.push(this.#renew(limit, inFlight.length));
+        const sentAt = await within(Promise.race(inFlight), everyMs);
+        if (sentAt !== undefined) return sentAt;
+      }
+    } finally {
+      undo();
+      stop.abort();
+    }
   }
 
   /** The group counts from some moment after the sending. So this counts from the sending, and ends a tenth early. */
@@ -181,7 +200,7 @@ export class Session implements AsyncDisposable {
         this.#goodUntil = sentAt + 0.9 * ttlMs;
         await sleep(sentAt + ttlMs / 3 - performance.now(), this.signal);
         this.throwIfEnded();
-        sentAt = await this.#renew(new Limit(this.#goodUntil - performance.now(), this.signal));
+        sentAt = await this.#renewOverlapping(ttlMs / 6);
         this.throwIfEnded();
       }
     } catch (error) {

@@ -109,6 +109,11 @@ class Attempts:
         """
         self._is_first, self._address = not self._address, self._route.address
 
+    def begin_further(self, nodes: int) -> None:
+        """For a request that overlaps earlier ones: it begins that many nodes after the route's."""
+        for _ in range(nodes):
+            self._address = self._cluster.after(self._address)
+
     def ask_directly(self, link: Link, method: str, request: Any) -> Answer | None:
         """Makes the first attempt at a command or query in any thread, and blocks.
 

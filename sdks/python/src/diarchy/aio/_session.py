@@ -233,17 +233,32 @@ class Session:
         finally:
             self._opening.release()
 
-    async def _renew(self, timeout: float) -> float:
+    async def _renew(self, timeout: float, earlier: int = 0) -> float:
+        """Returns when the confirmed keep-alive was sent. `earlier` ones are still in flight, each at another node."""
         attempts = Attempts(self._route, timeout, upkeep=True)
+        attempts.begin_further(earlier)
         await attempts.ask("KeepAlive", pb.KeepAliveRequest(**self._names))
         return attempts.sent
+
+    async def _renew_overlapping(self, every: float) -> float:
+        """Sends further keep-alives until one has a response, because one node may hang, and all may be slow."""
+        tasks: list[asyncio.Task[float]] = []
+        try:
+            while True:
+                tasks.append(self._spawn(self._renew(self._good_until - time.monotonic(), len(tasks))))
+                done, _ = await asyncio.wait(tasks, timeout=every, return_when=asyncio.FIRST_COMPLETED)
+                if done:
+                    return done.pop().result()
+        finally:
+            for task in tasks:
+                task.cancel()  # of a task that has failed too, or asyncio would log its error
 
     async def _keep_alive(self, ttl: float, sent: float) -> None:
         """The group counts from some moment after the sending. So this counts from the sending, and ends a tenth early."""
         try:
             while True:
                 await asyncio.sleep(sent + ttl / 3 - time.monotonic())
-                sent = await self._renew(self._good_until - time.monotonic())
+                sent = await self._renew_overlapping(ttl / 6)
                 self._check()
                 self._good_until = sent + 0.9 * ttl
         except Error as error:
