@@ -76,6 +76,23 @@ func TestPurgeKeepsIdleWatchesRunning_extended(t *testing.T) {
 	}
 }
 
+// The snapshot that begins an era has a later time than the group's last command.
+func TestIdleWatchContinuesOnReplicasThatRestartAfterAPurge_extended(t *testing.T) {
+	switching(t, plainKV, func(t *testing.T, r *switchRig) {
+		ended := r.watchOnce(r.nodes["n4"].Info.ClientAddr, "k")
+		time.Sleep(time.Second)
+		_, err := r.purge()
+		r.must(err)
+		time.Sleep(time.Minute)
+		r.restartMembers()
+		r.settle()
+		r.propose(kv.Put("k", nil, 0))
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+	})
+}
+
 // watchOnce watches a prefix through one node, until the first change or error.
 func (r *switchRig) watchOnce(addr, prefix string) <-chan error {
 	c, err := client.New(client.Config{Addresses: []string{addr}, Dial: r.Dial})

@@ -115,7 +115,7 @@ func (m *Machine) Query(_ context.Context, q fsm.Query) ([]byte, error) {
 	case OpWatch:
 		m.mu.RLock()
 		defer m.mu.RUnlock()
-		return m.watch(&r, q.Index), nil
+		return m.watch(&r, q), nil
 	}
 	return nil, invalid("%v is a command, not a query", r.op)
 }

@@ -132,11 +132,12 @@ func (r *recent) after(number uint64) []changed {
 	return kept[sort.Search(len(kept), func(i int) bool { return kept[i].number > number }):]
 }
 
-// position returns the position that includes everything up to now.
-func (m *Machine) position() Position {
-	p := Position{Number: m.done, expired: m.now}
+// position returns the position that includes everything up to now. The group's time also advances with entries that
+// the machine does not get. A position must follow it, or a replica that was restored since then would refuse the position.
+func (m *Machine) position(groupTime int64) Position {
+	p := Position{Number: m.done, expired: max(m.now, groupTime)}
 	due := m.store.due()
-	if due == 0 || due > m.now {
+	if due == 0 || due > p.expired {
 		return p
 	}
 	p.expired = due - 1 // some items have expired, but are not removed yet: see sweepMax
@@ -151,12 +152,13 @@ func (m *Machine) position() Position {
 // watch answers a query of a Watch: first the changes since the query's position. While the
 // watch still reads the items that existed at its start, the answer also has the next of these
 // items.
-func (m *Machine) watch(r *request, index uint64) []byte {
+func (m *Machine) watch(r *request, q fsm.Query) []byte {
+	here := m.position(q.Time)
 	w := watched{at: r.position, listing: r.listing, room: min(cmp.Or(r.limit, m.limits.answer), m.limits.answer) - watchedHeadMax}
 	switch {
 	case r.begin:
-		w.at = m.position()
-	case w.at.Number > max(index, m.done): // this replica has not reached the watch's position yet
+		w.at = here
+	case w.at.Number > max(q.Index, m.done): // this replica has not reached the watch's position yet
 		return appendWatched(&w)
 	default:
 		w.at.Number = min(w.at.Number, m.done) // the group has skipped the commands after m.done, so the machine never got them
@@ -164,9 +166,9 @@ func (m *Machine) watch(r *request, index uint64) []byte {
 	if w.gone = !m.recent.covers(&w.at); w.gone {
 		return appendWatched(&w)
 	}
-	ahead := m.changesAfter(&w, r)
+	ahead := m.changesAfter(&w, r, here)
 	if !w.more && (!ahead || r.listing) { // the existing items are those of this replica's position
-		w.at = m.position()
+		w.at = here
 		w.more = r.listing && !m.existing(&w, r)
 		w.listing = w.more
 	}
@@ -175,8 +177,8 @@ func (m *Machine) watch(r *request, index uint64) []byte {
 }
 
 // changesAfter adds the changes after w.at, and sets w.more if there is no room for all. It reports whether
-// the watch is ahead: it has seen a tick that this replica has not executed yet.
-func (m *Machine) changesAfter(w *watched, r *request) (ahead bool) {
+// the watch is ahead: it has seen a tick or a time that this replica, which is at "here", has not reached yet.
+func (m *Machine) changesAfter(w *watched, r *request, here Position) (ahead bool) {
 	changes, seen := m.recent.after(w.at.Number), uint64(0)
 	for i := range changes {
 		c := &changes[i]
@@ -198,7 +200,7 @@ func (m *Machine) changesAfter(w *watched, r *request) (ahead bool) {
 			w.changes[len(w.changes)-1].Position = w.at
 		}
 	}
-	return w.at.Number == m.done && (seen < w.at.skip || m.position().expired < w.at.expired)
+	return w.at.Number == m.done && (seen < w.at.skip || here.expired < w.at.expired)
 }
 
 // The method "existing" adds the items whose keys come after r.after, as they are now. It

@@ -21,7 +21,12 @@ var history = [16]byte{1, 2, 3, 4, 5}
 // ask sends one query of a watch to a machine and returns the changes in its answer.
 func ask(t fataler, machine *kv.Machine, w *kv.Watch, index uint64, answerMax int) ([]kv.Change, error) {
 	t.Helper()
-	b, err := machine.QueryUpTo(answerMax, fsm.Query{Data: w.Query(), Index: index})
+	return askAt(t, machine, w, index, 0, answerMax)
+}
+
+func askAt(t fataler, machine *kv.Machine, w *kv.Watch, index uint64, groupTime int64, answerMax int) ([]kv.Change, error) {
+	t.Helper()
+	b, err := machine.QueryUpTo(answerMax, fsm.Query{Data: w.Query(), Index: index, Time: groupTime})
 	if err != nil {
 		t.Fatalf("query: %v", err)
 	}
@@ -33,6 +38,7 @@ type view struct {
 	*kv.Watch
 	prefix    string
 	answerMax int
+	groupTime int64 // of its queries
 	items     map[string]kv.Item
 	seen      []kv.Change
 }
@@ -44,7 +50,7 @@ func newView(prefix string, answerMax int) *view {
 // next applies the changes of one answer.
 func (v *view) next(t fataler, machine *kv.Machine, index uint64) error {
 	t.Helper()
-	changes, err := ask(t, machine, v.Watch, index, v.answerMax)
+	changes, err := askAt(t, machine, v.Watch, index, v.groupTime, v.answerMax)
 	for _, c := range changes {
 		if v.items[c.Item.Key] = c.Item; c.Removed() {
 			delete(v.items, c.Item.Key)
@@ -134,6 +140,14 @@ func TestWatchAgainstModel_extended(t *testing.T) {
 		late := newView("a", answerMax)
 		for range rapid.IntRange(1, 40).Draw(t, "steps") {
 			m.now += rapid.SampledFrom([]int64{0, 1, 1e9, 4e9}).Draw(t, "time")
+			if rapid.Bool().Draw(t, "an entry that the machine does not get") {
+				for _, v := range views {
+					v.groupTime = m.now
+					if err := v.catchUp(t, replicas[0], m.index); err != nil {
+						t.Fatalf("the watch of %q: %v", v.prefix, err)
+					}
+				}
+			}
 			if rapid.IntRange(0, 3).Draw(t, "tick") == 0 {
 				for _, r := range replicas {
 					tick(t, r, m)
