@@ -220,7 +220,11 @@ func TestReplicaJoinsAfterASwitch(t *testing.T) {
 		for _, step := range [][3]string{{"vsr", "n3", "n4"}, {"raft", "n4", "n3"}} {
 			r.switchTo(service.SwitchRequest{Engine: step[0]})
 			r.add()
+			began := time.Now()
 			r.must(r.admin().Replace(t.Context(), "g", step[1], step[2], false))
+			if took := time.Since(began); took >= 5*time.Second { // of virtual time
+				t.Errorf("the move took %s: the leader has waited for a state machine that cannot start yet", took)
+			}
 			r.settle()
 		}
 	})

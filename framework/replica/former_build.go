@@ -10,6 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/donor"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
@@ -96,11 +97,17 @@ func bringsOtherBuild(l *leader, node engine.NodeID) bool {
 		if ok && donor.ReplaysAlike(&own.Machine, &theirs.Machine) {
 			return false
 		}
-		isStarting := !ok || theirs.Machine.State == life.Starting.String() || own.Machine.State == life.Starting.String()
-		if !isStarting || !notify.Sleep(ctx, cutPollEvery) {
+		if ok && !willReportBuild(&own.Machine, &theirs.Machine, l.group.Eras().Now) || !notify.Sleep(ctx, cutPollEvery) {
 			return true
 		}
 	}
+}
+
+// willReportBuild reports whether a state machine is starting, and so has yet to report its build. After a switch or a
+// purge, a new member cannot start its own before it has been added, because it needs the group's state.
+func willReportBuild(leader, fresh *service.MachineStatus, era service.Era) bool {
+	starting := life.Starting.String()
+	return leader.State == starting || fresh.State == starting && era.Number == 0
 }
 
 // cutIfNeeded repeats cut until that has a result, or stalls.
