@@ -19,8 +19,9 @@ const module = "github.com/diarchy/diarchy"
 // releases' API, as the Go project does. It does not use golang.org/x/exp/apidiff: a type
 // may move to another package if an alias remains, but apidiff would report the move as a
 // change.
+//
+// It is not parallel, because two calls of load at once would compile each package twice.
 func TestReleasedAPI(t *testing.T) {
-	t.Parallel()
 	packages := load(t)
 	var lines []string
 	for dir, p := range packages {
