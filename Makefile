@@ -13,11 +13,15 @@ check: lint generated test ## everything that must be green before a commit
 help: ## this list
 	@awk -F ':.* ## ' '/^[a-z-]+:.* ## / {printf "%-14s %s\n", $$1, $$2}' Makefile
 
-# These tools spend much of their time collecting garbage, unless they may use more memory.
+# Compiling is most of a first run. The compiler and the linker need less time if they collect garbage only near
+# a limit. The largest package, SQLite, has 750 MB in use. The option is not part of the build cache's keys.
+FAST_COMPILER = -toolexec 'env GOGC=off GOMEMLIMIT=1500MiB'
+
+# staticcheck too spends much of its time collecting garbage, unless it may use more memory.
 FEWER_COLLECTIONS = GOGC=400 GOMEMLIMIT=6GiB
 lint: ## format, vet, staticcheck, shellcheck
 	@out=$$(gofmt -l $(OWN)); if [ -n "$$out" ]; then echo "gofmt would change:"; echo "$$out"; exit 1; fi
-	$(FEWER_COLLECTIONS) $(GO) vet ./...
+	$(GO) vet $(FAST_COMPILER) ./...
 	$(GO) vet -tags diarchy_simulation ./clustersim/internal/mutexwait
 	$(FEWER_COLLECTIONS) $(TOOL) staticcheck ./...
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
@@ -64,12 +68,12 @@ $(TESTS): export GOTMPDIR := $(if $(MEMORY),,$(GOTMPDIR))
 
 # $(call gate,PACKAGES,FLAGS) is 'go test', but retries a few listed tests: see "Tests" in CONTRIBUTING.md.
 # 'make lint' runs vet. Only a package that hangs reaches the time limit, even on one slow core.
-gate = $(GO) run ./internal/testkit/gate $(1) -- -vet=off -timeout 60m $(2)
+gate = $(GO) run ./internal/testkit/gate $(1) -- -vet=off -timeout 60m $(FAST_COMPILER) $(2)
 
 # $(call race,PACKAGES,FLAGS): the race detector cannot do without cgo, but the programs that tests
 # build can. With -exec, 'go test' caches no results. A program under the race detector waits for a
 # second before it ends, unless told not to.
-race = $(if $(shell command -v gcc),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(call gate,$(1),-race $(FAST_COMPILER) -exec 'env CGO_ENABLED=0' $(2)),\
+race = $(if $(shell command -v gcc),CGO_ENABLED=1 GORACE=atexit_sleep_ms=0 $(call gate,$(1),-race -exec 'env CGO_ENABLED=0' $(2)),\
   $(error the race detector needs gcc))
 
 # Tests say themselves when they run. ONLY='./server ./framework/...' picks packages.
@@ -93,11 +97,9 @@ marked = $(call run-named,[A-Za-z0-9_]*_$(1),$(2))
 OTHER_MARKS = _long|_alone|_python|_typescript
 SKIP_OTHERS = -skip '$(OTHER_MARKS)'
 
-# Compiling is most of a first run. With fewer garbage collections, the compiler needs less time and more memory: 2.3 GB at most.
-FAST_COMPILER = -toolexec 'env GOGC=400'
 test: ## the quick tests of every package
 	$(GO) run $(FAST_COMPILER) -ldflags='-s -w' -exec true ./cmd/diarchy # so that only one of the packages that start it links it
-	@$(call gate,$(PACKAGES) $(INSIDE),$(FAST_COMPILER) -p 4 -skip '_extended|$(OTHER_MARKS)|^TestShipped$$')
+	@$(call gate,$(PACKAGES) $(INSIDE),-p 4 -skip '_extended|$(OTHER_MARKS)|^TestShipped$$')
 	@echo "left out: expensive tests and random searches (make test-extended test-simulated), Python and TypeScript (make test-python test-typescript)"
 
 test-extended: ## the gate's other Go tests: the expensive ones, and random searches
