@@ -338,7 +338,7 @@ func TestJSONCallsByHand(t *testing.T) {
 	if r = p.do("POST", pb.DiarchyProposeProcedure, `{"group":`, kind); r.status != 400 {
 		t.Errorf("broken JSON: %d %s", r.status, r.body)
 	}
-	if r = p.do("POST", "/diarchy.v1.Diarchy/Nothing", `{}`, kind); r.status != 501 {
+	if r = p.do("POST", "/diarchy.v1.Diarchy/Nothing", `{}`, kind); r.status != 501 || !strings.Contains(string(r.body), "upgrade all nodes") {
 		t.Errorf("unknown method: %d %s", r.status, r.body)
 	}
 }

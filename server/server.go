@@ -315,7 +315,8 @@ func (s *Server) serveRPC(w *statusWriter, r *http.Request, prefix string, who s
 			Message: "expected a content type of gRPC, gRPC-Web or application/json, got " + quote(r.Header.Get("Content-Type"))})
 		return
 	case !known:
-		err = engine.ErrUnsupported.Because("no method %s; see docs/reference/http-api.md", quote(r.URL.Path))
+		err = engine.ErrUnsupported.Because("no method %s: if the client is newer than this node, upgrade all nodes; "+
+			"otherwise see docs/reference/http-api.md", quote(r.URL.Path))
 	case need == public: // like the HTTP probes, for any host name
 		err = s.checkCluster(r)
 	default:
