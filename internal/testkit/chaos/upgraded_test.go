@@ -25,7 +25,7 @@ import (
 )
 
 // releasedCommits are the commits from which users upgrade, by feature level.
-var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561", 3: "be7e05d8", 4: "693cd2f5", 5: "6e846194", 6: "c2e73090", 7: "24d66d1d", 8: "f104e0dc"}
+var releasedCommits = []string{1: "1c9bfe5", 2: "c8593561", 3: "be7e05d8", 4: "693cd2f5", 5: "6e846194", 6: "c2e73090", 7: "24d66d1d", 8: "f104e0dc", 9: "99d13bad"}
 
 // TestUpgraded_releases_procedure starts a cluster with each released program. It upgrades the nodes one after
 // the other, downgrades them, and upgrades them again. Then it does the same with a

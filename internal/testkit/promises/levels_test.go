@@ -19,7 +19,7 @@ import (
 // released has the feature levels that a release already uses, each with its number of lines in
 // levels.txt. No line may be added for these levels, because that release could not read the new
 // format.
-var released = map[int]int{1: 133, 2: 51, 3: 43, 4: 66, 5: 36, 6: 58, 7: 5, 8: 43}
+var released = map[int]int{1: 133, 2: 51, 3: 43, 4: 66, 5: 36, 6: 58, 7: 5, 8: 43, 9: 7}
 
 // TestEveryFormatHasALevel compares levels.txt with all formats that nodes of different
 // releases share: those of logs, snapshots, the catalogue, and messages between nodes.
