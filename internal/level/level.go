@@ -14,7 +14,7 @@ import "fmt"
 // The lowest and the highest level that this release supports.
 const (
 	Min = 1 // the formats of commit 1c9bfe5, from before there were levels
-	Max = 9
+	Max = 10
 )
 
 // The level to which each new format or behaviour belongs. Code that uses such a format or
