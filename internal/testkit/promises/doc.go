@@ -1,13 +1,14 @@
-// Package promises tests the compatibility that each release promises. A program that was
-// written for a release works with every later release, and later releases can open the
-// release's data.
+// Package promises tests the compatibility that each release promises. A program that follows
+// the previous release's user docs keeps working, except for the breaks that the changelog
+// names. What any release stored, deployed builds too, opens in every later version.
 //
-// testdata contains lists of the released API, which may only grow. It also contains the
+// testdata contains lists of the released API, which only a named break shortens. It also contains the
 // data and the example programs of each release. The tests in this package, and tests
 // elsewhere that call [Keep] or [Unpack], compare today's code with these files.
 // CONTRIBUTING.md says what to do at a release.
 //
-//   - list.go: a list, and how it grows
+//   - list.go: a list, and how a release changes it
+//   - breaks.go: the breaks that the changelog names, and what it cannot break
 //   - archive.go: files of a release
 //   - api_test.go: the exported API, and when a change of it is compatible
 //   - programs_test.go: the example programs, and a plugin built with a release's SDK

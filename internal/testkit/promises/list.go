@@ -1,6 +1,8 @@
 package promises
 
 import (
+	"fmt"
+	"maps"
 	"os"
 	"path/filepath"
 	"slices"
@@ -10,13 +12,13 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/program"
 )
 
-// recording is the environment variable that `make released` sets. If it is set, new lines
-// are added to the released lists.
+// recording is the environment variable that `make released` sets. If it is set, the released
+// lists gain the new lines, and lose those of the named breaks.
 const recording = "RECORD_RELEASE"
 
 // Keep compares today's lines with a list of what earlier releases promised. The test fails if a
-// line of that list is missing today. New lines are no failure, and `make released` adds them to
-// the list.
+// line of that list is missing today, unless the changelog names it as a break. New lines are no
+// failure, and `make released` adds them to the list.
 func Keep(t testing.TB, list string, today []string) {
 	t.Helper()
 	KeepRenamed(t, list, today, func(line string) string { return line })
@@ -31,7 +33,30 @@ func KeepRenamed(t testing.TB, list string, today []string, current func(string)
 	if err != nil && os.Getenv(recording) == "" {
 		t.Fatal(err)
 	}
+	changelog, err := os.ReadFile(filepath.Join(Root(t), "CHANGELOG.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
 	released := strings.FieldsFunc(string(b), func(r rune) bool { return r == '\n' })
+	next, broken := compare(list, released, today, current, namedBreaks(string(changelog)))
+	for _, line := range broken {
+		advice := fmt.Sprintf("Keep it, or name the break in CHANGELOG.md by the start of %q: see 'A break' in CONTRIBUTING.md.", subjectOf(list, line))
+		if opensData(list, line) {
+			advice = "Deployed builds rely on it: keep it, and add the new one beside it."
+		}
+		t.Errorf("%s: removed or changed since its release: %s\n%s", list, line, advice)
+	}
+	if os.Getenv(recording) == "" {
+		return
+	}
+	if err := os.WriteFile(path, []byte(strings.Join(next, "\n")+"\n"), 0o644); err != nil {
+		t.Fatal(err)
+	}
+}
+
+// compare returns the list as the next release records it, and the released lines that are missing
+// today although no break allows that.
+func compare(list string, released, today []string, current func(string) string, named breaks) (next, broken []string) {
 	have := map[string]bool{}
 	for _, line := range today {
 		have[line] = true
@@ -39,20 +64,17 @@ func KeepRenamed(t testing.TB, list string, today []string, current func(string)
 	for _, line := range released {
 		now := current(line)
 		if !have[now] {
-			t.Errorf("%s: removed or changed since its release: %s\nPrograms rely on it: keep it, and add the new one beside it.", list, line)
+			if named.cover(list, line) && !opensData(list, line) {
+				continue
+			}
+			broken = append(broken, line)
 		}
+		next = append(next, line)
 		delete(have, now)
 	}
-	if os.Getenv(recording) == "" {
-		return
-	}
-	for line := range have {
-		released = append(released, line)
-	}
-	slices.Sort(released)
-	if err := os.WriteFile(path, []byte(strings.Join(released, "\n")+"\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
+	next = slices.AppendSeq(next, maps.Keys(have))
+	slices.Sort(next)
+	return next, broken
 }
 
 // Root returns the module's directory, for the tests of any package.

@@ -10,7 +10,7 @@ import (
 )
 
 // plumbing has the packages that are public only because a release has made them so. Users do not need
-// them, but each name that they export is promised permanently.
+// them, but each name that they export is released, and only a named break removes it.
 var plumbing = []string{
 	"framework/catalogue", "framework/eras", "framework/eras/model", "framework/health", "framework/peer",
 	"framework/plan", "framework/programs", "framework/replica", "plugins/scaffold", "sdks/python", "sdks/typescript",
