@@ -104,7 +104,10 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	if err := p.t.maySend(); err != nil {
 		return nil, err
 	}
-	bytes := confine(req, p.t.durableIndex())
+	bytes, err := p.t.prepare(req)
+	if err != nil {
+		return nil, err
+	}
 	if !p.t.stock {
 		if err := p.steer(req); err != nil {
 			return nil, err
@@ -113,7 +116,7 @@ func (p *pipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.Appe
 	sent := request{at: time.Now(), stamp: p.t.peers.stamp(), bytes: bytes}
 	p.mu.Lock()
 	p.inFlight = append(p.inFlight, sent)
-	err := p.err
+	err = p.err
 	p.mu.Unlock()
 	if err != nil {
 		return nil, err

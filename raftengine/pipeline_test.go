@@ -117,7 +117,10 @@ func TestPipelineEndsFarBehind(t *testing.T) {
 
 // newTestPipeline returns a pipeline whose follower answers at once.
 func newTestPipeline(t *testing.T) *pipeline {
-	trans := &transport{gate: newGate(nil), peers: newPeers(nil), durableIndex: new(store).durableIndex, logEnd: newLogEnd(), confs: &configHistory{}}
+	trans := &transport{
+		layer: &streamLayer{term: func() uint64 { return 0 }}, gate: newGate(nil), peers: newPeers(nil),
+		durableIndex: new(store).durableIndex, logEnd: newLogEnd(), confs: &configHistory{},
+	}
 	p := newPipeline(trans, "n2", make(stubPipeline, inFlightMax))
 	t.Cleanup(func() { _ = p.Close() })
 	go func() {
@@ -150,3 +153,16 @@ func (stubFuture) Error() error                            { return nil }
 func (stubFuture) Start() time.Time                        { return time.Time{} }
 func (f stubFuture) Request() *raft.AppendEntriesRequest   { return f.req }
 func (f stubFuture) Response() *raft.AppendEntriesResponse { return f.resp }
+
+// After its term, raft may have read a request from the logs of two leaders.
+func TestNoRequestIsSentAfterItsTerm(t *testing.T) {
+	p := newTestPipeline(t)
+	p.t.layer.term = func() uint64 { return 4 }
+	req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, PrevLogTerm: 3, Entries: entries(4, 8, 8)}
+	if _, err := p.AppendEntries(req, new(raft.AppendEntriesResponse)); !errors.Is(err, errTermEnded) {
+		t.Errorf("on a pipeline: %v", err)
+	}
+	if err := p.t.AppendEntries("n2", "n2", req, new(raft.AppendEntriesResponse)); !errors.Is(err, errTermEnded) {
+		t.Errorf("alone: %v", err)
+	}
+}

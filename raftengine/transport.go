@@ -29,7 +29,7 @@ import (
 //     the message, as in the raft paper. raft's leader may send a higher index, because it
 //     reads its commit index later than its last index. If a follower still had an old leader's
 //     entries up to that higher index, it would commit them.
-//   - An AppendEntries is limited in bytes, not only in entries.
+//   - An AppendEntries is limited in bytes, not only in entries. It is not sent after its term has ended.
 //   - Responses are recorded (peers.go), for reads and for the followers' progress.
 //   - A replica that has lost the end of its log asks for no votes (repair.go).
 //
@@ -166,10 +166,9 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	if traced.IsHeartbeat(req) && !t.stock {
 		return t.sendHeartbeat(id, to, req, resp)
 	}
-	if req.Term < t.layer.term() { // raft may try once more before it notices
-		return errTermEnded
+	if _, err := t.prepare(req); err != nil {
+		return err
 	}
-	confine(req, t.durableIndex())
 	sent := t.peers.stamp()
 	if err := t.net.AppendEntries(id, to, req, resp); err != nil {
 		req.Entries = nil // the wait may take days
@@ -178,6 +177,18 @@ func (t *transport) AppendEntries(id raft.ServerID, to raft.ServerAddress, req *
 	}
 	t.peers.answered(id, req, resp, sent)
 	return nil
+}
+
+// prepare is called for each request that raft has made from its log, and returns the size of its entries' data.
+//
+// raft's replication outlives its term, and reads the log without a lock. If a new leader has changed the log
+// meanwhile, the request has parts of two logs, or the new leader's commit index. A follower that is still in the old
+// term would accept it. The new term is stored before the log changes, so a check after the reads finds all such requests.
+func (t *transport) prepare(req *raft.AppendEntriesRequest) (bytes int, err error) {
+	if req.Term < t.layer.term() {
+		return 0, errTermEnded
+	}
+	return confine(req, t.durableIndex()), nil
 }
 
 // confine limits a request to appendBytesMax, and its commit index to the last entry in the
