@@ -108,10 +108,7 @@ var keyVoteTerm, keyVoteCandidate = []byte("LastVoteTerm"), []byte("LastVoteCand
 
 func (r *contractRun) persistVote() bool {
 	r.must(raftStable{r.e.store}.SetUint64(keyVoteTerm, r.term))
-	if r.e.store.setAll == nil { // otherwise the previous vote must stay whole until the candidate is set
-		r.must(r.want.SetUint64(keyVoteTerm, r.term))
-	}
-	if !r.called("SetUint64(LastVoteTerm, %d)", r.term) {
+	if !r.called("SetUint64(LastVoteTerm, %d)", r.term) { // the previous vote must stay whole until the candidate is set
 		return false
 	}
 	candidate := []byte(enginerig.NodeID(r.rng.IntN(20)))

@@ -1,7 +1,10 @@
 package raftengine
 
 import (
+	"bytes"
+	"fmt"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -110,4 +113,73 @@ func TestVoteOutlivesARestart(t *testing.T) {
 			t.Errorf("the leader of term %d has voted for %q in term %d", term, candidate, voted)
 		}
 	})
+}
+
+// voteWriteFault fails the write of a term or a vote with a given number, as a power cut does. The store calls the backend no more after that.
+type voteWriteFault struct {
+	backend
+	countdown *atomic.Int64 // the write that takes it to 0 fails
+}
+
+func (b voteWriteFault) check(key []byte) error {
+	if slices.ContainsFunc([][]byte{keyCurrentTerm, keyLastVoteTerm, keyLastVoteCand}, func(k []byte) bool { return bytes.Equal(k, key) }) && b.countdown.Add(-1) == 0 {
+		return errNoPower
+	}
+	return nil
+}
+
+func (b voteWriteFault) Set(key, value []byte) error {
+	if err := b.check(key); err != nil {
+		return err
+	}
+	return b.backend.Set(key, value)
+}
+
+func (b voteWriteFault) SetUint64(key []byte, value uint64) error {
+	if err := b.check(key); err != nil {
+		return err
+	}
+	return b.backend.SetUint64(key, value)
+}
+
+// campaign makes a replica campaign without pre-votes, as when it finds the leader's port closed.
+func (n *node) campaign() {
+	n.E.passToRaft(raft.RPC{Command: newTimeoutNow(), RespChan: make(chan raft.RPCResponse, 1)})
+}
+
+// grantsVoteWithoutLog reports whether a replica votes in its present term for a candidate whose log is empty.
+func (n *node) grantsVoteWithoutLog(candidate engine.NodeID) bool {
+	header := raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: []byte(candidate), Addr: []byte(candidate)}
+	response := make(chan raft.RPCResponse, 1)
+	n.E.admitOne(raft.RPC{Command: &raft.RequestVoteRequest{RPCHeader: header, Term: n.E.store.term.Load(), LeadershipTransfer: true}, RespChan: response})
+	return (<-response).Response.(*raft.RequestVoteResponse).Granted
+}
+
+// raft repeats a stored vote without comparing logs. So the previous candidate must not pass for that of the new term.
+func TestInterruptedVoteGoesToNobodyElse(t *testing.T) {
+	for _, store := range []string{storeBolt, storeWAL} {
+		for write := range int64(3) {
+			t.Run(fmt.Sprint(store, write), func(t *testing.T) {
+				bubble(t, 2, func(t *testing.T, c *cluster) {
+					var countdown atomic.Int64
+					for _, n := range c.Nodes {
+						n.hooks.backend = func(b backend) backend { return voteWriteFault{b, &countdown} }
+					}
+					c.option(logStoreOption, store).Start()
+					l := c.Leader()
+					voter := c.Others(l)[0]
+					l.Write("first")
+					l.Stop()
+					countdown.Store(write + 1)
+					voter.campaign()
+					<-voter.E.Done()
+					voter.Down()
+					voter.Start()
+					if got, want := voter.grantsVoteWithoutLog(l.ID), write == 0; got != want { // without the new term, the previous vote stands
+						t.Errorf("it votes for its previous candidate: %v", got)
+					}
+				})
+			})
+		}
+	}
 }

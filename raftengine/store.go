@@ -200,18 +200,23 @@ func (s *store) get(index uint64, into *raft.Log) error {
 // read is like the method "get", but repairs nothing: for a damaged entry it returns a
 // *logstore.LostError.
 func (s *store) read(index uint64, into *raft.Log) error {
-	if s.cache.get(index, into) {
-		return nil
+	if !s.cache.get(index, into) {
+		if err := s.readBackend(index, into); err != nil {
+			return err
+		}
 	}
+	if into.Type == raft.LogConfiguration && s.scanning.Load() {
+		s.confs.found(index, raft.DecodeConfiguration(into.Data))
+	}
+	return nil
+}
+
+func (s *store) readBackend(index uint64, into *raft.Log) error {
 	s.awaitDurable(index)
 	if !s.holds(index) {
 		return raft.ErrLogNotFound // raft-wal still returns deleted entries for a while
 	}
-	err := s.call("read entry", func() error { return s.back.GetLog(index, into) })
-	if err == nil && s.scanning.Load() && into.Type == raft.LogConfiguration {
-		s.confs.found(index, raft.DecodeConfiguration(into.Data))
-	}
-	return err
+	return s.call("read entry", func() error { return s.back.GetLog(index, into) })
 }
 
 func (s *store) append(logs []*raft.Log) error {
@@ -402,28 +407,34 @@ func (s raftStable) Set(key, value []byte) error {
 	return s.exitBeforePanic(s.set(string(key), func() error { return s.back.Set(key, value) }))
 }
 
-// setVote completes a vote. raft sets the vote's term and then its candidate, and acts only after both. So they may
-// share a write.
+// setVote stores a vote. raft sets the vote's term and then its candidate, and acts only after both. So they may
+// share a write, or change places.
+//
+// In raft's order, a crash between the writes leaves a vote in the new term for the previous candidate. raft would
+// repeat that vote without comparing logs. In the opposite order, it leaves a wrong candidate for an earlier term.
+// That is harmless: the new term is stored before the vote, so raft refuses all requests of earlier terms.
 func (s raftStable) setVote(candidate []byte) error {
 	defer s.election.beginWrite()()
-	return s.set(string(keyLastVoteCand), func() error {
-		if s.setAll == nil {
-			return s.back.Set(keyLastVoteCand, candidate)
-		}
-		return s.setAll(map[string][]byte{string(keyLastVoteTerm): journallog.Uint64(s.voteTerm), string(keyLastVoteCand): candidate})
-	})
+	if s.setAll != nil {
+		vote := map[string][]byte{string(keyLastVoteTerm): journallog.Uint64(s.voteTerm), string(keyLastVoteCand): candidate}
+		return s.set(string(keyLastVoteCand), func() error { return s.setAll(vote) })
+	}
+	if err := s.set(string(keyLastVoteCand), func() error { return s.back.Set(keyLastVoteCand, candidate) }); err != nil {
+		return err
+	}
+	return s.set(string(keyLastVoteTerm), func() error { return s.back.SetUint64(keyLastVoteTerm, s.voteTerm) })
 }
 
 func (s raftStable) SetUint64(key []byte, value uint64) error {
-	isTerm, isVote := string(key) == string(keyCurrentTerm), string(key) == string(keyLastVoteTerm)
-	if isVote && s.setAll != nil {
+	if string(key) == string(keyLastVoteTerm) {
 		s.voteTerm = value
 		return nil
 	}
+	isTerm := string(key) == string(keyCurrentTerm)
 	if isTerm && !s.terms.change(value) && s.term.Load() == value {
 		return nil // it is stored already, and raft's fast path must not wait for the disk (fastpath.go)
 	}
-	if isTerm || isVote {
+	if isTerm {
 		defer s.election.beginWrite()()
 	}
 	err := s.set(string(key), func() error { return s.back.SetUint64(key, value) })
