@@ -23,9 +23,9 @@ import (
 //     snapshot, and uses the higher one. It need not know of a snapshot that Engine.Snapshot took:
 //     such a snapshot ends at an applied index, which is never above the log's last entry.
 //   - setPreviousLog uses the remembered snapshot's index and term, which stay true. It reads
-//     all other terms from the log. So the log always keeps the entry at the newest snapshot's
-//     index: after sending that snapshot, the leader looks the entry up. Without the entry, it
-//     would send the snapshot again and again.
+//     all other terms from the log. So the log keeps the entry at each snapshot's index: after
+//     sending a snapshot, the leader looks the entry up. Without the entry, it would send the
+//     snapshot again and again. It sends an older snapshot if the newest is corrupt.
 //   - setNewLogs returns ErrLogNotFound for deleted entries. raft then sends the store's newest
 //     snapshot, whoever wrote it.
 //   - A follower looks up a request's entries in its log. Requests reach raft without the entries
@@ -106,8 +106,8 @@ func (b *cancelableWriter) Write(p []byte) (int, error) {
 // such a call.
 const deleteStep = 16 << 10
 
-// compactLog deletes the oldest entries of the log, but none after the index of the older of the
-// two newest snapshots, or after a retained index. It keeps the trailing entries, and those
+// compactLog deletes the oldest entries of the log, but none from the index of the older of the
+// two newest snapshots on, or from a retained index on. It keeps the trailing entries, and those
 // that a follower needs after a snapshot (catchup.go).
 func (e *replica) compactLog(retained []uint64) error {
 	all := e.snaps.Intact()
@@ -116,7 +116,7 @@ func (e *replica) compactLog(retained []uint64) error {
 	}
 	first, last := e.store.bounds()
 	oldest := slices.Min(append([]uint64{all[len(all)-1].Index}, retained...))
-	high := min(oldest, all[0].Index-1, last-min(last, e.trailingEntries(first, last)))
+	high := min(oldest-1, last-min(last, e.trailingEntries(first, last)))
 	if from := e.trans.peers.keepFrom(last); from != 0 && !e.set.stock {
 		high = min(high, from-1)
 	}

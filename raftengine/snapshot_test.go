@@ -43,14 +43,14 @@ func TestSnapshotAndItsLog(t *testing.T) {
 				if at, p := n.payload(); at != second || p != "second" {
 					t.Errorf("the newest is %q at %d", p, at)
 				}
-				// Entries above the older snapshot are kept, since the newest snapshot may be
+				// Entries from the older snapshot on are kept, since the newest snapshot may be
 				// damaged.
-				if s := n.E.Status(); s.First != first+1 || s.Snapshot != second {
+				if s := n.E.Status(); s.First != first || s.Snapshot != second {
 					t.Errorf("after the second snapshot at %d: %+v", second, s)
 				}
 				var gone *engine.CompactedError
-				if _, _, err := n.E.Entries(first, 1<<20); !errors.As(err, &gone) || gone.Oldest != first+1 {
-					t.Errorf("Entries from %d: %v", first, err)
+				if _, _, err := n.E.Entries(first-1, 1<<20); !errors.As(err, &gone) || gone.Oldest != first {
+					t.Errorf("Entries from %d: %v", first-1, err)
 				}
 				entries, through, err := n.E.Entries(second+1, 1<<20)
 				if err != nil || len(entries) != 0 || through != second {
