@@ -1,9 +1,7 @@
 package raftengine
 
 import (
-	"errors"
 	"fmt"
-	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/hashicorp/raft"
@@ -21,10 +19,10 @@ import (
 // that, unless a majority has lost what it had acknowledged. Then this replica may have the only
 // copy, so it stops (commitnote.go).
 //
-// A replica that has lost the end of its log refuses some votes (repair.go), and one that takes part in an
-// election refuses pre-votes (election.go).
+// A replica that has lost the end of its log refuses some leaders and votes (repair.go), and one that takes part
+// in an election refuses pre-votes (election.go). raft refuses some candidates that it must accept (candidates.go).
 //
-// raft would fill the disk with a snapshot that cannot fit.
+// raft would accept any snapshot, and wait for its bytes without end (install.go).
 
 // admit runs until the replica stops. Requests that are open then get no answer, and end when the
 // transport closes. After an answer the transport would read the connection's next request, while
@@ -43,6 +41,10 @@ func (e *replica) admit() {
 func (e *replica) admitOne(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
+		if err := e.healer.LostEnd.CheckLeader(raft.ServerID(req.ID), req.Term); err != nil {
+			rpc.Respond(nil, err)
+			return
+		}
 		if e.stopIfContradicted(req.Term, func(committed uint64) entryID { return nearestEntry(req, committed) }) {
 			return
 		}
@@ -51,15 +53,13 @@ func (e *replica) admitOne(rpc raft.RPC) {
 			skipCovered(req, covered)
 		}
 	case *raft.InstallSnapshotRequest:
-		last := entryID{Term: req.LastLogTerm, Index: req.LastLogIndex}
-		if !e.stopIfContradicted(req.Term, func(uint64) entryID { return last }) && !e.refuseForRoom(rpc, req, last) {
-			e.admitSnapshot(rpc, last)
-		}
+		e.admitSnapshot(rpc, req)
 		return
 	default:
 		if e.refuseForLostEnd(rpc) || e.refuseRival(rpc) {
 			return
 		}
+		e.vouchForCandidate(req)
 		if req, ok := req.(*raft.TimeoutNowRequest); ok && len(req.ID) == 0 { // a transfer names its sender
 			e.trans.seized.Store(e.store.term.Load() + 1)
 		}
@@ -84,58 +84,6 @@ func skipCovered(req *raft.AppendEntriesRequest, covered uint64) {
 	req.LeaderCommitIndex = min(req.LeaderCommitIndex, req.PrevLogEntry+count)
 	req.Entries = req.Entries[min(covered-req.PrevLogEntry, count):]
 	req.PrevLogEntry, req.PrevLogTerm = 0, 0
-}
-
-var errNoRoom = errors.New("raftengine: the follower's disk has no room for the snapshot")
-
-// refuseForRoom answers a request whose snapshot does not fit on the disk, and reports whether it did.
-func (e *replica) refuseForRoom(rpc raft.RPC, req *raft.InstallSnapshotRequest, last entryID) bool {
-	if req.Term < e.store.term.Load() || e.checkSnapshotNeeded(last) != nil { // raft stores nothing of these
-		return false
-	}
-	defer e.wake()
-	if fits := e.trans.snapshotFits; fits == nil || fits(engine.NodeID(e.id), req.Size) {
-		e.refused.Store(0)
-		return false
-	}
-	e.refused.Store(last.Index)
-	_, _ = io.Copy(io.Discard, rpc.Reader) // the connection's next request follows it
-	rpc.Respond(&raft.InstallSnapshotResponse{Term: e.store.term.Load()}, errNoRoom)
-	return true
-}
-
-// admitSnapshot waits for raft's answer, so that later requests meet the installed snapshot.
-func (e *replica) admitSnapshot(rpc raft.RPC, last entryID) {
-	answer := make(chan raft.RPCResponse, 1)
-	e.passToRaft(raft.RPC{Command: rpc.Command, Reader: rpc.Reader, RespChan: answer})
-	select {
-	case a := <-answer:
-		// raft reports a refusal by snapshotStore.Create only as text.
-		if resp, ok := a.Response.(*raft.InstallSnapshotResponse); ok && a.Error != nil && errors.Is(e.checkSnapshotNeeded(last), errSnapshotNotNeeded) {
-			resp.Success, a.Error = true, nil
-		}
-		rpc.RespChan <- a
-	case <-e.Stopping():
-	}
-}
-
-var errSnapshotNotNeeded = errors.New("raftengine: this replica already has the entries of the leader's snapshot, and keeps its log")
-
-// checkSnapshotNeeded returns errSnapshotNotNeeded if this replica has a snapshot's last entry.
-// raft would install the snapshot anyway, and so undo applied entries or delete acknowledged ones.
-func (e *replica) checkSnapshotNeeded(last entryID) error {
-	if last.Index <= e.fsm.through.Load() {
-		return errSnapshotNotNeeded
-	}
-	var l raft.Log
-	switch err := e.store.get(last.Index, &l); {
-	case err == nil && l.Term == last.Term:
-		return errSnapshotNotNeeded
-	case errors.Is(err, raft.ErrLogNotFound):
-		return nil
-	default:
-		return err
-	}
 }
 
 // stopIfContradicted stops the replica if the leader of the given term lacks a committed entry. The

@@ -13,11 +13,22 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
+// raftParts is the engine's storage and transport, as raft calls them.
+type raftParts struct {
+	log       raft.LogStore
+	stable    raft.StableStore
+	snapshots raft.SnapshotStore
+	transport raft.Transport
+}
+
 // startRaft starts raft on the engine's storage and transport.
 func (e *replica) startRaft() error {
-	conf := e.raftConfig()
-	if e.tune != nil {
-		e.tune(conf)
+	conf, parts := e.raftConfig(), raftParts{raftLog{e.store}, raftStable{e.store}, e.snaps, e.trans}
+	if e.hooks.tuning != nil {
+		e.hooks.tuning(conf)
+	}
+	if e.hooks.parts != nil {
+		e.hooks.parts(&parts)
 	}
 	type started struct {
 		r   *raft.Raft
@@ -37,7 +48,7 @@ func (e *replica) startRaft() error {
 		}()
 		e.store.scanning.Store(true)
 		defer e.store.scanning.Store(false) // if NewRaft fails before transport.onStart
-		out.r, out.err = raft.NewRaft(conf, e.fsm, raftLog{e.store}, raftStable{e.store}, e.snaps, e.trans)
+		out.r, out.err = raft.NewRaft(conf, e.fsm, parts.log, parts.stable, parts.snapshots, parts.transport)
 	}()
 	out := <-result
 	if out.err != nil {
@@ -95,6 +106,7 @@ func (e *replica) raftConfig() *raft.Config {
 var repeatedPeerLogs = []string{
 	"failed to heartbeat to", "failed to appendEntries to", "failed to pipeline appendEntries", "failed to start pipeline replication to",
 	"failed to contact", "failed to make requestVote RPC", "rejecting pre-vote request since we have a leader",
+	"rejecting pre-vote request since node is not in configuration", // from a removed replica, until its node stops it
 	"failed to get previous log", "appendEntries rejected, sending older logs",
 	"heartbeat timeout reached, starting election", "Election timeout reached, restarting election", // not needed: the engine itself logs leader changes
 }
@@ -109,15 +121,15 @@ const markerRetry = 100 * time.Millisecond
 // watchRaft is the goroutine that follows raft's state. It reads the current state at each
 // wake-up, so it may skip a short-lived state but always sees the latest.
 func (e *replica) watchRaft() {
-	retry := time.NewTimer(time.Hour)
-	defer retry.Stop()
+	var retry <-chan time.Time // nil unless a marker is due
 	var led uint64
 	for {
 		select {
 		case <-e.wakeUp:
 		case <-e.reach.alarm:
 			e.onDeadConn()
-		case <-retry.C:
+		case <-retry:
+			retry = nil
 			if end := e.campaignEnd.Load(); led != 0 && e.needsMarker() && (end == nil || time.Now().After(*end)) {
 				e.requestMarker()
 			}
@@ -133,6 +145,9 @@ func (e *replica) watchRaft() {
 		if v := e.vacancy.Swap(nil); v != nil {
 			e.admin.Go(func() { e.succeed(*v) })
 		}
+		if e.isLeaving() && !e.leaving.Swap(true) {
+			e.admin.Go(e.campaignWhileLeaving)
+		}
 		now := e.ledTerm()
 		if now != led || e.raft.Load().State() == raft.Candidate {
 			e.trans.idle.ResetTimeouts()
@@ -146,8 +161,8 @@ func (e *replica) watchRaft() {
 			refusal := e.notLeader("")
 			e.refuseProposals(refusal)
 			e.reads.refuse(refusal)
-		case e.needsMarker():
-			retry.Reset(markerRetry)
+		case retry == nil && e.needsMarker(): // a wake-up must not postpone it: raft may report more often
+			retry = time.After(markerRetry)
 		}
 		notify.Poke(e.readWake)
 		e.publishStatus()

@@ -73,6 +73,7 @@ type replica struct {
 	restartWanted atomic.Bool
 	vacancy       atomic.Pointer[idle.Vacancy] // a leader's end that watchRaft has not seen yet (succeed.go)
 	damageFound   atomic.Bool                  // the journal's scrubber found damage
+	leaving       atomic.Bool                  // campaignWhileLeaving runs
 	transferring  atomic.Bool                  // leadership is being transferred: proposals wait
 	campaignEnd   atomic.Pointer[time.Time]    // proposals wait so long for a successor, also if the transfer was cancelled
 	installs      atomic.Uint64
@@ -81,7 +82,7 @@ type replica struct {
 	admin         sync.WaitGroup
 
 	errOverwritten, errMaybe *engine.Error // outcomes of proposals
-	tune                     func(*raft.Config)
+	hooks                    testHooks
 
 	loops   sync.WaitGroup
 	watcher sync.WaitGroup
@@ -91,6 +92,7 @@ type replica struct {
 type testHooks struct {
 	backend func(backend) backend
 	tuning  func(*raft.Config)
+	parts   func(*raftParts)
 	// fileBytes is the size of the log's files, if it is not 0.
 	fileBytes int
 }
@@ -169,7 +171,7 @@ func (e *replica) open(ctx context.Context, c *engine.Config, s testHooks) (err 
 	if e.trans, err = newTransport(c, e); err != nil {
 		return err
 	}
-	e.store.onDispatch, e.store.onWipe, e.tune = e.onDispatch, e.logWiped, s.tuning
+	e.store.onDispatch, e.store.onWipe, e.hooks = e.onDispatch, e.logWiped, s
 	if err := e.healAndStart(ctx, c); err != nil {
 		return err
 	}

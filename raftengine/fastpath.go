@@ -85,13 +85,18 @@ func (t *transport) SetHeartbeatHandler(fast func(raft.RPC)) {
 }
 
 // answerHeartbeat returns when the heartbeat has an answer. That is an error if this replica's storage
-// hangs, or if raft is shutting down.
+// hangs, if it must not follow the sender, or if raft is shutting down.
 func (t *transport) answerHeartbeat(fast func(raft.RPC), rpc raft.RPC) {
 	if t.gate.held() {
 		rpc.Respond(nil, errStorageHangs)
 		return
 	}
-	if !t.tryFastPath(fast, rpc) {
+	req := rpc.Command.(*raft.AppendEntriesRequest)
+	if err := t.lostEnd.CheckLeader(raft.ServerID(req.ID), req.Term); err != nil {
+		rpc.Respond(nil, err)
+		return
+	}
+	if !t.tryFastPath(fast, rpc, req.Term) {
 		t.askMainGoroutine(rpc)
 	}
 	if len(rpc.RespChan) == 0 {
@@ -99,19 +104,18 @@ func (t *transport) answerHeartbeat(fast func(raft.RPC), rpc raft.RPC) {
 	}
 }
 
-func (t *transport) tryFastPath(fast func(raft.RPC), rpc raft.RPC) bool {
-	req, ok := rpc.Command.(*raft.AppendEntriesRequest)
+func (t *transport) tryFastPath(fast func(raft.RPC), rpc raft.RPC, term uint64) bool {
 	r := t.raft.Load()
-	if !ok || r == nil {
+	if r == nil {
 		return false
 	}
-	if req.Term >= r.CurrentTerm() {
-		if !t.terms.enter(req.Term) {
+	if term >= r.CurrentTerm() {
+		if !t.terms.enter(term) {
 			return false
 		}
 		defer t.terms.leave()
 		// The term is read first: a follower in this term cannot become its leader.
-		if r.CurrentTerm() != req.Term || r.State() != raft.Follower {
+		if r.CurrentTerm() != term || r.State() != raft.Follower {
 			return false
 		}
 	}

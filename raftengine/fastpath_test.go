@@ -81,7 +81,7 @@ func TestFastPath(t *testing.T) {
 		f.Host.UntilThrough(l.Write("a"))
 		term := l.E.ledTerm()
 		try := func(n *node, term uint64, fast func(raft.RPC)) bool {
-			return n.E.trans.tryFastPath(fast, raft.RPC{Command: &raft.AppendEntriesRequest{Term: term}})
+			return n.E.trans.tryFastPath(fast, raft.RPC{}, term)
 		}
 		for _, x := range []struct {
 			n    *node

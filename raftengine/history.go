@@ -141,3 +141,7 @@ func configurationOf(members []engine.Member) raft.Configuration {
 	}
 	return c
 }
+
+func votersOf(c raft.Configuration) []raft.Server {
+	return slices.DeleteFunc(slices.Clone(c.Servers), func(s raft.Server) bool { return s.Suffrage != raft.Voter })
+}

@@ -75,19 +75,17 @@ func TestReplicaWithPartOfTheLogDoesNotVote(t *testing.T) {
 		behind.Host.UntilThrough(l.Write(numbered("x", 2*maxAppendEntries)...))
 		behind.Stop()
 		l.Write("acknowledged by two")
-		wiped.Stop()
-		if err := os.RemoveAll(wiped.Config.Dir); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.MkdirAll(wiped.Config.Dir, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		wiped.Config.Bootstrap = nil // as a node does for a replica that ran before
+		behind.hooks.parts = deaf // it confirms the leader, and gets no entry
+		behind.Start()
+		time.Sleep(time.Second)
+		wiped.empty()
 		wiped.hooks.backend = func(b backend) backend { return &firstAppend{backend: b, f: wiped.Cut} }
 		wiped.Start()
 		c.Until("it has part of the log", func() bool { _, last := wiped.E.store.bounds(); return last > 0 })
 		l.Stop()
 		wiped.Heal()
+		behind.Stop()
+		behind.hooks.parts = nil
 		behind.Start()
 		checkNobodyLeads(t, "with the vote of a replica that has lost acknowledged entries", behind, wiped)
 		l.Start()

@@ -38,6 +38,9 @@ func (e *replica) Change(ctx context.Context, change engine.Change, basedOn uint
 	if idle, err := enginekit.CheckChange(m, change); err != nil || idle {
 		return err
 	}
+	if change.Op == engine.Promote {
+		awaitLearner(ctx, e, raft.ServerID(change.Node))
+	}
 	result := make(chan error, 1)
 	e.admin.Go(func() {
 		taken := proposeChange(e.raft.Load(), change, m.ID)
@@ -53,6 +56,22 @@ func (e *replica) Change(ctx context.Context, change engine.Change, basedOn uint
 		return engine.ErrMaybe.Because("the membership change was not committed in time; it may still be: %v", ctx.Err())
 	case <-e.Stopping():
 		return engine.ErrMaybe.Because("the replica stopped while the membership change was on its way")
+	}
+}
+
+// awaitLearner gives a learner one election timeout for its first response in this term. A new member follows the leader only
+// after a majority has confirmed it without that member (repair.LostEnd). After the promotion, there may be no such majority.
+func awaitLearner(ctx context.Context, e *replica, id raft.ServerID) {
+	ctx, cancel := context.WithTimeout(ctx, e.set.election)
+	defer cancel()
+	for e.trans.peers.copyOf(id).term != e.store.term.Load() {
+		select {
+		case <-e.trans.peers.heard:
+		case <-ctx.Done():
+			return
+		case <-e.Stopping():
+			return
+		}
 	}
 }
 

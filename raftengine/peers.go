@@ -15,7 +15,7 @@ import (
 // a request with stamp r or higher was sent after newRound returned r.
 type peers struct {
 	onAnswer func() // called for a response that may confirm waiting reads; must not block
-	// heard buffers one signal that a replica has answered. Only a transfer of leadership receives from it.
+	// heard buffers one signal that a replica has answered. Only a transfer of leadership or a promotion receives from it.
 	heard chan struct{}
 
 	mu      sync.Mutex

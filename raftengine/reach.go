@@ -110,7 +110,7 @@ func isMajorityWithout(c raft.Configuration, self raft.ServerID, has func(raft.S
 			n++
 		}
 	}
-	return n > countVoters(c)/2
+	return n > len(votersOf(c))/2
 }
 
 // giveWay is silent until another replica leads, or the others have had their time.

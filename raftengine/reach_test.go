@@ -11,9 +11,11 @@ import (
 
 var longCommand = strings.Repeat("x", 4000)
 
-// settled starts the replicas, and returns their leader when all have a command.
-func (c *cluster) settled() *node {
-	c.inMemory().Start()
+// settled starts the replicas in memory, and returns their leader when all have a command.
+func (c *cluster) settled() *node { return c.inMemory().startAndWrite() }
+
+func (c *cluster) startAndWrite() *node {
+	c.Start()
 	l := c.Leader()
 	at := l.Write(longCommand)
 	for _, n := range c.Nodes {

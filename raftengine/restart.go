@@ -30,7 +30,10 @@ func (e *replica) logWiped(stale bool) {
 // restart is called by watchRaft.
 func (e *replica) restart() {
 	e.log.Warn("restarting raft: it still remembers entries that a snapshot replaced", "snapshot", e.snaps.Newest().Index)
-	_ = e.raft.Load().Shutdown().Error() // always nil; waits until raft has installed the snapshot
+	stopped := e.raft.Load().Shutdown()
+	// Shutdown also waits for the requests of a term in which this replica led. A snapshot to a frozen peer may take hours.
+	e.trans.layer.closeWhere(func(c *layerConn) bool { return c.to != "" })
+	_ = stopped.Error() // always nil; waits until raft has installed the snapshot
 	if err := e.startRaft(); err != nil {
 		e.Stop(fmt.Errorf("restart raft: %w", err))
 		return

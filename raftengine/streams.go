@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"maps"
 	"net"
 	"slices"
 	"sync"
@@ -66,7 +67,7 @@ func (s *streamLayer) Accept() (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return s.track(gatedConn{c, s.awaitStorage}, "")
+	return s.track(&layerConn{Conn: gatedConn{c, s.awaitStorage}, from: raft.ServerID(c.From())})
 }
 
 func (s *streamLayer) Addr() net.Addr { return s.self }
@@ -85,7 +86,7 @@ func (s *streamLayer) Dial(to raft.ServerAddress, timeout time.Duration) (net.Co
 		}
 		return nil, err
 	}
-	return s.track(c, raft.ServerID(to))
+	return s.track(&layerConn{Conn: c, to: raft.ServerID(to)})
 }
 
 type unansweredDial struct{}
@@ -123,16 +124,28 @@ func (s *streamLayer) transferred(id raft.ServerID) int64 {
 	return 0
 }
 
-func (s *streamLayer) track(c net.Conn, to raft.ServerID) (net.Conn, error) {
+// hasRequestFromOther reports whether a replica other than the given one has sent a request that has no response yet.
+func (s *streamLayer) hasRequestFromOther(id raft.ServerID) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	for c := range s.conns {
+		if c.from != "" && c.from != id && c.unanswered.Load() == 0 { // nothing was written since the last read
+			return true
+		}
+	}
+	return false
+}
+
+func (s *streamLayer) track(c *layerConn) (net.Conn, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.closed {
-		_ = c.Close()
+		_ = c.Conn.Close()
 		return nil, net.ErrClosed
 	}
-	lc := &layerConn{Conn: c, layer: s, to: to}
-	s.conns[lc] = struct{}{}
-	return lc, nil
+	c.layer = s
+	s.conns[c] = struct{}{}
+	return c, nil
 }
 
 // closeConns closes all connections, and makes later connections fail.
@@ -140,11 +153,19 @@ func (s *streamLayer) closeConns() {
 	s.cancel()
 	s.mu.Lock()
 	s.closed = true
-	conns := s.conns
-	s.conns = map[*layerConn]struct{}{}
 	s.mu.Unlock()
-	for c := range conns {
-		_ = c.Conn.Close() // the connection's user gets an error
+	s.closeWhere(func(*layerConn) bool { return true })
+}
+
+// closeWhere closes the chosen connections. Their users get an error.
+func (s *streamLayer) closeWhere(chosen func(*layerConn) bool) {
+	s.mu.Lock()
+	conns := slices.Collect(maps.Keys(s.conns))
+	s.mu.Unlock()
+	for _, c := range conns {
+		if chosen(c) {
+			_ = c.Conn.Close()
+		}
 	}
 }
 
@@ -152,6 +173,7 @@ type layerConn struct {
 	net.Conn
 	layer *streamLayer
 	to    raft.ServerID // "" if the connection was accepted
+	from  raft.ServerID // "" if it was dialed
 	// Only the goroutine that sends a request uses until and term.
 	until time.Time // the argument of SetDeadline
 	term  uint64    // in which the request began

@@ -80,19 +80,10 @@ func successors(c raft.Configuration, leader raft.ServerID, spread int) []raft.S
 			others = append(others, s.ID)
 		}
 	}
-	if len(others) <= countVoters(c)/2 {
+	if len(others) <= len(votersOf(c))/2 {
 		return nil
 	}
 	slices.Sort(others)
 	first := spread % len(others)
 	return slices.Concat(others[first:], others[:first])
-}
-
-func countVoters(c raft.Configuration) (n int) {
-	for _, s := range c.Servers {
-		if s.Suffrage == raft.Voter {
-			n++
-		}
-	}
-	return n
 }

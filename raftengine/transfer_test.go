@@ -107,3 +107,20 @@ func TestCancelledTransferLetsTheElectionEnd(t *testing.T) {
 		}
 	})
 }
+
+// raft reports each failed heartbeat, and so wakes watchRaft more often than a marker is due.
+func TestFailedTransferWithAShortHeartbeatHoldsNoProposals(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.inMemory().option(heartbeatOption, "80ms").Start()
+		l := c.Leader()
+		f := c.Others(l)[0]
+		f.Host.UntilThrough(l.Write("first"))
+		if err := f.E.Close(f.ctx(within)); err != nil { // its node runs on, as after an error of its disk
+			t.Fatal(err)
+		}
+		if l.E.Transfer(l.ctx(within), f.ID) == nil {
+			t.Fatal("the transfer has succeeded")
+		}
+		l.Write("after")
+	})
+}

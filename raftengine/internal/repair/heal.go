@@ -262,17 +262,17 @@ var leaderProbe = question{first: 1, last: 1, anchor: entryID{Index: 1, Term: ^u
 // leaderProbe, which shows whether another replica leads.
 func (w *logRepair) askAll(ctx context.Context) replies {
 	if len(w.runs) == 0 || w.needsLeader {
-		return w.h.askOthers(ctx, []question{leaderProbe})
+		return w.h.askOthers(ctx, w.h.Replica.Others(), []question{leaderProbe})
 	}
-	return w.h.askOthers(ctx, w.runs)
+	return w.h.askOthers(ctx, w.h.Replica.Others(), w.runs)
 }
 
-// askOthers asks all other members in parallel.
-func (h *Healer) askOthers(ctx context.Context, questions []question) replies {
+// askOthers asks the given replicas in parallel.
+func (h *Healer) askOthers(ctx context.Context, others []raft.Server, questions []question) replies {
 	r := replies{of: map[raft.ServerID][]answer{}}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for _, s := range h.Replica.Others() {
+	for _, s := range others {
 		if s.Suffrage == raft.Voter {
 			r.voters++
 		}

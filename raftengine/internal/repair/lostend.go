@@ -3,6 +3,7 @@ package repair
 import (
 	"context"
 	"encoding/binary"
+	"errors"
 	"fmt"
 	"slices"
 	"sync"
@@ -25,6 +26,13 @@ import (
 // grants no vote at all until it learns a safe end from the leader or from all other voters
 // (see replies.safeEnd).
 //
+// Such a replica has also lost its term, so it cannot tell a former leader from the present one. With its
+// responses, a former leader would confirm reads and commit entries again. So it refuses every leader, and asks
+// the sender to have its leadership confirmed. That confirmation comes from a majority without this replica. It
+// therefore meets every majority that has elected a later leader, in a voter that has kept its term. The confirmed
+// leader's log ends in its own term, and from then on the replica refuses the leaders of earlier terms (CheckLeader).
+// A new member is a learner, whose response the leader does not need. So it is delayed by one such question only.
+//
 // A survivor of a recovery (raftengine.Recover) waits in the same way, while its log ends with the recovery
 // entry. Otherwise a majority of the survivors could elect a leader without the most complete log.
 //
@@ -32,10 +40,11 @@ import (
 type LostEnd struct {
 	h *Healer
 
-	appended chan struct{} // signals that the log has grown
+	askNow chan struct{} // buffers one signal for AskForTrueEnd
 
-	mu  sync.Mutex
-	end entryID // zero: nothing is lost
+	mu      sync.Mutex
+	end     entryID       // zero: nothing is lost
+	refused raft.ServerID // the leader that CheckLeader has last refused
 }
 
 // UnknownEnd stands for the end of a log that is lost as a whole.
@@ -103,16 +112,38 @@ func (d *LostEnd) BeginEmpty() error {
 	return nil
 }
 
+var errUnconfirmedLeader = errors.New("raftengine: the follower has lost its log, and follows only a leader that a majority has confirmed without it")
+
+// CheckLeader returns an error if the replica must not respond to the leader of the given term. It does not block.
+func (d *LostEnd) CheckLeader(leader raft.ServerID, term uint64) error {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	if term >= leastLeaderTerm(d.end) {
+		return nil
+	}
+	d.refused = leader
+	d.askSoon()
+	return errUnconfirmedLeader
+}
+
+// leastLeaderTerm returns the earliest term whose leader a replica with the given lost end may follow.
+func leastLeaderTerm(lost entryID) uint64 {
+	if lost == survivorsEnd || lost.Index == 0 { // these name no entry, and the replica has kept its term (see oldEnd)
+		return 0
+	}
+	return lost.Term
+}
+
 // OnAppend is called after each append, with the entry that now ends the log. If the old end is
 // unknown, it makes AskForTrueEnd ask the other replicas at once.
 func (d *LostEnd) OnAppend(end entryID) error {
-	if lost, _ := d.Get(); lost == UnknownEnd || lost == survivorsEnd {
+	if lost, _ := d.Get(); lost == survivorsEnd {
 		d.askSoon()
 	}
 	return d.clearIfReached(end)
 }
 
-func (d *LostEnd) askSoon() { notify.Poke(d.appended) }
+func (d *LostEnd) askSoon() { notify.Poke(d.askNow) }
 
 // clearIfReached ends the restrictions when the log has reached its old end.
 func (d *LostEnd) clearIfReached(end entryID) error {
@@ -147,7 +178,7 @@ func (d *LostEnd) Warning() string {
 	switch lost, on := d.Get(); {
 	case !on:
 	case lost == UnknownEnd:
-		return "this replica started without a log: it neither votes nor leads until a leader has sent it one"
+		return "this replica started without a log: it takes no part until a majority of the voters, without this replica, has confirmed a leader"
 	case IsRecoveryTerm(lost.Term) || lost == survivorsEnd:
 		return "the group is being recovered: waiting until every voter on the new list runs, and the one with the most complete log leads"
 	default:
@@ -166,7 +197,7 @@ func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
 	for {
 		select {
 		case <-t.C:
-		case <-d.appended:
+		case <-d.askNow:
 		case <-ctx.Done():
 			return
 		}
@@ -174,7 +205,7 @@ func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
 		if !on {
 			return
 		}
-		theirs, known := d.h.askOthers(ctx, []question{leaderProbe}).safeEnd()
+		theirs, known := d.h.askOthers(ctx, d.whomToAsk(), []question{leaderProbe}).safeEnd()
 		if known && theirs.Before(lost) {
 			if err := d.set(theirs); err != nil {
 				return // the replica stops
@@ -184,4 +215,16 @@ func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
 			return
 		}
 	}
+}
+
+// whomToAsk returns the other members, and the refused leader. A replica without a log knows no members.
+func (d *LostEnd) whomToAsk() []raft.Server {
+	d.mu.Lock()
+	leader := d.refused
+	d.mu.Unlock()
+	others := d.h.Replica.Others()
+	if leader == "" || slices.ContainsFunc(others, func(s raft.Server) bool { return s.ID == leader }) {
+		return others
+	}
+	return append(others, raft.Server{ID: leader, Suffrage: raft.Nonvoter}) // its response counts only if it leads
 }

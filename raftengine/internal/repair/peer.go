@@ -116,7 +116,7 @@ func (h *Healer) answerTo(q question) answer {
 	if len(a.entries) > 0 {
 		a.verdict = verdictGiven
 	} else if h.confirmsLeadership() {
-		a.verdict = verdictLeads
+		a.verdict, a.end = verdictLeads, h.LastEntry() // the log now ends in the confirmed term, or a later one
 	}
 	return a
 }

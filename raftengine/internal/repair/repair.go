@@ -83,7 +83,7 @@ type Healer struct {
 // New returns a healer that knows the lost end which the replica saved before it was restarted.
 func New(c Config) (h *Healer, err error) {
 	h = &Healer{Config: c, repairing: make(chan struct{}, 1)}
-	h.LostEnd.h, h.LostEnd.appended = h, make(chan struct{}, 1)
+	h.LostEnd.h, h.LostEnd.askNow = h, make(chan struct{}, 1)
 	h.LostEnd.end, err = SavedEnd(c.Log)
 	return h, err
 }
