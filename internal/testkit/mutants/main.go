@@ -3,8 +3,8 @@
 //	mutants [flags] PACKAGE
 //
 // A mutant deletes a guard, drops one operand of && or ||, or moves a comparison by one. The
-// package's quick tests are compiled once, through an overlay that contains all mutants, and then
-// run for each of them. The checkout stays unchanged. With -also, the quick tests of a second
+// package's quick tests are compiled once, through an overlay that contains all mutants, and each
+// mutant runs the tests that it affects (survey.go). The checkout stays unchanged. With -also, the quick tests of a second
 // package run after them.
 //
 // A mutant survives if the tests pass. The command fails unless the survivor is listed, with the
@@ -132,7 +132,7 @@ func testAll(ctx context.Context, tests *tests, mutants []mutant, results *resul
 	var mu sync.Mutex
 	for _, m := range left {
 		group.Go(func() error {
-			passed, _, err := tests.run(ctx, m.number)
+			passed, err := tests.survives(ctx, m.number)
 			if err != nil {
 				return err
 			}

@@ -149,3 +149,20 @@ func TestSeedDrawsTheSample(t *testing.T) {
 		t.Errorf("seed 1 draws %v, and seed 2 %v", a, draw(2))
 	}
 }
+
+// The guard never applies, so its mutant changes no value. It is noticed because the call is missing.
+func TestMutantThatOnlySkipsACall_extended(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("needs sh")
+	}
+	dir := t.TempDir()
+	writeFiles(t, dir, map[string]string{
+		"go.mod":         "module sample\n\ngo 1.26\n",
+		"sample.go":      "package sample\n\nfunc Do(f func() error) bool {\n\tif f() != nil {\n\t\treturn false\n\t}\n\treturn true\n}\n",
+		"sample_test.go": "package sample\n\nimport \"testing\"\n\nfunc TestDo(t *testing.T) {\n\tn := 0\n\tif Do(func() error { n++; return nil }); n != 1 {\n\t\tt.Fail()\n\t}\n}\n",
+	})
+	var out strings.Builder
+	if err := run(t.Context(), options{dir: dir, work: t.TempDir(), only: regexp.MustCompile(""), workers: 1}, &out); err != nil || !strings.HasSuffix(out.String(), "0 of 1 mutants survive\n") {
+		t.Errorf("got %v and\n%s", err, &out)
+	}
+}

@@ -26,16 +26,52 @@ type mutatedPackage struct {
 }
 
 const (
-	variable   = "DIARCHY_MUTANT"
-	switchFile = "mutant_switch.go"
-	switchCode = `package %s
+	variable       = "DIARCHY_MUTANT"
+	surveyVariable = "DIARCHY_MUTANT_SURVEY" // names the file to which a survey's findings are appended
+	switchFile     = "mutant_switch.go"
+	switchCode     = `package %s
 
 import (
+	"cmp"
+	"fmt"
 	"os"
 	"strconv"
+	"sync/atomic"
 )
 
-var enabledMutant, _ = strconv.Atoi(os.Getenv(%q))
+var (
+	enabledMutant, _ = strconv.Atoi(os.Getenv(%q))
+	mutantSurvey     = os.Getenv(%q)
+	notedMutants     [%d + 1][2]atomic.Bool
+)
+
+func noteMutant(number, effect int) {
+	if mutantSurvey == "" || notedMutants[number][effect].Swap(true) {
+		return
+	}
+	f, err := os.OpenFile(mutantSurvey, os.O_WRONLY|os.O_APPEND, 0)
+	if err != nil {
+		panic(err)
+	}
+	fmt.Fprintln(f, number, effect)
+	f.Close()
+}
+
+func surveyCondition(number int, value, forced, hasCall bool) bool {
+	if value != forced {
+		noteMutant(number, %d)
+	} else if hasCall {
+		noteMutant(number, %d)
+	}
+	return value
+}
+
+func surveyComparison[T cmp.Ordered](number int, x, y T) int {
+	if x == y {
+		noteMutant(number, %[5]d)
+	}
+	return cmp.Compare(x, y)
+}
 `
 )
 
@@ -48,7 +84,7 @@ func mutatePackage(dir string) (*mutatedPackage, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := &mutatedPackage{dir: dir, sources: map[string]string{switchFile: fmt.Sprintf(switchCode, found.Name, variable)}}
+	p := &mutatedPackage{dir: dir, sources: map[string]string{}}
 	for _, name := range found.GoFiles {
 		source, err := os.ReadFile(filepath.Join(dir, name))
 		if err == nil {
@@ -58,6 +94,7 @@ func mutatePackage(dir string) (*mutatedPackage, error) {
 			return nil, err
 		}
 	}
+	p.sources[switchFile] = fmt.Sprintf(switchCode, found.Name, variable, surveyVariable, len(p.mutants), changesValue, skipsCall)
 	return p, nil
 }
 
@@ -141,7 +178,7 @@ func (m *mutator) rewriteBinary(n *ast.BinaryExpr) string {
 	if moved, ok := movedByOne[n.Op]; ok {
 		number := m.add(n, fmt.Sprintf("use %s in %s", moved, m.text(n)))
 		x, y := m.rewrite(n.X), m.rewrite(n.Y)
-		return fmt.Sprintf("(enabledMutant == %d && %s %s %s || enabledMutant != %[1]d && %[2]s %[5]s %[4]s)", number, x, moved, y, n.Op)
+		return fmt.Sprintf("(enabledMutant == %d && %s %s %s || enabledMutant != %[1]d && surveyComparison(%[1]d, %[2]s, %[4]s) %[5]s 0)", number, x, moved, y, n.Op)
 	}
 	operand := func(x ast.Expr) string {
 		chain, ok := x.(*ast.BinaryExpr)
@@ -156,10 +193,28 @@ func (m *mutator) rewriteBinary(n *ast.BinaryExpr) string {
 // forced adds a mutant in which a condition always has the given value.
 func (m *mutator) forced(condition ast.Node, value bool, change string) string {
 	number := m.add(condition, change)
+	original := fmt.Sprintf("surveyCondition(%d, %s, %t, %t)", number, m.rewrite(condition), value, hasCall(condition))
 	if value {
-		return fmt.Sprintf("(enabledMutant == %d || (%s))", number, m.rewrite(condition))
+		return fmt.Sprintf("(enabledMutant == %d || %s)", number, original)
 	}
-	return fmt.Sprintf("(enabledMutant != %d && (%s))", number, m.rewrite(condition))
+	return fmt.Sprintf("(enabledMutant != %d && %s)", number, original)
+}
+
+// hasCall reports whether evaluating an expression may have a side effect.
+func hasCall(x ast.Node) bool {
+	for n := range ast.Preorder(x) {
+		switch n := n.(type) {
+		case *ast.CallExpr:
+			if name, ok := n.Fun.(*ast.Ident); !ok || name.Name != "len" {
+				return true
+			}
+		case *ast.UnaryExpr:
+			if n.Op == token.ARROW {
+				return true
+			}
+		}
+	}
+	return false
 }
 
 // add names a mutant, and returns its number.

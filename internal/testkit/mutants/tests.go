@@ -10,16 +10,17 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"time"
 )
 
 // tests has the test programs that were compiled with a mutated package.
 type tests struct {
-	dirs       []string // of the packages whose tests run, one for each program
-	pattern    string   // selects the tests
-	scratch    string
-	digest     []byte // of the pattern, the programs and their testdata
-	cpuSeconds int    // limit for one run of a program
+	dirs    []string // of the packages whose tests run, one for each program
+	pattern string   // selects the tests
+	scratch string
+	digest  []byte // of the pattern, the programs and their testdata
+	all     []test
 }
 
 // A mutant may loop or allocate for ever. Its limit is CPU time, so that a busy computer does not kill a survivor.
@@ -28,13 +29,13 @@ const (
 	slowerTests = "_extended|_long|_alone"
 )
 
-// buildTests compiles the tests, and checks that they pass without a mutant.
+// buildTests compiles and surveys the tests.
 func buildTests(ctx context.Context, p *mutatedPackage, dirs []string, pattern string) (_ *tests, err error) {
 	scratch, err := os.MkdirTemp("", "mutants")
 	if err != nil {
 		return nil, err
 	}
-	t := &tests{dirs: dirs, pattern: pattern, scratch: scratch, cpuSeconds: 3600}
+	t := &tests{dirs: dirs, pattern: pattern, scratch: scratch}
 	defer func() {
 		if err != nil {
 			t.remove()
@@ -51,14 +52,9 @@ func buildTests(ctx context.Context, p *mutatedPackage, dirs []string, pattern s
 			return nil, fmt.Errorf("compile the tests in %s: %w\n%s", dir, err, out)
 		}
 	}
-	passed, baseline, err := t.run(ctx, 0)
-	if err != nil {
+	if err := t.survey(ctx); err != nil {
 		return nil, err
 	}
-	if !passed {
-		return nil, fmt.Errorf("the tests fail without a mutant:\n%s", baseline.output)
-	}
-	t.cpuSeconds = 2 + int(4*baseline.cpu.Seconds())
 	return t, t.computeDigest()
 }
 
@@ -103,32 +99,48 @@ func (t *tests) computeDigest() error {
 	return err
 }
 
-// usage is what one run of the tests has printed and used.
+// usage is what one run of a program has printed and used.
 type usage struct {
-	output []byte
-	cpu    time.Duration
+	output       []byte
+	cpu, elapsed time.Duration
 }
 
-// run runs the quick tests with a mutant, or without one for number 0.
-func (t *tests) run(ctx context.Context, number int) (passed bool, u usage, err error) {
-	// A mutant that deadlocks uses no CPU time. This limit leaves room for a busy computer.
-	timeout := fmt.Sprintf("-test.timeout=%ds", min(60+10*t.cpuSeconds, 600))
-	for i, dir := range t.dirs {
-		cmd := exec.CommandContext(ctx, "sh", "-c", limited, "sh", fmt.Sprint(t.cpuSeconds),
-			t.program(i), "-test.failfast", "-test.run="+t.pattern, "-test.skip="+slowerTests, timeout)
-		cmd.Dir = dir
-		cmd.Env = append(os.Environ(), fmt.Sprintf("%s=%d", variable, number), "GOMAXPROCS=1")
-		u.output, err = cmd.CombinedOutput()
-		if ctx.Err() != nil {
-			return false, u, ctx.Err()
-		}
-		if cmd.ProcessState == nil {
-			return false, u, err
-		}
-		u.cpu += cmd.ProcessState.UserTime() + cmd.ProcessState.SystemTime()
-		if err != nil {
-			return false, u, nil
+// testsPerRun is how many tests share a process. A program runs them in its own order.
+const testsPerRun = 12
+
+// survives reports whether the tests pass with a mutant.
+func (t *tests) survives(ctx context.Context, number int) (bool, error) {
+	for program := range t.dirs {
+		for some := range slices.Chunk(t.affectedBy(number, program), testsPerRun) {
+			var names []string
+			cpuMax := 2 * time.Second
+			for _, x := range some {
+				names, cpuMax = append(names, x.name), cpuMax+4*x.cost.cpu
+			}
+			passed, _, err := t.execute(ctx, program, cpuMax, fmt.Sprintf("%s=%d", variable, number), t.selecting(names...))
+			if !passed {
+				return false, err
+			}
 		}
 	}
-	return true, u, nil
+	return true, nil
+}
+
+// execute runs a program with one more environment variable and one more flag.
+func (t *tests) execute(ctx context.Context, program int, cpuMax time.Duration, env, flag string) (passed bool, u usage, err error) {
+	// A mutant that deadlocks uses no CPU time. This limit leaves room for a busy computer.
+	timeout := fmt.Sprint("-test.timeout=", min(20*time.Second+10*cpuMax, 10*time.Minute))
+	cmd := exec.CommandContext(ctx, "sh", "-c", limited, "sh", fmt.Sprint(int(cpuMax.Seconds())), t.program(program), "-test.failfast", timeout, flag)
+	cmd.Dir = t.dirs[program]
+	cmd.Env = append(os.Environ(), env, "GOMAXPROCS=1")
+	began := time.Now()
+	u.output, err = cmd.CombinedOutput()
+	if ctx.Err() != nil {
+		return false, u, ctx.Err()
+	}
+	if cmd.ProcessState == nil {
+		return false, u, err
+	}
+	u.cpu, u.elapsed = cmd.ProcessState.UserTime()+cmd.ProcessState.SystemTime(), time.Since(began)
+	return err == nil, u, nil
 }
