@@ -11,7 +11,7 @@ import (
 // This test uses real disks, sockets and clocks. It runs with raft-wal and with boltdb. The group
 // writes, loses its leader, brings the old leader up to date by snapshot, and restarts all replicas
 // at new addresses.
-func TestOverTCP(t *testing.T) {
+func TestOverTCP_extended(t *testing.T) {
 	for _, store := range []string{storeWAL, storeBolt} {
 		t.Run(store, func(t *testing.T) {
 			c := newCluster(t, 3, t.TempDir(), testnet.OverTCP()).option(logStoreOption, store).option(trailingLogsOption, "0")
