@@ -135,6 +135,15 @@ var engineCases = []engineCase{
 	{"EngineCommitsWithAMajority", 5, engineCommitsWithAMajority, nil},
 }
 
+// progressCases are the cases in which a majority must commit while the faults last. Their functions are in engine_progress.go.
+var progressCases = []progressCase{
+	{"EngineProgressInElection", progressInElection},
+	{"EngineProgressInSnapshot", progressInSnapshot},
+	{"EngineProgressInTransfer", progressInTransfer},
+	{"EngineProgressInChange", progressInChange},
+	{"EngineProgressAfterReplacement", progressAfterReplacement},
+}
+
 // powerCases are the cases that cut the power of engines. Their functions are in engine_durability.go.
 var powerCases = []powerCase{
 	{"EngineSyncs", "never syncs", once(engineSyncs)},

@@ -21,7 +21,12 @@
 // not synced. These cases need engine.Driver.SupportsFS. Without it they are skipped, and Run warns
 // that durability is untested. They run only in virtual time. Two of them cut the power at every third
 // sync of a workload, or at every sync if ENGINETEST_ALL=1 is in the environment. In all other cases
-// the files are in real directories, and a crash loses nothing that was written.
+// a crash loses nothing that was written, and most have their files in real directories.
+//
+// The EngineProgress cases heal only a majority of the voters, at a random moment of an election, a
+// snapshot's transfer, a handover or a membership change. That majority must commit while the others stay dead,
+// frozen, cut off or deaf. These cases run only in virtual time, with 8 seeds each, or 80 with ENGINETEST_ALL=1.
+// ENGINETEST_SEED sets the first seed.
 //
 // A partial engine declares in engine.Features what it cannot do. Run skips the cases that need that, and names
 // them on the standard error.
@@ -81,6 +86,9 @@ func Run(t *testing.T, s Start) {
 		return // the Engine cases take a hundred times as long in real time as in a synctest bubble
 	}
 	for _, c := range engineCases {
+		s.run(t, c.name, func(t *testing.T) { c.run(t, s) })
+	}
+	for _, c := range progressCases {
 		s.run(t, c.name, func(t *testing.T) { c.run(t, s) })
 	}
 	for _, c := range powerCases {

@@ -47,10 +47,13 @@ var restrictions = []restriction{
 	{"FixedMembers", engine.Features.HasFixedMembers, []string{
 		"Learner", "PromoteAndDemote", "RemoveFollower", "RemoveLeader", "Replace", "OneChangeAtATime", "ChangeThatWouldLoseTheQuorum",
 		"ReadDuringMembershipChange", "RemovedReplicaRestarts", "LearnersCountForNothing", "EngineChangeRefused", "EngineLearnerStays",
+		"EngineProgressInChange", "EngineProgressAfterReplacement",
 	}},
-	{"UntrimmedLog", func(f engine.Features) bool { return f.UntrimmedLog }, []string{"CatchUpBySnapshot", "EngineCompacted", "EngineInstall"}},
+	{"UntrimmedLog", func(f engine.Features) bool { return f.UntrimmedLog }, []string{
+		"CatchUpBySnapshot", "EngineCompacted", "EngineInstall", "EngineProgressInSnapshot",
+	}},
 	{"NoTransfer", func(f engine.Features) bool { return f.NoTransfer }, []string{
-		"Transfer", "EngineTransferRefused", "EngineTransferUnderLoad", "EngineTransferFails",
+		"Transfer", "EngineTransferRefused", "EngineTransferUnderLoad", "EngineTransferFails", "EngineProgressInTransfer",
 		"LeaderWithoutMachineHandsOver", "LeaderClockIsLate", // in these, the leader hands over by itself
 	}},
 }
@@ -70,6 +73,8 @@ func skipReason(s Start, name string) string {
 		return untested
 	case cutsPower && s.Real:
 		return "cuts the power at exact moments, so it runs only in virtual time"
+	case s.Real && slices.ContainsFunc(progressCases, func(c progressCase) bool { return c.name == name }):
+		return "begins its faults at exact moments, so it runs only in virtual time"
 	case disk && s.Durability == memoryMode:
 		return "needs durable storage: " + why
 	case needsMemory[name] && s.Durability != memoryMode:
@@ -102,6 +107,9 @@ func checkNames(t *testing.T) {
 		known[c.name] = true
 	}
 	for _, c := range engineCases {
+		known[c.name] = true
+	}
+	for _, c := range progressCases {
 		known[c.name] = true
 	}
 	for name := range needsDisk {

@@ -2,6 +2,7 @@ package enginetest
 
 import (
 	"context"
+	"net"
 	"os"
 	"os/exec"
 	"strings"
@@ -55,6 +56,11 @@ var plants = map[string]plant{
 		wrap:    func(e engine.Engine) engine.Engine { return fixed{e} },
 		results: map[string]string{"EngineChanged": "FAIL", "EngineStatus": "PASS"},
 		says:    []string{"add-learner"},
+	},
+	"trusts only the founders after a restart": {
+		config:  distrustAfterRestart(),
+		results: map[string]string{"EngineProgressAfterReplacement": "FAIL", "EngineProgressInChange": "PASS", "Replace": "PASS"},
+		says:    []string{"node-4] must commit while the others are"},
 	},
 	"panics": {
 		wrap:    func(e engine.Engine) engine.Engine { return panicking{e} },
@@ -170,6 +176,28 @@ func (h optimist) Resolve(outcomes []engine.Outcome) {
 type fixed struct{ engine.Engine }
 
 func (fixed) Change(context.Context, engine.Change, uint64) error { return engine.ErrUnsupported }
+
+func distrustAfterRestart() func(*engine.Config) {
+	var started sync.Map
+	return func(c *engine.Config) {
+		if _, again := started.LoadOrStore(c.Dir, true); again {
+			c.Streams = &foundersOnly{c.Streams, engine.Membership{Members: c.Bootstrap}}
+		}
+	}
+}
+
+// foundersOnly dials none but a group's first members.
+type foundersOnly struct {
+	engine.Streams
+	founders engine.Membership
+}
+
+func (s *foundersOnly) Dial(ctx context.Context, to engine.NodeID, plane engine.Plane, group engine.GroupIdentity) (net.Conn, error) {
+	if _, ok := s.founders.Find(to); !ok {
+		return nil, engine.ErrNoSuchNode
+	}
+	return s.Streams.Dial(ctx, to, plane, group)
+}
 
 type panicking struct{ engine.Engine }
 

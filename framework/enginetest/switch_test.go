@@ -68,6 +68,23 @@ func TestSwitched_long(t *testing.T) {
 	t.Run("vsr to raft", func(t *testing.T) { runSwitched(t, onVSR, onRaft, 0) })
 }
 
+// TestProgressInSwitch_extended is a progressCase whose faults begin between the seal and the end of a switch.
+func TestProgressInSwitch_extended(t *testing.T) {
+	for name, way := range map[string][2]Start{"raft to vsr": {onRaft, onVSR}, "vsr to raft": {onVSR, onRaft}} {
+		Start{Skip: enginerig.Busiest}.run(t, name, func(t *testing.T) {
+			for seed, end := progressSeeds(); seed < end && !t.Failed(); seed++ {
+				o := newSwitchover(way[0], way[1])
+				progressCase{body: func(tr *trial) {
+					defer o.schedule(name, tr.until)()
+					o.hurry.Store(true)
+					o.makeDue()
+					tr.pass(tr.upTo(4 * time.Millisecond << tr.rng.IntN(7)))
+				}}.try(t, Start{Driver: engine.Driver{New: o.start}}, seed)
+			}
+		})
+	}
+}
+
 // runSwitched runs every second case.
 func runSwitched(t *testing.T, from, to Start, half int) {
 	s := Start{Skip: func(name string) string {
