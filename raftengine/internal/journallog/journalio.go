@@ -139,12 +139,21 @@ func (l *Log) Damage(above uint64) (d logstore.Damage, err error) {
 	return d, nil
 }
 
-// Repair implements logstore.Repairer.
+// Repair implements logstore.Repairer. It skips the entries that are no longer lost: a new leader may have replaced them
+// while they were fetched.
 func (l *Log) Repair(logs []*raft.Log) error {
+	l.storing <- struct{}{}
+	defer func() { <-l.storing }()
+	l.mu.Lock()
+	logs = slices.DeleteFunc(slices.Clone(logs), func(log *raft.Log) bool {
+		_, lost := l.lost[log.Index]
+		return !lost
+	})
+	l.mu.Unlock()
 	if len(logs) == 0 {
 		return nil
 	}
-	return l.store(logs, flagRepaired, func(index uint64, sum vsr.Checksum) {
+	return l.write(logs, flagRepaired, func(index uint64, sum vsr.Checksum) {
 		if l.has(index) {
 			l.sums[index-l.first] = sum
 			delete(l.lost, index)
@@ -183,6 +192,11 @@ func (l *Log) Cut(index uint64) error {
 func (l *Log) store(logs []*raft.Log, flags uint32, enter func(index uint64, sum vsr.Checksum)) error {
 	l.storing <- struct{}{}
 	defer func() { <-l.storing }()
+	return l.write(logs, flags, enter)
+}
+
+// write is the method "store" for a caller that holds l.storing.
+func (l *Log) write(logs []*raft.Log, flags uint32, enter func(index uint64, sum vsr.Checksum)) error {
 	ws := l.writes[:0]
 	for _, log := range logs {
 		e, err := EntryOf(log, flags, l.seed)
@@ -287,6 +301,8 @@ func (l *Log) Set(key, value []byte) error { return l.SetAll(map[string][]byte{s
 
 // SetAll stores several values with one write. A crash keeps all of them or none.
 func (l *Log) SetAll(changes map[string][]byte) error {
+	l.setting <- struct{}{}
+	defer func() { <-l.setting }()
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	values := maps.Clone(l.values)
@@ -300,9 +316,7 @@ func (l *Log) SetAll(changes map[string][]byte) error {
 	if err := l.awaitDurable(l.submit([]vsr.Write{{Kind: vsr.WriteRecord, Data: record}})); err != nil {
 		return err
 	}
-	for key := range changes {
-		l.values[key] = values[key]
-	}
+	l.values = values
 	return nil
 }
 

@@ -43,6 +43,7 @@ type Log struct {
 
 	storing chan struct{} // a semaphore: one append at a time
 	writes  []vsr.Write
+	setting chan struct{} // a semaphore: each record has all values, so it must be made after the previous one is stored
 
 	mu     sync.Mutex
 	stored sync.Cond // broadcast when the field "durable" or "failed" changes
@@ -92,7 +93,10 @@ func Open(c journal.Config, fresh bool, onLost func()) (*Log, error) {
 	if err != nil {
 		return nil, err
 	}
-	l := &Log{seed: vsr.Seed(c.Cluster, c.Group), storing: make(chan struct{}, 1), lost: map[uint64]lostEntry{}, special: map[uint64]bool{}, onLost: onLost}
+	l := &Log{
+		seed: vsr.Seed(c.Cluster, c.Group), storing: make(chan struct{}, 1), setting: make(chan struct{}, 1),
+		lost: map[uint64]lostEntry{}, special: map[uint64]bool{}, onLost: onLost,
+	}
 	l.stored.L = &l.mu
 	c.Durable, c.Failed, c.Damaged = l.durableThrough, l.fail, l.foundDamaged
 	var found journal.Found

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 	"slices"
+	"sync"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -157,7 +158,7 @@ func TestWriteToAClosedLog(t *testing.T) {
 	l := newJournalTest(t)
 	l.must(l.StoreLogs(entries(1, 1, 2)))
 	l.close()
-	if err := l.Repair(entries(1, 1, 1)); err == nil {
+	if err := l.StoreLogs(entries(1, 3, 3)); err == nil {
 		t.Error("it stored an entry")
 	}
 	if err := l.Set([]byte("key"), []byte("value")); err == nil {
@@ -239,4 +240,42 @@ func TestLogBeginsWithReplacedEntries(t *testing.T) {
 	if first, last := must(l.FirstIndex()), must(l.LastIndex()); first != 3 || last != end {
 		t.Errorf("the log has %d to %d, want 3 to %d", first, last, end)
 	}
+}
+
+// raft stores terms and votes while the repair stores the lost end.
+func TestConcurrentSetsKeepEachValue(t *testing.T) {
+	l := newJournalTest(t)
+	keys := []string{"a", "b", "c", "d"}
+	var all sync.WaitGroup
+	for _, key := range keys {
+		all.Go(func() {
+			if err := l.SetUint64([]byte(key), 7); err != nil {
+				t.Error(err)
+			}
+		})
+	}
+	all.Wait()
+	l.close()
+	l.open()
+	defer l.close()
+	for _, key := range keys {
+		if got, err := l.GetUint64([]byte(key)); got != 7 {
+			t.Errorf("%s is %d, error %v", key, got, err)
+		}
+	}
+}
+
+// A new leader replaces the entry while its old copy is fetched.
+func TestLateRepairKeepsANewerEntry(t *testing.T) {
+	l := newJournalTest(t)
+	l.must(l.StoreLogs(entries(2, 1, 6)))
+	l.markLost(5, l.sums[4])
+	l.must(l.DeleteRange(4, 6))
+	newer := entries(3, 4, 6)
+	l.must(l.StoreLogs(newer))
+	l.must(l.Repair(entries(2, 5, 5)))
+	l.close()
+	l.open()
+	defer l.close()
+	checkGet(t, l.Log, newer[1])
 }
