@@ -295,3 +295,16 @@ func TestCommitNote(t *testing.T) {
 		}
 	}
 }
+
+func TestNearestEntry(t *testing.T) {
+	req := &raft.AppendEntriesRequest{PrevLogEntry: 4, PrevLogTerm: 1}
+	if got := nearestEntry(req, 9); got != (entryID{Term: 1, Index: 4}) {
+		t.Errorf("without entries: %+v", got)
+	}
+	req.Entries = entries(2, 5, 7)
+	for index, want := range map[uint64]entryID{3: {Term: 1, Index: 4}, 6: {Term: 2, Index: 6}, 9: {Term: 2, Index: 7}} {
+		if got := nearestEntry(req, index); got != want {
+			t.Errorf("nearest to %d: %+v", index, got)
+		}
+	}
+}

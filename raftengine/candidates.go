@@ -12,7 +12,8 @@ import (
 // has one vote in a term, and gives it only to a log that is as complete as its own. All of that stays with raft.
 //
 // A removed replica still disturbs nobody. It raises no term before a majority has granted pre-votes, and a voter that
-// has a leader grants none.
+// has a leader grants none. If it skips the pre-votes (succeed.go), the voters that have stored its removal ignore it,
+// because their logs are later.
 
 // vouchForCandidate makes raft consider a request for a vote or a pre-vote, if the candidate's log is later than this
 // replica's. Such a log may have a newer membership. raft uses the request's ID only to look the candidate up, and
@@ -30,7 +31,7 @@ func (e *replica) vouchForCandidate(request any) {
 	}
 	latest, _ := e.confs.latest()
 	voters := votersOf(latest.conf)
-	if len(voters) > 0 && !isVoter(latest.conf, raft.ServerID(header.ID)) && e.healer.LastEntry().Before(end) {
+	if len(voters) > 0 && e.healer.LastEntry().Before(end) {
 		header.ID = []byte(voters[0].ID)
 	}
 }
@@ -53,7 +54,7 @@ func (e *replica) campaignWhileLeaving() {
 	defer e.leaving.Store(false)
 	for notify.Sleep(e.Context(), e.set.election) && e.isLeaving() {
 		r := e.raft.Load()
-		if _, leader := r.LeaderWithID(); leader == "" && r.State() == raft.Follower {
+		if _, leader := r.LeaderWithID(); leader == "" {
 			e.campaignAfterPreVotes(r.CurrentTerm())
 		}
 	}

@@ -116,3 +116,43 @@ func TestLeavingVoterLeavesALeaderAlone(t *testing.T) {
 		}
 	})
 }
+
+// It knows the confirmed leader's end, but no member yet.
+func TestReplicaWithoutAMembershipVouchesForNobody(t *testing.T) {
+	e := &replica{confs: &configHistory{}}
+	req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("n2")}, LastLogTerm: 3}
+	if e.vouchForCandidate(req); string(req.ID) != "n2" {
+		t.Errorf("the request is now from %s", req.ID)
+	}
+}
+
+func TestIsLeaving(t *testing.T) {
+	with := func(s engine.Suffrage) raft.Configuration {
+		return configurationOf([]engine.Member{{ID: "n1", Suffrage: s}, {ID: "n2"}})
+	}
+	for _, x := range []struct {
+		previous, latest engine.Suffrage
+		committed        uint64
+		want             bool
+	}{
+		{engine.Voter, engine.Learner, 1, true},
+		{engine.Voter, engine.Learner, 5, false},
+		{engine.Voter, engine.Voter, 1, false},
+		{engine.Learner, engine.Learner, 1, false},
+	} {
+		e := &replica{id: "n1", confs: &configHistory{list: []configurationAt{{1, with(x.previous)}, {5, with(x.latest)}}, committed: x.committed}}
+		if got := e.isLeaving(); got != x.want {
+			t.Errorf("%+v: %v", x, got)
+		}
+	}
+}
+
+func TestDemotedVoterStopsCampaigning(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		demoted := c.Others(l)[0]
+		l.change(engine.Demote, demoted)
+		c.Until("it has the change", demoted.E.leaving.Load)
+		c.Until("it knows that the change is committed", func() bool { return !demoted.E.leaving.Load() })
+	})
+}

@@ -101,7 +101,7 @@ func TestEmptiedVoterGivesAFormerLeaderNoQuorum(t *testing.T) {
 }
 
 // The present leader is confirmed, but none of its entries has arrived, so raft has not stored its term.
-func TestEmptiedVoterRemembersTheConfirmedTerm(t *testing.T) {
+func TestEmptiedVoterRefusesAFormerLeaderAfterARestart(t *testing.T) {
 	bubble(t, 5, func(t *testing.T, c *cluster) {
 		former, next, resume := c.formerLeader()
 		defer resume()
@@ -154,4 +154,59 @@ func TestNewMemberReplacesADeadVoter(t *testing.T) {
 		l.change(engine.Remove, dead)
 		fresh.Host.UntilThrough(l.Write("after"))
 	})
+}
+
+// firstAppendOnly holds each later append until the replica stops.
+type firstAppendOnly struct {
+	raftLog
+	done <-chan struct{}
+}
+
+func (l firstAppendOnly) StoreLogs(logs []*raft.Log) error {
+	if logs[0].Index > 1 {
+		<-l.done
+		return errStopped
+	}
+	return l.raftLog.StoreLogs(logs)
+}
+
+// The first entries name the founder as the only voter, and the founder lacks the acknowledged write.
+func TestEmptiedVoterDoesNotAskAnOutdatedMembership(t *testing.T) {
+	for _, restarts := range []bool{false, true} {
+		bubble(t, 1, func(t *testing.T, c *cluster) {
+			founder := c.startAndWrite()
+			founder.Write(numbered("x", maxAppendEntries)...)
+			l, emptied := c.addStarted(), c.addStarted()
+			for _, n := range []*node{l, emptied} {
+				founder.change(engine.AddLearner, n)
+				founder.change(engine.Promote, n)
+			}
+			if err := founder.E.Transfer(founder.ctx(within), l.ID); err != nil {
+				t.Fatal(err)
+			}
+			founder.Host.UntilThrough(c.Leader(l).Write("on all"))
+			founder.Stop()
+			acknowledged := l.Write("acknowledged")
+			founder.hooks.parts = deaf
+			founder.Start()
+			time.Sleep(time.Second)
+
+			emptied.empty()
+			emptied.hooks.parts = func(p *raftParts) {
+				p.log = firstAppendOnly{p.log.(raftLog), p.transport.(*transport).closed}
+			}
+			emptied.Start()
+			c.Until("it has the first membership", func() bool { return emptied.E.Status().Membership.ID == 1 })
+			if restarts {
+				l.Stop()
+				emptied.Stop()
+				emptied.Start()
+			}
+			l.Stop()
+			time.Sleep(10 * time.Second)
+			if end := emptied.E.healer.LastEntry(); end.Index < uint64(acknowledged) {
+				t.Errorf("restarts %v: it would vote for a log that ends at %+v, without entry %d", restarts, end, acknowledged)
+			}
+		})
+	}
 }

@@ -277,3 +277,36 @@ func TestReplicaStopsForADamagedEntryThatNoOtherHas(t *testing.T) {
 		f.Host.UntilThrough(c.Leader().Write("entry-b"))
 	})
 }
+
+func TestRepairSucceedsBesideASilentPeer(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		for _, n := range c.Nodes {
+			n.Config.ShortOfMemory = func() bool { return true } // so the cache has only the last entry
+		}
+		l := c.startAndWrite()
+		f, silent := c.Others(l)[0], c.Others(l)[1]
+		l.Write("entry-a")
+		f.Host.UntilThrough(l.Write("entry-b"))
+		time.Sleep(5 * time.Second) // the journal forgets what it has read ahead
+		silent.Cut()
+		flip(t, f, "entry-a")
+		if _, _, err := f.E.Entries(1, 1<<20); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// The entries after the damaged one may be the only copy.
+func TestReadableEntriesAreNotTruncatedWithoutTheOthers(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.startAndWrite()
+		l.Write("entry-a")
+		last := l.Write("entry-b")
+		waitForLogEnd()
+		c.Close()
+		flip(t, l, "entry-a")
+		if err := l.TryStart(); err == nil {
+			t.Fatalf("it starts with a log up to %d, of %d", l.E.Status().Last, last)
+		}
+	})
+}

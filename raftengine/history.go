@@ -32,7 +32,7 @@ func (h *configHistory) reset(index uint64, conf raft.Configuration) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.list = append(h.list[:0:0], configurationAt{index, conf.Clone()})
-	h.committed = index
+	h.committed = max(h.committed, index) // after a restart of raft, later commits are not reported again
 }
 
 // add appends a configuration entry of the log. It returns false if the entry is known.

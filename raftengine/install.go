@@ -18,26 +18,27 @@ import (
 //
 // raft would also fill the disk with a snapshot that cannot fit, and install one that the replica does not need.
 
-// admitSnapshot returns when the request has its response, so that later requests meet the installed snapshot.
+// admitSnapshot waits for raft's response, so that later requests meet the installed snapshot.
 func (e *replica) admitSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) {
 	last := entryID{Term: req.LastLogTerm, Index: req.LastLogIndex}
 	if e.stopIfContradicted(req.Term, func(uint64) entryID { return last }) {
 		return
 	}
-	data := &timedReader{source: rpc.Reader}
-	done := make(chan struct{})
-	defer close(done)
-	e.loops.Go(func() { e.watchTransfer(raft.ServerID(req.ID), data, done) })
-
+	term := e.store.term.Load()
 	refusal := e.healer.LostEnd.CheckLeader(raft.ServerID(req.ID), req.Term)
-	if refusal == nil {
-		refusal = e.checkRoom(req, last)
+	if refusal == nil && req.Term >= term {
+		refusal = e.checkRoom(req.Size, last)
 	}
-	if refusal != nil {
-		_, _ = io.Copy(io.Discard, data) // the connection's next request follows it
-		rpc.Respond(&raft.InstallSnapshotResponse{Term: e.store.term.Load()}, refusal)
+	data, endWatch := e.watchTransfer(raft.ServerID(req.ID), rpc.Reader)
+	if refusal != nil || req.Term < term {
+		e.loops.Go(func() { // no vote waits for bytes that nobody needs
+			defer endWatch()
+			_, _ = io.Copy(io.Discard, data) // the connection's next request follows them
+			rpc.Respond(&raft.InstallSnapshotResponse{Term: term}, refusal)
+		})
 		return
 	}
+	defer endWatch()
 	answer := make(chan raft.RPCResponse, 1)
 	e.passToRaft(raft.RPC{Command: req, Reader: data, RespChan: answer})
 	select {
@@ -54,12 +55,12 @@ func (e *replica) admitSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) 
 var errNoRoom = errors.New("raftengine: the follower's disk has no room for the snapshot")
 
 // checkRoom returns errNoRoom if raft would store a snapshot that does not fit on the disk.
-func (e *replica) checkRoom(req *raft.InstallSnapshotRequest, last entryID) error {
-	if req.Term < e.store.term.Load() || e.checkSnapshotNeeded(last) != nil { // raft stores nothing of these
+func (e *replica) checkRoom(size int64, last entryID) error {
+	if e.checkSnapshotNeeded(last) != nil { // raft stores nothing of it
 		return nil
 	}
 	defer e.wake()
-	if fits := e.trans.snapshotFits; fits == nil || fits(engine.NodeID(e.id), req.Size) {
+	if fits := e.trans.snapshotFits; fits == nil || fits(engine.NodeID(e.id), size) {
 		e.refused.Store(0)
 		return nil
 	}
@@ -89,8 +90,14 @@ func (e *replica) checkSnapshotNeeded(last entryID) error {
 // stallChecks is how often a transfer is checked in one heartbeat timeout.
 const stallChecks = 8
 
-// watchTransfer ends a transfer that stalls before "done" is closed.
-func (e *replica) watchTransfer(sender raft.ServerID, data *timedReader, done <-chan struct{}) {
+// watchTransfer returns a reader of the snapshot that fails if the transfer stalls.
+func (e *replica) watchTransfer(sender raft.ServerID, source io.Reader) (_ io.Reader, end func()) {
+	data, done := &timedReader{source: source}, make(chan struct{})
+	e.loops.Go(func() { e.closeIfStalled(sender, data, done) })
+	return data, func() { close(done) }
+}
+
+func (e *replica) closeIfStalled(sender raft.ServerID, data *timedReader, done <-chan struct{}) {
 	check := time.NewTicker(e.set.heartbeat / stallChecks)
 	defer check.Stop()
 	for {

@@ -7,6 +7,7 @@ import (
 	"sync"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -183,7 +184,7 @@ func TestRestartOfRaftKeepsTheMembership(t *testing.T) {
 		want := f.E.Status().Membership
 		f.E.logWiped(true)
 		c.Until("raft has restarted", func() bool { return f.E.restarts.Load() == 1 })
-		if got := f.E.Status().Membership; got.ID != want.ID {
+		if got := f.E.Status().Membership; got.ID != want.ID || !got.Committed {
 			t.Errorf("the membership was %+v, and is %+v", want, got)
 		}
 	})
@@ -200,5 +201,107 @@ func TestOlderSnapshotIsSentOnceIfTheNewestIsCorrupt(t *testing.T) {
 		if got := f.Host.Installs(); !slices.Equal(got, []engine.Position{older}) {
 			t.Errorf("installs %v, want one at %d", got, older)
 		}
+	})
+}
+
+// offerSnapshot gives a follower a snapshot of five bytes, as if from the leader of the given term.
+func (n *node) offerSnapshot(term uint64, last entryID, data io.Reader) <-chan raft.RPCResponse {
+	req := &raft.InstallSnapshotRequest{
+		RPCHeader: headerOf(n.c.Others(n)[0]), SnapshotVersion: 1, Term: term, LastLogIndex: last.Index, LastLogTerm: last.Term,
+		Configuration: raft.EncodeConfiguration(configurationOf(n.c.First)), ConfigurationIndex: 1, Size: 5,
+	}
+	response := make(chan raft.RPCResponse, 1)
+	n.E.admitOne(raft.RPC{Command: req, Reader: data, RespChan: response})
+	return response
+}
+
+func TestResponseToASnapshot(t *testing.T) {
+	for name, x := range map[string]struct {
+		index             uint64
+		data              string
+		fits              bool
+		success, installs bool
+	}{
+		"installed":             {index: 99, data: "state", fits: true, success: true, installs: true},
+		"cut short":             {index: 99, data: "st", fits: true},
+		"too large":             {index: 99, data: "state"},
+		"too large, not needed": {index: 2, data: "state", success: true},
+	} {
+		t.Run(name, func(t *testing.T) {
+			bubble(t, 3, func(t *testing.T, c *cluster) {
+				for _, n := range c.Nodes {
+					n.Config.SnapshotFits = func(engine.NodeID, int64) bool { return x.fits }
+				}
+				l := c.settled()
+				f, term := c.Others(l)[0], l.E.ledTerm()
+				r := <-f.offerSnapshot(term, entryID{Term: term, Index: x.index}, strings.NewReader(x.data))
+				success := r.Response.(*raft.InstallSnapshotResponse).Success
+				if installs := f.Host.Installs(); success != x.success || success != (r.Error == nil) || (len(installs) > 0) != x.installs {
+					t.Errorf("success %v, error %v, installs %v", success, r.Error, installs)
+				}
+				if got := f.E.termAt(99); x.installs && got != term {
+					t.Errorf("the term at the snapshot's index is %d", got)
+				}
+			})
+		})
+	}
+}
+
+// The sender of this snapshot no longer leads, and sends it slowly.
+func TestRefusedSnapshotHoldsUpNoOtherRequest(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		for _, n := range c.Nodes {
+			n.Config.SnapshotFits = func(engine.NodeID, int64) bool { return false }
+		}
+		l := c.settled()
+		f, term := c.Others(l)[0], l.E.ledTerm()
+		data, sender := io.Pipe()
+		defer sender.Close()
+		responses := make(chan (<-chan raft.RPCResponse), 1)
+		go func() { responses <- f.offerSnapshot(term-1, entryID{Term: term - 1, Index: 99}, data) }()
+		c.Until("the next request may be admitted", func() bool { return len(responses) > 0 })
+		f.Host.UntilThrough(l.Write("meanwhile"))
+		sender.Close()
+		r := <-<-responses
+		if resp := r.Response.(*raft.InstallSnapshotResponse); r.Error != nil || resp.Success || resp.Term != term {
+			t.Errorf("the response is %+v, error %v", resp, r.Error)
+		}
+	})
+}
+
+func TestWhichSnapshotsAreNeeded(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		committed, term := l.E.fsm.through.Load(), l.E.ledTerm()
+		l.Cut()
+		l.Send("uncommitted")
+		synctest.Wait()
+		if err := l.E.store.remove(1, committed); err != nil {
+			t.Fatal(err)
+		}
+		for last, want := range map[entryID]error{
+			{Term: term, Index: committed}:         errSnapshotNotNeeded,
+			{Term: term, Index: committed + 1}:     errSnapshotNotNeeded,
+			{Term: term + 1, Index: committed + 1}: nil,
+			{Term: term, Index: committed + 2}:     nil,
+			{Index: committed + 2}:                 nil,
+		} {
+			if got := l.E.checkSnapshotNeeded(last); got != want {
+				t.Errorf("%d is committed in term %d; a snapshot up to %+v: %v", committed, term, last, got)
+			}
+		}
+	})
+}
+
+func TestReplicaStopsIfRaftDoesNotRestart(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		n, starts := c.Nodes[0], 0
+		n.hooks.tuning = func(conf *raft.Config) {
+			if starts++; starts > 1 {
+				conf.LocalID = ""
+			}
+		}
+		c.settled().E.logWiped(true)
+		c.Until("it has stopped", func() bool { return n.E.Status().Err != nil })
 	})
 }

@@ -159,3 +159,16 @@ func TestSnapshotCountsAsEndOfLog(t *testing.T) {
 		}
 	})
 }
+
+// Each request is refused by itself: a candidate may skip the pre-votes.
+func TestRequestsThatALostEndRefuses(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		c.inMemory()
+		n := c.addStarted()
+		for _, req := range []any{&raft.RequestVoteRequest{LastLogTerm: 9}, &raft.RequestPreVoteRequest{LastLogTerm: 9}, newTimeoutNow()} {
+			if !n.E.refuseForLostEnd(raft.RPC{Command: req, RespChan: make(chan raft.RPCResponse, 1)}) {
+				t.Errorf("raft gets a %T", req)
+			}
+		}
+	})
+}

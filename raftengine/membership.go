@@ -4,11 +4,14 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/hashicorp/raft"
 )
 
@@ -38,6 +41,11 @@ func (e *replica) Change(ctx context.Context, change engine.Change, basedOn uint
 	if idle, err := enginekit.CheckChange(m, change); err != nil || idle {
 		return err
 	}
+	if _, ok := e.disk.(*journallog.Log); ok {
+		if err := checkMembersFit(m.Members, change); err != nil {
+			return err
+		}
+	}
 	if change.Op == engine.Promote {
 		awaitLearner(ctx, e, raft.ServerID(change.Node))
 	}
@@ -57,6 +65,20 @@ func (e *replica) Change(ctx context.Context, change engine.Change, basedOn uint
 	case <-e.Stopping():
 		return engine.ErrMaybe.Because("the replica stopped while the membership change was on its way")
 	}
+}
+
+// membershipBytesMax lets two memberships (members.go), the term and the vote fit into the journal's record.
+const membershipBytesMax = (journal.PlainRecordMax - 256) / 2
+
+// checkMembersFit refuses a change that would stop each replica that stores it.
+func checkMembersFit(members []engine.Member, change engine.Change) error {
+	if change.Op == engine.AddLearner {
+		members = append(slices.Clone(members), engine.Member{ID: change.Node})
+	}
+	if len(raft.EncodeConfiguration(configurationOf(members))) > membershipBytesMax {
+		return engine.ErrConflict.Because("a group on raft cannot store a membership of %d replicas; remove a learner first", len(members))
+	}
+	return nil
 }
 
 // awaitLearner gives a learner one election timeout for its first response in this term. A new member follows the leader only

@@ -3,6 +3,7 @@ package raftengine
 import (
 	"context"
 	"errors"
+	"fmt"
 	"slices"
 	"sync/atomic"
 	"testing"
@@ -273,6 +274,32 @@ func TestChangeIsCutOffAfterARestart(t *testing.T) {
 		l.Host.UntilThrough(last)
 		if now := l.E.Status().Membership; !slices.Equal(now.Members, before.Members) {
 			t.Errorf("the members were %v, and are %v", before.Members, now.Members)
+		}
+	})
+}
+
+func TestMemberNeedsAnID(t *testing.T) {
+	if err := checkMembers([]engine.Member{{ID: "n1"}, {}}, "n1"); err == nil {
+		t.Error("it is accepted")
+	}
+}
+
+// The journal's record has two memberships while a change is uncommitted.
+func TestMembershipThatCannotBeStoredIsRefused(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		l := c.startAndWrite()
+		change := func(op engine.ChangeOp, learner int) error {
+			return l.E.Change(l.ctx(within), engine.Change{Op: op, Node: engine.NodeID(fmt.Sprintf("%036d", learner))}, 0)
+		}
+		learners, err := 0, change(engine.AddLearner, 0)
+		for ; err == nil; err = change(engine.AddLearner, learners) {
+			learners++
+		}
+		if !errors.Is(err, engine.ErrConflict) || learners < 18 {
+			t.Errorf("after %d learners: %v", learners, err)
+		}
+		if err := change(engine.Remove, 0); err != nil {
+			t.Error(err)
 		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/hashicorp/raft"
 )
 
 // failTransfersDuringASnapshot starts the group, and lets its leader try twice to hand over to a follower that is
@@ -122,5 +123,33 @@ func TestFailedTransferWithAShortHeartbeatHoldsNoProposals(t *testing.T) {
 			t.Fatal("the transfer has succeeded")
 		}
 		l.Write("after")
+	})
+}
+
+// The successor of a transfer to any voter must have the whole log, as confirmed in the present term.
+func TestWhoMaySucceed(t *testing.T) {
+	bubble(t, 2, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		f, learner := c.Others(l)[0], c.addStarted()
+		l.change(engine.AddLearner, learner)
+		learner.Host.UntilThrough(l.Write("on all"))
+		f.Cut()
+		time.Sleep(10 * time.Millisecond)
+		term, last := l.E.ledTerm(), l.E.trans.logEnd.last()
+		l.E.trans.peers.answered(l.E.id, &raft.AppendEntriesRequest{Term: term, PrevLogEntry: last}, &raft.AppendEntriesResponse{Term: term, Success: true}, 0)
+		for _, x := range []struct {
+			term, match uint64
+			want        raft.ServerID
+		}{{term, last, f.E.id}, {term, last - 1, ""}, {term - 1, last, ""}} {
+			l.E.trans.peers.mu.Lock()
+			*l.E.trans.peers.get(f.E.id) = peer{term: x.term, match: x.match}
+			l.E.trans.peers.mu.Unlock()
+			if got, _ := awaitSuccessor(l.ctx(time.Millisecond), l.E, "", term); got.ID != x.want {
+				t.Errorf("the log ends at %d in term %d; for %+v it chooses %q", last, term, x, got.ID)
+			}
+		}
+		if got, err := awaitSuccessor(l.ctx(time.Millisecond), l.E, "", term-1); got.ID != "" || err != nil {
+			t.Errorf("after its term: %q, %v", got.ID, err)
+		}
 	})
 }

@@ -1,7 +1,6 @@
 package repair
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -262,17 +261,17 @@ var leaderProbe = question{first: 1, last: 1, anchor: entryID{Index: 1, Term: ^u
 // leaderProbe, which shows whether another replica leads.
 func (w *logRepair) askAll(ctx context.Context) replies {
 	if len(w.runs) == 0 || w.needsLeader {
-		return w.h.askOthers(ctx, w.h.Replica.Others(), []question{leaderProbe})
+		return w.h.askOthers(ctx, []question{leaderProbe})
 	}
-	return w.h.askOthers(ctx, w.h.Replica.Others(), w.runs)
+	return w.h.askOthers(ctx, w.runs)
 }
 
-// askOthers asks the given replicas in parallel.
-func (h *Healer) askOthers(ctx context.Context, others []raft.Server, questions []question) replies {
+// askOthers asks all other members in parallel.
+func (h *Healer) askOthers(ctx context.Context, questions []question) replies {
 	r := replies{of: map[raft.ServerID][]answer{}}
 	var mu sync.Mutex
 	var all sync.WaitGroup
-	for _, s := range others {
+	for _, s := range h.Replica.Others() {
 		if s.Suffrage == raft.Voter {
 			r.voters++
 		}
@@ -355,7 +354,7 @@ func (w *logRepair) truncate(heard replies) error {
 		from = w.runs[0].first
 	}
 	end := w.oldEnd()
-	if theirs, known := heard.safeEnd(); known && theirs.Before(end) {
+	if theirs, known := heard.safeEnd(); known && theirs.Before(end) && end != UnknownEnd {
 		end = theirs
 	}
 	if err := w.h.LostEnd.set(end); err != nil {
@@ -421,12 +420,15 @@ func (h *Healer) RepairEntry(index uint64) error {
 		ctx, cancel := context.WithTimeout(h.Replica.Context(), repairPatience)
 		defer cancel()
 		heard := w.askAll(ctx)
-		if err := cmp.Or(w.storeReceived(heard), ctx.Err()); err != nil {
+		if err := w.storeReceived(heard); err != nil {
 			return err
 		}
 		if len(w.runs) == 0 || index < w.runs[0].first {
 			h.Logger.Warn("damaged entries were restored from another replica", "first", index)
 			return nil
+		}
+		if err := ctx.Err(); err != nil {
+			return err
 		}
 		err, uncommitted = fmt.Errorf("no other replica has a copy (%s)", heard), heard.allEndBefore(index)
 	}

@@ -9,6 +9,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/hashicorp/raft"
 
@@ -22,16 +23,16 @@ import (
 //
 // This preserves raft's guarantee: every elected leader has all committed entries.
 //
-// A replica that starts without a log may have lost one, and cannot know where it ended. So it
-// grants no vote at all until it learns a safe end from the leader or from all other voters
-// (see replies.safeEnd).
+// A replica that starts without a log may have lost one, with its term and its membership. It cannot tell a former
+// leader from the present one, and with its responses a former leader would confirm reads and commit entries again.
+// So it grants no vote, refuses every leader, and asks the sender to have its leadership confirmed. That confirmation
+// comes from a majority without this replica. It therefore meets every majority that has elected a later leader, in a
+// voter that has kept its term. The end of the confirmed leader's log, which is in that leader's term, is then the lost
+// end, and the replica refuses the leaders of earlier terms (CheckLeader). A new member is a learner, whose response
+// the leader does not need, so it waits for that one question only.
 //
-// Such a replica has also lost its term, so it cannot tell a former leader from the present one. With its
-// responses, a former leader would confirm reads and commit entries again. So it refuses every leader, and asks
-// the sender to have its leadership confirmed. That confirmation comes from a majority without this replica. It
-// therefore meets every majority that has elected a later leader, in a voter that has kept its term. The confirmed
-// leader's log ends in its own term, and from then on the replica refuses the leaders of earlier terms (CheckLeader).
-// A new member is a learner, whose response the leader does not need. So it is delayed by one such question only.
+// While such a replica catches up, the memberships in its log are outdated, so the ends of those members' logs prove
+// nothing. Therefore only a leader can replace UnknownEnd, and it stays saved until the log is complete.
 //
 // A survivor of a recovery (raftengine.Recover) waits in the same way, while its log ends with the recovery
 // entry. Otherwise a majority of the survivors could elect a leader without the most complete log.
@@ -205,7 +206,14 @@ func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
 		if !on {
 			return
 		}
-		theirs, known := d.h.askOthers(ctx, d.whomToAsk(), []question{leaderProbe}).safeEnd()
+		if lost == UnknownEnd {
+			if d.confirmLeader(ctx) {
+				_ = d.clearIfReached(d.h.ownEnd()) // after an error, the replica stops
+				return
+			}
+			continue
+		}
+		theirs, known := d.h.askOthers(ctx, []question{leaderProbe}).safeEnd()
 		if known && theirs.Before(lost) {
 			if err := d.set(theirs); err != nil {
 				return // the replica stops
@@ -217,14 +225,21 @@ func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
 	}
 }
 
-// whomToAsk returns the other members, and the refused leader. A replica without a log knows no members.
-func (d *LostEnd) whomToAsk() []raft.Server {
+// confirmLeader asks the last refused leader whether it leads. If so, the end of its log replaces UnknownEnd.
+func (d *LostEnd) confirmLeader(ctx context.Context) bool {
 	d.mu.Lock()
 	leader := d.refused
 	d.mu.Unlock()
-	others := d.h.Replica.Others()
-	if leader == "" || slices.ContainsFunc(others, func(s raft.Server) bool { return s.ID == leader }) {
-		return others
+	if leader == "" {
+		return false
 	}
-	return append(others, raft.Server{ID: leader, Suffrage: raft.Nonvoter}) // its response counts only if it leads
+	a, err := d.h.ask(ctx, engine.NodeID(leader), leaderProbe)
+	if err != nil || a.verdict != verdictLeads {
+		return false
+	}
+	d.mu.Lock()
+	d.end = a.end
+	d.mu.Unlock()
+	d.h.Replica.LostEndChanged()
+	return true
 }
