@@ -65,6 +65,9 @@ func upgradeFrom(t *testing.T, from int, later string) {
 			u.beginMixed(engine)
 		}
 
+		if from == len(releasedCommits)-1 {
+			u.replace(c.nodes[1], binary) // a new member joins leaders of the previous release
+		}
 		u.restart(c.nodes[0], binary, true)
 		u.replace(c.nodes[1], binary)
 		u.restart(c.nodes[2], binary, true)
