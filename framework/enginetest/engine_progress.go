@@ -144,11 +144,21 @@ func (tr *trial) pass(d time.Duration) {
 	}
 }
 
-// interrupt begins a call that takes a few round trips, and returns at a random moment during it or soon after.
-// The call may have any result.
-func (tr *trial) interrupt(call func(context.Context) error) {
+// interrupt begins a call that takes a few round trips, and may have any result. It returns at a random moment during
+// the call or soon after. Or it returns as soon as the call has affected its subject, which may be the first to know.
+func (tr *trial) interrupt(subject *member, call func(context.Context) error) {
+	before := subject.e.Status()
 	tr.calls.Go(guard(tr.t, func() { _ = call(tr.ctx) }))
-	tr.pass(tr.upTo(4 * time.Millisecond << tr.rng.IntN(4)))
+	if tr.rng.IntN(2) == 0 {
+		tr.pass(tr.upTo(4 * time.Millisecond << tr.rng.IntN(4)))
+		return
+	}
+	for range 500 {
+		if now := subject.e.Status(); now.Term != before.Term || now.Membership.ID != before.Membership.ID {
+			return
+		}
+		time.Sleep(100 * time.Microsecond)
+	}
 }
 
 // chooseCore returns a random set that has a majority of each electorate, and no replica to spare. It mostly lacks the leader.
@@ -257,7 +267,7 @@ func progressInSnapshot(tr *trial) {
 func progressInTransfer(tr *trial) {
 	l := tr.leader()
 	e, to := l.e, tr.shuffled(tr.others(l))[0]
-	tr.interrupt(func(ctx context.Context) error { return e.Transfer(ctx, to.id) })
+	tr.interrupt(to, func(ctx context.Context) error { return e.Transfer(ctx, to.id) })
 }
 
 // progressInChange: a voter is being replaced, and one of the steps is in progress. Replicas may disagree on whether
@@ -265,21 +275,20 @@ func progressInTransfer(tr *trial) {
 func progressInChange(tr *trial) {
 	voters, n := tr.live(), tr.add(nil)
 	n.start()
-	after, change := voters, engine.Change{Op: engine.AddLearner, Node: n.id}
-	step := tr.rng.IntN(6)
-	if step > 0 {
-		tr.settle(change.Op, n)
-		after, change.Op = tr.live(), engine.Promote
+	ops := []engine.ChangeOp{engine.AddLearner, engine.Promote, engine.Promote, engine.Demote, engine.Remove, engine.Remove}
+	op, subject, after := ops[tr.rng.IntN(len(ops))], n, voters
+	if op != engine.AddLearner {
+		tr.settle(engine.AddLearner, n)
+		after = tr.live()
 	}
-	if step > 2 {
-		tr.settle(change.Op, n)
-		old := tr.shuffled(without(voters, tr.leader()))[0]
-		voters, after = after, without(after, old)
-		change = engine.Change{Op: []engine.ChangeOp{engine.Remove, engine.Demote}[step%2], Node: old.id}
+	if op == engine.Demote || op == engine.Remove {
+		tr.settle(engine.Promote, n)
+		subject = tr.shuffled(without(voters, tr.leader()))[0]
+		voters, after = after, without(after, subject)
 	}
 	tr.electorates = [][]*member{voters, after}
 	e := tr.leader().e
-	tr.interrupt(func(ctx context.Context) error { return e.Change(ctx, change, 0) })
+	tr.interrupt(subject, func(ctx context.Context) error { return e.Change(ctx, engine.Change{Op: op, Node: subject.id}, 0) })
 }
 
 // progressAfterReplacement: the core consists of a new voter, and of those that were away while it replaced another.
