@@ -4,6 +4,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/candidacy"
 	"github.com/hashicorp/raft"
 )
 
@@ -20,7 +21,7 @@ import (
 // copy, so it stops (commitnote.go).
 //
 // A replica that has lost the end of its log refuses some leaders and votes (repair.go), and one that takes part
-// in an election refuses pre-votes (election.go). raft refuses some candidates that it must accept (candidates.go).
+// in an election refuses pre-votes (election.go). raft refuses some candidates that it must accept (package candidacy).
 //
 // raft would accept any snapshot, and wait for its bytes without end (install.go).
 
@@ -59,7 +60,8 @@ func (e *replica) admitOne(rpc raft.RPC) {
 		if e.refuseForLostEnd(rpc) || e.refuseRival(rpc) {
 			return
 		}
-		e.vouchForCandidate(req)
+		latest, _ := e.confs.latest()
+		candidacy.Vouch(req, votersOf(latest.conf), e.healer.LastEntry())
 		if req, ok := req.(*raft.TimeoutNowRequest); ok && len(req.ID) == 0 { // a transfer names its sender
 			e.trans.seized.Store(e.store.term.Load() + 1)
 		}

@@ -145,8 +145,11 @@ func (e *replica) watchRaft() {
 		if v := e.vacancy.Swap(nil); v != nil {
 			e.admin.Go(func() { e.succeed(*v) })
 		}
-		if e.isLeaving() && !e.leaving.Swap(true) {
-			e.admin.Go(e.campaignWhileLeaving)
+		if e.campaigner.ClaimLeaving() {
+			e.admin.Go(func() {
+				e.campaigner.WhileLeaving(e.Context())
+				e.wake() // another change may have come meanwhile
+			})
 		}
 		now := e.ledTerm()
 		if now != led || e.raft.Load().State() == raft.Candidate {

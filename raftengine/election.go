@@ -5,6 +5,7 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/raftengine/internal/candidacy"
 	"github.com/hashicorp/raft"
 )
 
@@ -162,4 +163,36 @@ func (e *replica) hasLaterTerm(voters []raft.ServerID, within time.Duration) boo
 		}
 	}
 	return false
+}
+
+// candidate is the replica as a candidacy.Replica.
+type candidate struct{ e *replica }
+
+func (c candidate) LastEntry() entryID { return c.e.healer.LastEntry() }
+func (c candidate) Term() uint64       { return c.e.raft.Load().CurrentTerm() }
+
+func (c candidate) Members() candidacy.Members {
+	latest, committed := c.e.confs.latest()
+	previous, _ := c.e.confs.at(latest.index - 1)
+	return candidacy.Members{Latest: votersOf(latest.conf), Previous: votersOf(previous.conf), IsCommitted: committed}
+}
+
+func (c candidate) HasLeader() bool {
+	_, leader := c.e.raft.Load().LeaderWithID()
+	return leader != ""
+}
+
+func (c candidate) AskPreVote(voter raft.Server, term uint64, end entryID) (bool, error) {
+	req := &raft.RequestPreVoteRequest{RPCHeader: c.e.header(), Term: term, LastLogIndex: end.Index, LastLogTerm: end.Term}
+	var resp raft.RequestPreVoteResponse
+	err := c.e.trans.RequestPreVote(voter.ID, voter.Address, req, &resp)
+	return resp.Granted, err
+}
+
+// Campaign gives raft a TimeoutNow, as in succeed.go.
+func (c candidate) Campaign(term uint64) {
+	if r := c.e.raft.Load(); r.State() == raft.Follower && r.CurrentTerm() == term {
+		c.e.trans.seized.Store(term + 1)
+		c.e.passToRaft(raft.RPC{Command: newTimeoutNow(), RespChan: make(chan raft.RPCResponse, 1)})
+	}
 }

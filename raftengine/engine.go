@@ -13,6 +13,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/raftengine/internal/candidacy"
 	"github.com/diarchy/diarchy/raftengine/internal/idle"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/oldstore"
@@ -64,6 +65,7 @@ type replica struct {
 
 	unregister func() // removes the metrics
 
+	campaigner   *candidacy.Campaigner
 	healer       *repair.Healer
 	healListener engine.PeerListener // nil until the log is open
 
@@ -73,7 +75,6 @@ type replica struct {
 	restartWanted atomic.Bool
 	vacancy       atomic.Pointer[idle.Vacancy] // a leader's end that watchRaft has not seen yet (succeed.go)
 	damageFound   atomic.Bool                  // the journal's scrubber found damage
-	leaving       atomic.Bool                  // campaignWhileLeaving runs
 	transferring  atomic.Bool                  // leadership is being transferred: proposals wait
 	campaignEnd   atomic.Pointer[time.Time]    // proposals wait so long for a successor, also if the transfer was cancelled
 	installs      atomic.Uint64
@@ -130,8 +131,8 @@ func start(ctx context.Context, c engine.Config, s testHooks) (*replica, error) 
 	go func() { defer e.loops.Done(); e.feed() }()
 	go func() { defer e.loops.Done(); e.serveReads() }()
 	e.loops.Go(e.admit)
-	if e.isFounder {
-		e.loops.Go(func() { e.found(int(c.Group.ID[15])) })
+	if e.isFounder && !set.stock {
+		e.loops.Go(func() { e.campaigner.Found(e.Context(), int(c.Group.ID[15])) })
 	}
 	if _, lost := e.healer.LostEnd.Get(); lost {
 		e.loops.Go(func() { e.healer.LostEnd.AskForTrueEnd(e.Context()) })
@@ -150,6 +151,7 @@ func newEngine(c *engine.Config, set settings) *replica {
 	e.Lifecycle = enginekit.NewLifecycle("raft", c.Logger, e.end)
 	e.committed = newCommitNote(e.dir, c.Group.Incarnation, c.Logger)
 	e.fsm = &committedFSM{e: e}
+	e.campaigner = &candidacy.Campaigner{Replica: candidate{e}, ID: e.id, Heartbeat: set.heartbeat, Election: set.election}
 	e.trace = traced.New(c.Trace, func(l *raft.Log) []engine.Entry {
 		commands, _, _ := set.numbering.entries(l, nil) // the FSM reports an entry that cannot be read
 		return commands

@@ -29,16 +29,17 @@ func (e *replica) admitSnapshot(rpc raft.RPC, req *raft.InstallSnapshotRequest) 
 	if refusal == nil && req.Term >= term {
 		refusal = e.checkRoom(req.Size, last)
 	}
-	data, endWatch := e.watchTransfer(raft.ServerID(req.ID), rpc.Reader)
+	data := &incomingSnapshot{source: rpc.Reader, sender: raft.ServerID(req.ID), done: make(chan struct{})}
+	e.loops.Go(func() { data.watch(e.trans, e.set.heartbeat) })
 	if refusal != nil || req.Term < term {
 		e.loops.Go(func() { // no vote waits for bytes that nobody needs
-			defer endWatch()
+			defer close(data.done)
 			_, _ = io.Copy(io.Discard, data) // the connection's next request follows them
 			rpc.Respond(&raft.InstallSnapshotResponse{Term: term}, refusal)
 		})
 		return
 	}
-	defer endWatch()
+	defer close(data.done)
 	answer := make(chan raft.RPCResponse, 1)
 	e.passToRaft(raft.RPC{Command: req, Reader: data, RespChan: answer})
 	select {
@@ -90,35 +91,6 @@ func (e *replica) checkSnapshotNeeded(last entryID) error {
 // stallChecks is how often a transfer is checked in one heartbeat timeout.
 const stallChecks = 8
 
-// watchTransfer returns a reader of the snapshot that fails if the transfer stalls.
-func (e *replica) watchTransfer(sender raft.ServerID, source io.Reader) (_ io.Reader, end func()) {
-	data, done := &timedReader{source: source}, make(chan struct{})
-	e.loops.Go(func() { e.closeIfStalled(sender, data, done) })
-	return data, func() { close(done) }
-}
-
-func (e *replica) closeIfStalled(sender raft.ServerID, data *timedReader, done <-chan struct{}) {
-	check := time.NewTicker(e.set.heartbeat / stallChecks)
-	defer check.Stop()
-	for {
-		select {
-		case <-check.C:
-		case <-done:
-			return
-		}
-		now := transferState{
-			noBytesFor:  data.blockedFor(),
-			noLeaderFor: time.Since(e.trans.idle.LeaderContact(e.raft.Load())),
-			othersWait:  e.trans.layer.hasRequestFromOther(sender),
-		}
-		if now.isStalled(e.set.heartbeat) {
-			e.log.Warn("the transfer of a snapshot has stalled; closing the sender's connections", "peer", sender, "silent for", now.noBytesFor)
-			e.trans.layer.closeWhere(func(c *layerConn) bool { return c.from == sender })
-			return
-		}
-	}
-}
-
 // transferState is what a follower knows about a snapshot that it is receiving.
 type transferState struct {
 	noBytesFor  time.Duration
@@ -135,21 +107,44 @@ func (s transferState) isStalled(heartbeat time.Duration) bool {
 	return s.noBytesFor >= transportTimeout
 }
 
-// timedReader measures how long a Read waits. The time between reads is the follower's own, such as for its disk.
-type timedReader struct {
+// incomingSnapshot reads a snapshot from its connection, and measures how long a Read waits. The time between reads is
+// the follower's own, such as for its disk.
+type incomingSnapshot struct {
 	source io.Reader
+	sender raft.ServerID
+	done   chan struct{}             // closed after the last Read
 	began  atomic.Pointer[time.Time] // nil between reads
 }
 
-func (r *timedReader) Read(b []byte) (int, error) {
-	r.began.Store(new(time.Now()))
-	defer r.began.Store(nil)
-	return r.source.Read(b)
+func (s *incomingSnapshot) Read(b []byte) (int, error) {
+	s.began.Store(new(time.Now()))
+	defer s.began.Store(nil)
+	return s.source.Read(b)
 }
 
-func (r *timedReader) blockedFor() time.Duration {
-	if began := r.began.Load(); began != nil {
-		return time.Since(*began)
+// watch makes Read fail if the transfer stalls.
+func (s *incomingSnapshot) watch(t *transport, heartbeat time.Duration) {
+	check := time.NewTicker(heartbeat / stallChecks)
+	defer check.Stop()
+	for {
+		select {
+		case <-check.C:
+		case <-s.done:
+			return
+		}
+		began := s.began.Load()
+		if began == nil {
+			continue
+		}
+		now := transferState{
+			noBytesFor:  time.Since(*began),
+			noLeaderFor: time.Since(t.idle.LeaderContact(t.raft.Load())),
+			othersWait:  t.layer.hasRequestFromOther(s.sender),
+		}
+		if now.isStalled(heartbeat) {
+			t.log.Warn("the transfer of a snapshot has stalled; closing the sender's connections", "peer", s.sender, "silent for", now.noBytesFor)
+			t.layer.closeWhere(func(c *layerConn) bool { return c.from == s.sender })
+			return
+		}
 	}
-	return 0
 }

@@ -16,6 +16,8 @@ func (n *node) change(op engine.ChangeOp, member *node) {
 	}
 }
 
+func (n *node) isLeaving() bool { return candidate{n.E}.Members().IsLeaving(n.E.id) }
+
 // withAndWithoutStock runs a test of a correctness fix in both configurations.
 func withAndWithoutStock(t *testing.T, voters int, f func(t *testing.T, c *cluster)) {
 	for _, stock := range []string{"false", "true"} {
@@ -89,7 +91,7 @@ func TestLeavingVoterCampaignsForTheOthers(t *testing.T) {
 					l.Faults.Cut(n.ID, streamnet.BothWays)
 				}
 				proposeChange(l.E.raft.Load(), engine.Change{Op: op, Node: leaving.ID}, 0)
-				c.Until("it has the change", leaving.E.isLeaving)
+				c.Until("it has the change", leaving.isLeaving)
 				l.Cut()
 				next := c.Leader(staying...)
 				next.Write("after")
@@ -108,7 +110,7 @@ func TestLeavingVoterLeavesALeaderAlone(t *testing.T) {
 		l := c.settled()
 		removed := c.Others(l)[0]
 		l.change(engine.Remove, removed)
-		c.Until("it has the change", removed.E.isLeaving)
+		c.Until("it has the change", removed.isLeaving)
 		term := removed.E.Status().Term
 		c.expectStable(l, 10*time.Second)
 		if s := removed.E.Status(); s.Term != term || s.Role != engine.RoleLearner {
@@ -117,42 +119,15 @@ func TestLeavingVoterLeavesALeaderAlone(t *testing.T) {
 	})
 }
 
-// It knows the confirmed leader's end, but no member yet.
-func TestReplicaWithoutAMembershipVouchesForNobody(t *testing.T) {
-	e := &replica{confs: &configHistory{}}
-	req := &raft.RequestVoteRequest{RPCHeader: raft.RPCHeader{ID: []byte("n2")}, LastLogTerm: 3}
-	if e.vouchForCandidate(req); string(req.ID) != "n2" {
-		t.Errorf("the request is now from %s", req.ID)
-	}
-}
-
-func TestIsLeaving(t *testing.T) {
-	with := func(s engine.Suffrage) raft.Configuration {
-		return configurationOf([]engine.Member{{ID: "n1", Suffrage: s}, {ID: "n2"}})
-	}
-	for _, x := range []struct {
-		previous, latest engine.Suffrage
-		committed        uint64
-		want             bool
-	}{
-		{engine.Voter, engine.Learner, 1, true},
-		{engine.Voter, engine.Learner, 5, false},
-		{engine.Voter, engine.Voter, 1, false},
-		{engine.Learner, engine.Learner, 1, false},
-	} {
-		e := &replica{id: "n1", confs: &configHistory{list: []configurationAt{{1, with(x.previous)}, {5, with(x.latest)}}, committed: x.committed}}
-		if got := e.isLeaving(); got != x.want {
-			t.Errorf("%+v: %v", x, got)
-		}
-	}
-}
-
-func TestDemotedVoterStopsCampaigning(t *testing.T) {
-	bubble(t, 3, func(t *testing.T, c *cluster) {
+// The other two voters would grant their pre-votes, but cannot reach each other.
+func TestLearnerDoesNotCampaign(t *testing.T) {
+	bubble(t, 4, func(t *testing.T, c *cluster) {
 		l := c.settled()
-		demoted := c.Others(l)[0]
+		demoted, voters := c.Others(l)[0], c.Others(l)[1:]
 		l.change(engine.Demote, demoted)
-		c.Until("it has the change", demoted.E.leaving.Load)
-		c.Until("it knows that the change is committed", func() bool { return !demoted.E.leaving.Load() })
+		demoted.Host.UntilThrough(l.Write("after the change"))
+		voters[0].Faults.Cut(voters[1].ID, streamnet.BothWays)
+		l.Stop()
+		checkNobodyLeads(t, "although its demotion is committed", demoted)
 	})
 }
