@@ -3,11 +3,14 @@ package raftengine
 import (
 	"context"
 	"errors"
+	"io"
+	"log/slog"
 	"net"
 	"slices"
 	"strings"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -123,4 +126,101 @@ func TestFormerLeaderGivesUpALargeRequest(t *testing.T) {
 		}
 		f.Host.UntilThrough(last)
 	})
+}
+
+// raft's own deadline for this snapshot is 160 s.
+func TestFrozenReceiverOfASnapshotDoesNotPinTheLog(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.inMemory().option(trailingLogsOption, "0").Start()
+		l := c.Leader()
+		f := c.Others(l)[0]
+		f.Stop()
+		var sent engine.Position
+		for _, payload := range []string{"older", strings.Repeat("s", 4<<20)} {
+			l.Write(numbered("a", 3)...)
+			sent = l.Snapshot(payload)
+		}
+		frozen, thaw := make(chan struct{}), make(chan struct{})
+		defer close(thaw)
+		f.Config.SnapshotFits = func(engine.NodeID, int64) bool { // the follower reads no further
+			select {
+			case frozen <- struct{}{}:
+			case <-thaw:
+			}
+			<-thaw
+			return true
+		}
+		f.Start()
+		<-frozen
+		isPinned := func() bool {
+			for range 2 {
+				l.Write("b")
+				l.Snapshot("newer")
+			}
+			return l.E.Status().First <= sent
+		}
+		if time.Sleep(sendStallMax - time.Second); !isPinned() {
+			t.Error("the leader has deleted entries that the follower needs after a short pause")
+		}
+		if time.Sleep(2 * time.Second); isPinned() {
+			t.Error("the leader still keeps its log for the follower")
+		}
+	})
+}
+
+// rawSnapshots sends a snapshot over one connection, and takes any byte as the response.
+type rawSnapshots struct {
+	*raft.NetworkTransport
+	conn net.Conn
+}
+
+func (r rawSnapshots) InstallSnapshot(_ raft.ServerID, _ raft.ServerAddress, _ *raft.InstallSnapshotRequest, _ *raft.InstallSnapshotResponse, data io.Reader) error {
+	_, err := io.CopyBuffer(r.conn, data, make([]byte, 1))
+	if err == nil {
+		_, err = r.conn.Read(make([]byte, 1))
+	}
+	return err
+}
+
+func TestSenderGivesUpOnlyAStalledSnapshot(t *testing.T) {
+	const size, parts = 1024 * installRate, 30
+	const responseMax = installWait + 1024*time.Second
+	for name, c := range map[string]struct {
+		perPart, response time.Duration
+		ends              bool
+	}{
+		"slow parts":    {perPart: sendStallMax - 1, ends: true},
+		"stalled parts": {perPart: sendStallMax + 1},
+		"slow response": {response: responseMax - 1, ends: true},
+		"no response":   {response: responseMax + 1},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			layer := &streamLayer{conns: map[*layerConn]struct{}{}}
+			dial := func(to raft.ServerID) (near, far net.Conn) {
+				near, far = net.Pipe()
+				return must(layer.track(&layerConn{Conn: near, to: to})), far
+			}
+			near, far := dial("b")
+			other, _ := dial("c")
+			trans := &transport{layer: layer, net: rawSnapshots{conn: near}, log: slog.New(slog.DiscardHandler)}
+			result := make(chan error, 1)
+			go func() {
+				result <- trans.sendSnapshot("b", "b", &raft.InstallSnapshotRequest{Size: size}, nil, strings.NewReader(strings.Repeat("s", parts)))
+			}()
+			for range parts {
+				time.Sleep(c.perPart)
+				_, _ = far.Read(make([]byte, 1))
+			}
+			time.Sleep(c.response)
+			_, _ = far.Write([]byte{1})
+			if err := <-result; (err == nil) != c.ends {
+				t.Errorf("%s: %v", name, err)
+			}
+			time.Sleep(2 * responseMax)
+			isOpen := func(c net.Conn) bool { return c.SetReadDeadline(time.Time{}) == nil }
+			if isOpen(near) != c.ends || !isOpen(other) {
+				t.Errorf("%s: the connection to the receiver is open: %t; to another follower: %t", name, isOpen(near), isOpen(other))
+			}
+		})
+	}
 }

@@ -309,7 +309,7 @@ func (t *transport) InstallSnapshot(id raft.ServerID, to raft.ServerAddress, req
 		}
 	}
 	t.peers.sending(id, req.LastLogIndex)
-	err := t.net.InstallSnapshot(id, to, req, resp, data)
+	err := t.sendSnapshot(id, to, req, resp, data)
 	if err == nil && resp.Success {
 		t.peers.installed(id, req)
 	}
