@@ -28,8 +28,9 @@ import (
 // committed. So no round starts before that entry is committed (see committedFSM.ready).
 type reads struct {
 	waiting *enginekit.Reads
-	running []readRound // oldest first; only the goroutine serveReads uses it
-	verify  atomic.Bool // a heartbeat of a round has failed
+	running []readRound  // oldest first; only the goroutine serveReads uses it
+	verify  atomic.Bool  // a heartbeat of a round has failed
+	asked   atomic.Int64 // calls of askForHeartbeats that no call of VerifyLeader has served yet
 
 	mu      sync.Mutex
 	term    uint64        // in which this replica leads, or 0
@@ -93,8 +94,21 @@ func (e *replica) serveReads() {
 		}
 		if e.reads.verify.Swap(false) && len(e.reads.running) > 0 {
 			e.trans.idle.Flush() // send the heartbeats that wait to be batched: their answers count too
-			e.raft.Load().VerifyLeader()
+			e.askForHeartbeats()
 		}
+	}
+}
+
+// askForHeartbeats calls VerifyLeader in another goroutine. That call can block while raft's main goroutine
+// waits for the disk, and serveReads must still end the rounds.
+func (e *replica) askForHeartbeats() {
+	asked := &e.reads.asked
+	if asked.Add(1) == 1 {
+		e.loops.Go(func() {
+			for n := asked.Load(); n != 0; n = asked.Add(-n) {
+				e.raft.Load().VerifyLeader()
+			}
+		})
 	}
 }
 
