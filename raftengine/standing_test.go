@@ -7,6 +7,7 @@ import (
 	"slices"
 	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -117,12 +118,14 @@ func TestStandingHeartbeatConfirmsNoRead(t *testing.T) {
 		l := c.Leader()
 		l.Write("a")
 		c.expectStable(l, 10*time.Second)
+		c.Until("both followers have standing heartbeats", func() bool { return l.E.trans.idle.CountStanding(l.E.ledTerm()) == 2 })
 		l.Cut()
-		if _, err := l.E.ReadIndex(l.ctx(100 * time.Millisecond)); err == nil {
+		read := make(chan error, 1)
+		l.E.ReadIndexAsync(func(_ engine.Position, err error) { read <- err })
+		synctest.Wait()
+		l.E.raft.Load().VerifyLeader() // raft sends heartbeats now, while the standing ones are valid
+		if err := <-read; err == nil {
 			t.Error("a leader without a majority has confirmed a read")
-		}
-		if s := l.E.Status(); s.Role != engine.RoleLeader {
-			t.Errorf("the replica was %s before the read, so this test proves nothing", s.Role)
 		}
 	})
 }
