@@ -305,3 +305,32 @@ func TestReplicaStopsIfRaftDoesNotRestart(t *testing.T) {
 		c.Until("it has stopped", func() bool { return n.E.Status().Err != nil })
 	})
 }
+
+// raft refuses it without a response.
+func TestSnapshotOfAnUnknownProtocolVersion(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.settled()
+		req := &raft.InstallSnapshotRequest{RPCHeader: raft.RPCHeader{ProtocolVersion: 99}, Term: n.E.ledTerm(), LastLogIndex: 1, LastLogTerm: 1}
+		response := make(chan raft.RPCResponse, 1)
+		n.E.admitOne(raft.RPC{Command: req, Reader: strings.NewReader(""), RespChan: response})
+		if r := <-response; r.Error == nil {
+			t.Errorf("the response is %+v", r.Response)
+		}
+	})
+}
+
+func TestFollowersOwnDelayIsNoStall(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		var parts atomic.Int64
+		_, f := c.needSnapshot(func(int) { parts.Add(1) })
+		var d delay
+		release := d.arm("Create", 1)
+		time.AfterFunc(2*transportTimeout, func() { release() })
+		f.hooks.parts = func(p *raftParts) { p.snapshots = stalledSnapshots{p.snapshots, &d} }
+		f.Start()
+		f.Host.Until("an install", func() bool { return len(f.Host.Installs()) > 0 })
+		if parts.Load() != snapshotParts {
+			t.Errorf("%d parts were sent, of %d", parts.Load(), snapshotParts)
+		}
+	})
+}

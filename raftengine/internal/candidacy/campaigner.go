@@ -37,7 +37,8 @@ type Campaigner struct {
 // timeouts before the first election, so one founder campaigns at once. "spread" chooses that founder. The others may
 // still be starting. A founder that starts after the first election gets no pre-votes.
 func (c *Campaigner) Found(ctx context.Context, spread int) {
-	if voters := c.Replica.Members().Latest; len(voters) > 0 && voters[spread%len(voters)].ID == c.ID {
+	voters := c.Replica.Members().Latest
+	if voters[spread%len(voters)].ID == c.ID {
 		c.campaign(ctx, 1)
 	}
 }
