@@ -76,6 +76,11 @@ func strikeSwitch(ctx context.Context, w *world.World, r *rand.Rand, group strin
 	}
 }
 
+// AwaitSwitch waits for a random stage of the group's next switch. It returns false if ctx ends first.
+func AwaitSwitch(ctx context.Context, w *world.World, r *rand.Rand, group string) bool {
+	return awaitStage(ctx, w, group, plan.OneOf(r, stages[1:]...))
+}
+
 // awaitStage reports whether one of the group's replicas has reached a stage before ctx has ended.
 func awaitStage(ctx context.Context, w *world.World, group string, at stage) bool {
 	first := map[*world.Computer]service.EraStatus{}

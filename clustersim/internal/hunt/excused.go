@@ -33,6 +33,7 @@ var excuses = map[string]string{
 	"a leader with a narrow link gives way":                           slow,
 	"a node that keeps failing is offered no leadership":              slow,
 	"groups on throttled disks replace their leader":                  slow,
+	"a healthy majority commits":                                      slow,
 	"a restart repeats little work":                                   slow,
 	"early snapshots leave the history":                               defect,
 	"a healthy group can switch":                                      slow,

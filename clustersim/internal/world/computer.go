@@ -44,8 +44,9 @@ type Computer struct {
 	joins []*Computer
 	// BlindToMemory is a planted fault: the node measures no shortage.
 	BlindToMemory atomic.Bool
-	hogs          atomic.Int32 // how many steps use up its memory
-	lacks         sync.Map     // the groups of LackProgram
+	hogs          atomic.Int32                  // how many steps use up its memory
+	lacks         sync.Map                      // the groups of LackProgram
+	thawed        atomic.Pointer[chan struct{}] // closed when the last Freeze has ended
 	// FalseZone is a planted fault: the node names this zone. It is set before the first start.
 	FalseZone string
 

@@ -40,6 +40,9 @@ type Process struct {
 	lastly  atomic.Pointer[func(error)]
 	counted sync.Map // the names of rareMetrics
 	locks   heirloom.Locks
+
+	mu      sync.Mutex
+	engines []openedEngine // the newest of each directory; replaced, never changed
 }
 
 // An ending is the way in which a process ends.
@@ -78,7 +81,7 @@ func (p *Process) run(ctx context.Context) {
 	p.label()
 	c.countStartInSwitch()
 	a, err := agent.Start(ctx, agent.Options{
-		Config: c.config(), Program: agent.Program{Engines: p.traced(c.engines())}, Log: (*processLog)(p),
+		Config: c.config(), Program: agent.Program{Engines: p.traced(p.noteEngines(c.engines()))}, Log: (*processLog)(p),
 		Simulated: p.withArchive(&agent.Simulated{Listen: p.net.Listen, Adjust: p.adjust, BudgetBytes: c.w.Plan.Setup.BudgetBytes(), AdminToken: c.w.AdminToken()}),
 	})
 	if err != nil {

@@ -29,9 +29,12 @@ func (w *World) Dialer(host string) func(ctx context.Context, network, addr stri
 
 // sockets are the network as one process has it. A computer that has lost its power is silent
 // until its next process starts.
-type sockets struct{ *memnet.Process }
+type sockets struct {
+	*memnet.Process
+	c *Computer
+}
 
-func newSockets(c *Computer) *sockets { return &sockets{c.w.Net.Start(c.Host, keepAlive)} }
+func newSockets(c *Computer) *sockets { return &sockets{c.w.Net.Start(c.Host, keepAlive), c} }
 
 func (s *sockets) close(powerCut bool) {
 	if powerCut {
