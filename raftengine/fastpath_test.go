@@ -2,6 +2,8 @@ package raftengine
 
 import (
 	"bytes"
+	"errors"
+	"sync/atomic"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -112,4 +114,59 @@ func TestFastPath(t *testing.T) {
 			t.Errorf("term %d after the heartbeat, want %d", now, term+1)
 		}
 	})
+}
+
+func TestTermGuardAdmitsOnlyTheNewestTerm(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		g := newTermGuard()
+		g.change(5)
+		expect := func(when string, want uint64) {
+			for term := uint64(4); term <= 7; term++ {
+				entered := g.enter(term)
+				if entered {
+					g.leave()
+				}
+				if entered != (term == want) {
+					t.Errorf("%s, a heartbeat of term %d enters: %t", when, term, entered)
+				}
+			}
+		}
+		expect("in term 5", 5)
+		g.enter(5)
+		go g.change(6)
+		synctest.Wait()
+		expect("while term 6 waits", 0) // otherwise heartbeats could hold it up without end
+		g.leave()
+		synctest.Wait()
+		expect("in term 6", 6)
+	})
+}
+
+// On the fast path, raft would store the term a second time, beside its main goroutine.
+func TestNoFastPathWhileTheHeartbeatsTermIsStored(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		r := c.Others(c.settled())[0].E.raft.Load()
+		trans := &transport{raft: new(atomic.Pointer[raft.Raft]), terms: newTermGuard()}
+		next := r.CurrentTerm() + 1
+		trans.terms.change(next)
+		if trans.tryFastPath(func(raft.RPC) {}, raft.RPC{}, next) {
+			t.Error("a heartbeat takes the fast path before raft has started")
+		}
+		trans.raft.Store(r)
+		if trans.tryFastPath(func(raft.RPC) {}, raft.RPC{}, next) {
+			t.Error("a heartbeat takes the fast path before raft is in its term")
+		}
+	})
+}
+
+// A leader would keep its lease by followers that can store nothing.
+func TestHeartbeatIsRefusedWhileStorageHangs(t *testing.T) {
+	trans, _ := newScriptedTransport()
+	trans.gate.set(true)
+	close(trans.closed) // no raft would take the heartbeat
+	response := make(chan raft.RPCResponse, 1)
+	trans.answerHeartbeat(nil, raft.RPC{Command: &raft.AppendEntriesRequest{Term: 3}, RespChan: response})
+	if err := (<-response).Error; !errors.Is(err, errStorageHangs) {
+		t.Error(err)
+	}
 }

@@ -215,7 +215,7 @@ func (p *pipeline) record(f raft.AppendFuture) error {
 // steer returns an error if the pipeline is better ended. Otherwise it may lower the request's commit index.
 func (p *pipeline) steer(req *raft.AppendEntriesRequest) error {
 	switch {
-	case len(req.Entries) > 0 && p.t.logEnd.last() > req.PrevLogEntry+farBehind:
+	case p.t.logEnd.last() > req.PrevLogEntry+farBehind:
 		return errFarBehind
 	case len(req.Entries) > 0:
 		p.holdCommit(req, time.Now())

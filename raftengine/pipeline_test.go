@@ -2,6 +2,7 @@ package raftengine
 
 import (
 	"errors"
+	"io"
 	"slices"
 	"testing"
 	"testing/synctest"
@@ -165,4 +166,129 @@ func TestNoRequestIsSentAfterItsTerm(t *testing.T) {
 	if err := p.t.AppendEntries("n2", "n2", req, new(raft.AppendEntriesResponse)); !errors.Is(err, errTermEnded) {
 		t.Errorf("alone: %v", err)
 	}
+}
+
+// heldPipeline returns a pipeline to a member whose responses take 64 ms, and that has requests of the given ages in
+// flight. The test gives the responses.
+func heldPipeline(t *testing.T, ages ...time.Duration) (*pipeline, *manualPipeline) {
+	trans, _ := newScriptedTransport()
+	inner := &manualPipeline{stubPipeline: make(stubPipeline)}
+	p := newPipeline(trans, "b", inner)
+	t.Cleanup(func() { close(trans.closed); _ = p.Close() })
+	p.flight.Add(64 * time.Millisecond)
+	for _, age := range ages {
+		p.inFlight = append(p.inFlight, request{at: time.Now().Add(-age)})
+	}
+	return p, inner
+}
+
+// manualPipeline only counts its requests.
+type manualPipeline struct {
+	stubPipeline
+	sent int
+}
+
+func (m *manualPipeline) AppendEntries(req *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) (raft.AppendFuture, error) {
+	m.sent++
+	return stubFuture{req, resp}, nil
+}
+
+// respond passes on the response to the oldest request.
+func (m *manualPipeline) respond(success bool, err error) {
+	req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7}
+	m.stubPipeline <- failedFuture{stubFuture{req, &raft.AppendEntriesResponse{Term: 3, Success: success}}, err}
+	synctest.Wait()
+}
+
+type failedFuture struct {
+	stubFuture
+	err error
+}
+
+func (f failedFuture) Error() error { return f.err }
+
+func TestWhenAPipelineWaitsForAResponse(t *testing.T) {
+	const ms = time.Millisecond
+	for name, c := range map[string]struct {
+		ages                  []time.Duration
+		stock, removed, waits bool
+	}{
+		"one is overdue":      {ages: []time.Duration{100 * ms}},
+		"two are on time":     {ages: []time.Duration{10 * ms, 0}},
+		"two, one is overdue": {ages: []time.Duration{100 * ms, 0}, waits: true},
+		"two, with stock":     {ages: []time.Duration{10 * ms, 0}, stock: true, waits: true},
+		"two, to no member":   {ages: []time.Duration{10 * ms, 0}, removed: true, waits: true},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p, _ := heldPipeline(t, c.ages...)
+			if p.t.stock = c.stock; c.removed {
+				p.t.confs.reset(2, raft.Configuration{})
+			}
+			turn := make(chan error, 1)
+			go func() { turn <- p.awaitTurn() }()
+			time.Sleep(time.Second)
+			if waits := len(turn) == 0; waits != c.waits {
+				t.Errorf("%s: it waits: %t", name, waits)
+			}
+		})
+	}
+}
+
+// The other requests in flight get no response, so nothing else would end the wait.
+func TestFailedResponseEndsThePipeline(t *testing.T) {
+	for want, respond := range map[error]func(*manualPipeline){
+		errRejected:         func(m *manualPipeline) { m.respond(false, nil) },
+		io.ErrUnexpectedEOF: func(m *manualPipeline) { m.respond(true, io.ErrUnexpectedEOF) },
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			p, inner := heldPipeline(t, time.Second, time.Second, time.Second)
+			turn := make(chan error, 1)
+			go func() { turn <- p.awaitTurn() }()
+			synctest.Wait()
+			if respond(inner); len(turn) == 0 {
+				t.Fatalf("after %q, the pipeline still waits", want)
+			}
+			_, next := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3}, nil)
+			if err := <-turn; !errors.Is(err, want) || !errors.Is(next, want) || inner.sent != 0 {
+				t.Errorf("after %q: %v, then %v, and %d requests are sent", want, err, next, inner.sent)
+			}
+			if match := p.t.peers.copyOf("b").match; match != 0 {
+				t.Errorf("after %q, the follower has confirmed %d entries", want, match)
+			}
+		})
+	}
+}
+
+func TestSilentLeaderSendsNothingOnItsPipeline(t *testing.T) {
+	p, inner := heldPipeline(t)
+	p.t.silent.Store(true)
+	if _, err := p.AppendEntries(&raft.AppendEntriesRequest{Term: 3}, nil); !errors.Is(err, errSilent) || inner.sent != 0 {
+		t.Errorf("%v, and %d requests are sent", err, inner.sent)
+	}
+}
+
+// Such a request needs no sync, so it would make all others look overdue.
+func TestRequestWithoutEntriesIsNotMeasured(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, inner := heldPipeline(t, time.Millisecond)
+		before := p.flight.Get()
+		if inner.respond(true, nil); p.flight.Get() != before {
+			t.Errorf("a response is expected after %s, not %s", p.flight.Get(), before)
+		}
+	})
+}
+
+func TestIdlePipelineEndsOnlyIfItsFollowerIsUpToDate(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		p, _ := heldPipeline(t)
+		time.Sleep(2 * pauseAfter)
+		req := &raft.AppendEntriesRequest{Term: 3, PrevLogEntry: 7, LeaderCommitIndex: 7}
+		if err := p.steer(req); err != nil {
+			t.Errorf("before the follower knows the commit index: %v", err)
+		}
+		p.t.peers.answered("b", req, &raft.AppendEntriesResponse{Term: 3, Success: true}, 0)
+		if err := p.steer(req); !errors.Is(err, errUpToDate) {
+			t.Errorf("afterwards: %v", err)
+		}
+	})
 }
