@@ -54,8 +54,8 @@ func (n *commitNote) encode(at entryID) []byte {
 // load reads the file. It ignores an entry that the replica no longer has, for example because its
 // log was damaged and truncated.
 func (n *commitNote) load(termAt func(index uint64) uint64) {
-	b, err := storage.ReadFile(n.fs, n.path)
-	if err != nil || len(b) < commitNoteBytes {
+	b, _ := storage.ReadFile(n.fs, n.path)
+	if len(b) < commitNoteBytes {
 		return
 	}
 	at := entryID{Term: binary.LittleEndian.Uint64(b), Index: binary.LittleEndian.Uint64(b[8:])}
@@ -106,7 +106,7 @@ func (n *commitNote) write() {
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.newest != n.written && !n.closed {
+	if n.newest != n.written {
 		n.timer.Reset(commitNoteEvery)
 	} else if n.timer != nil {
 		n.timer.Stop()

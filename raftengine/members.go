@@ -48,8 +48,8 @@ func (s *store) forgetPreviousMembers() error {
 
 // savedMembers returns the membership saved under a key, or index 0 if there is none.
 func (s *store) savedMembers(key []byte) (index uint64, conf raft.Configuration) {
-	b, err := raftStable{s}.Get(key)
-	if err != nil || len(b) < 8 {
+	b, _ := raftStable{s}.Get(key)
+	if len(b) < 8 {
 		return 0, conf
 	}
 	if logstore.CatchPanic(func() error { conf = raft.DecodeConfiguration(b[8:]); return nil }) != nil { // DecodeConfiguration panics on damaged data
@@ -62,10 +62,11 @@ func (s *store) savedMembers(key []byte) (index uint64, conf raft.Configuration)
 // and of the previous membership if it may still be in force.
 func (e *replica) otherMembers() []raft.Server {
 	index, conf := e.store.savedMembers(keyMembers)
-	if known, _ := e.confs.latest(); known.index > index {
+	// The saved membership may be that of an uncommitted entry, which another entry or a snapshot has replaced.
+	if known, _ := e.confs.latest(); known.index >= index {
 		index, conf = known.index, known.conf
 	}
-	if all := e.snaps.Intact(); len(all) > 0 && all[0].ConfigurationIndex > index {
+	if all := e.snaps.Intact(); len(all) > 0 && all[0].Index >= index {
 		index, conf = all[0].ConfigurationIndex, all[0].Configuration
 	}
 	if index == 0 { // an earlier release wrote this log and did not save memberships

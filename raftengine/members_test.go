@@ -1,10 +1,16 @@
 package raftengine
 
 import (
+	"errors"
+	"log/slog"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
+	"github.com/diarchy/diarchy/raftengine/internal/snapstore"
+	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/hashicorp/raft"
 )
 
@@ -41,4 +47,117 @@ func TestPreviousMembershipCountsUntilCommit(t *testing.T) {
 			t.Errorf("while the removal of %s is not committed, it asks %v", other.ID, got)
 		}
 	})
+}
+
+// lettered returns a configuration with a member for each letter. Capitals are voters.
+func lettered(letters string) (conf raft.Configuration) {
+	for letter := range strings.SplitSeq(letters, "") {
+		s := raft.Server{ID: raft.ServerID(strings.ToLower(letter)), Address: "x"}
+		if string(s.ID) == letter {
+			s.Suffrage = raft.Nonvoter
+		}
+		conf.Servers = append(conf.Servers, s)
+	}
+	return conf
+}
+
+func membersEntry(index uint64, letters string) *raft.Log {
+	return &raft.Log{Index: index, Term: 1, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(lettered(letters))}
+}
+
+func TestWhichMembersAreAsked(t *testing.T) {
+	type members struct {
+		index   uint64
+		letters string
+	}
+	for name, c := range map[string]struct {
+		previous, saved, known members
+		snapshot               members // the snapshot ends at entry 10
+		log                    []*raft.Log
+		want                   string
+	}{
+		"the saved membership is the newest":  {saved: members{11, "SA"}, known: members{5, "SB"}, snapshot: members{5, "SB"}, want: "A"},
+		"the log has a newer one":             {saved: members{5, "SA"}, known: members{6, "SB"}, want: "B"},
+		"an entry has replaced the saved one": {saved: members{5, "SA"}, known: members{5, "SB"}, want: "B"},
+		"the snapshot has a newer one":        {saved: members{5, "SA"}, snapshot: members{6, "SB"}, want: "B"},
+		"a snapshot has replaced it":          {saved: members{10, "SA"}, snapshot: members{6, "SB"}, want: "B"},
+		"a voter of the previous one counts":  {previous: members{4, "ASbC"}, saved: members{5, "aSB"}, want: "ABC"},
+		"an earlier release saved none":       {log: []*raft.Log{membersEntry(1, "SA"), logAt(2, 1), membersEntry(3, "SB")}, want: "B"},
+	} {
+		t.Run(name, func(t *testing.T) {
+			s, _ := scriptedStore(t, c.log...)
+			e := &replica{id: "s", store: s, confs: s.confs, snaps: must(snapstore.Open(memfs.New(), ".", slog.New(slog.DiscardHandler)))}
+			var err error
+			for _, m := range []members{c.previous, c.saved} {
+				if m.index != 0 {
+					err = errors.Join(err, s.saveMembers(m.index, raft.EncodeConfiguration(lettered(m.letters))))
+				}
+			}
+			if m := c.known; m.index != 0 {
+				s.confs.add(m.index, lettered(m.letters))
+			}
+			if m := c.snapshot; m.index != 0 {
+				err = errors.Join(err, must(e.snaps.Create(1, 10, 2, lettered(m.letters), m.index, &raft.InmemTransport{})).Close())
+			}
+			if got := e.otherMembers(); err != nil || !slices.Equal(got, lettered(c.want).Servers) {
+				t.Errorf("it asks %v, want %s; error %v", got, c.want, err)
+			}
+		})
+	}
+}
+
+// A store may leave the bytes of a damaged entry in its result.
+func TestDamagedEntryIsNoMembership(t *testing.T) {
+	s, b := scriptedStore(t, membersEntry(1, "A"), membersEntry(2, "B"))
+	s.back = damagedAt{b, 2}
+	e := &replica{store: s, confs: s.confs, snaps: &snapstore.Store{}}
+	if got := e.otherMembers(); !slices.Equal(got, lettered("A").Servers) {
+		t.Errorf("it asks %v", got)
+	}
+}
+
+type damagedAt struct {
+	backend
+	index uint64
+}
+
+func (b damagedAt) GetLog(index uint64, into *raft.Log) error {
+	if err := b.backend.GetLog(index, into); err != nil || index != b.index {
+		return err
+	}
+	return &logstore.LostError{Index: index}
+}
+
+func TestPreviousMembershipIsKeptUntilTheSavedOneIsCommitted(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(*store) error
+		want  uint64
+	}{
+		"it is not committed": {func(*store) error { return nil }, 1},
+		"it is committed":     {func(s *store) error { s.confs.commit(2); return nil }, 0},
+		"it is deleted":       {func(s *store) error { return s.removeByRaft(2, 2) }, 1},
+	} {
+		s, _ := scriptedStore(t)
+		s.confs.commit(1)
+		err := errors.Join(s.append([]*raft.Log{membersEntry(1, "AB"), membersEntry(2, "A")}), c.event(s))
+		_, last := s.bounds()
+		err = errors.Join(err, s.append(entries(2, last+1, last+1)))
+		if got, _ := s.savedMembers(keyPreviousMembers); err != nil || got != c.want {
+			t.Errorf("%s: the previous membership has index %d, want %d; error %v", name, got, c.want, err)
+		}
+	}
+}
+
+func TestAppendFailsIfMembershipsCannotBeSaved(t *testing.T) {
+	for failing, next := range map[string]*raft.Log{"Get Members": membersEntry(2, "A"), "Set Members": membersEntry(2, "A"), "Set MembersBefore": logAt(2, 1)} {
+		s, b := scriptedStore(t)
+		if err := s.append([]*raft.Log{membersEntry(1, "AB")}); err != nil {
+			t.Fatal(err)
+		}
+		s.confs.commit(1)
+		b.fails[failing] = errScripted
+		if err := s.append([]*raft.Log{next}); !errors.Is(err, errScripted) {
+			t.Errorf("%s fails: the append returns %v", failing, err)
+		}
+	}
 }

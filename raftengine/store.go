@@ -165,7 +165,7 @@ func (s *store) installed(index, term uint64) {
 func (s *store) end() (end entryID) {
 	_, last := s.bounds()
 	var l raft.Log
-	if last != 0 && s.read(last, &l) == nil {
+	if s.read(last, &l) == nil {
 		return entryID{Term: l.Term, Index: last}
 	}
 	s.mu.Lock()
@@ -283,7 +283,7 @@ func (s *store) remove(low, high uint64) error {
 	s.cache.remove(low, high)
 	s.mu.Lock()
 	switch {
-	case s.last == 0 || high < s.first || low > s.last:
+	case high < s.first || low > s.last:
 	case low <= s.first && high >= s.last:
 		s.first, s.last = 0, 0
 	case low <= s.first:
@@ -304,20 +304,20 @@ func (s *store) removeByRaft(low, high uint64) error {
 	last, floor, term := s.last, s.floor, s.floorTerm
 	s.mu.Unlock()
 	wipe := low < floor // a conflict is never at an index that the snapshot covers
-	stale := wipe && last >= floor
-	if wipe && last == floor-1 {
+	stale := last >= floor
+	if last == floor-1 {
 		// The log and the snapshot end at the same index. What raft remembers is wrong only
-		// if their last entries have different terms.
+		// if their last entries have different terms. In doubt, raft is restarted.
 		var l raft.Log
-		stale = s.get(last, &l) == nil && l.Term != term
+		stale = s.get(last, &l) != nil || l.Term != term
 	}
 	if err := s.remove(low, high); err != nil {
 		return err
 	}
-	if !wipe && s.confs.removeFrom(low) {
+	if s.confs.removeFrom(low) { // an installed snapshot's configuration stays, since it is committed
 		s.changed()
 	}
-	if wipe && s.onWipe != nil {
+	if wipe {
 		s.onWipe(stale)
 	}
 	return nil
@@ -464,8 +464,8 @@ func (s raftStable) GetUint64(key []byte) (uint64, error) {
 // committed entry. In both cases the replica stops anyway, so raft's main goroutine may exit.
 // Its deferred calls answer the open requests.
 func (s *store) exitBeforePanic(err error) error {
-	if err == nil || errors.Is(err, raft.ErrLogNotFound) {
-		return err
+	if err == nil {
+		return nil
 	}
 	pcs := make([]uintptr, 12)
 	frames := runtime.CallersFrames(pcs[:runtime.Callers(2, pcs)])
