@@ -46,8 +46,8 @@ func metaSum(b []byte) []byte { return fmt.Appendf(nil, "%016x\n", xxhash.Sum64(
 // lastOf returns the entry that a snapshot's name names, or false for any other name.
 func lastOf(name string) (last logstore.EntryID, ok bool) {
 	var ms int64
-	_, err := fmt.Sscanf(name, nameFormat, &last.Term, &last.Index, &ms)
-	return last, err == nil && name == fmt.Sprintf(nameFormat, last.Term, last.Index, ms)
+	_, _ = fmt.Sscanf(name, nameFormat, &last.Term, &last.Index, &ms) // the comparison fails if this does
+	return last, name == fmt.Sprintf(nameFormat, last.Term, last.Index, ms)
 }
 
 // readMeta reads and checks the description of a snapshot.

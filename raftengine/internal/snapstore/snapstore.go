@@ -67,7 +67,7 @@ func (s *Store) load() error {
 		return err
 	}
 	all, err := s.fs.List(s.dir)
-	if err != nil || len(all) == 0 {
+	if err != nil {
 		return err
 	}
 	causes := map[string]error{}

@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"io/fs"
 	"log/slog"
 	"math/rand/v2"
 	"os"
@@ -13,6 +14,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/hashicorp/raft"
@@ -203,6 +206,216 @@ func TestStoreThatMayNotWriteDoesNotOpen(t *testing.T) {
 		disk.Fail(memfs.Mkdir, Dir, cause)
 		if _, err := Open(disk, ".", quiet); (err == nil) != opens {
 			t.Errorf("after %v: %v", cause, err)
+		}
+	}
+}
+
+// storeWith returns a new disk, and its store with snapshots at the given indexes. All of them are retained.
+func storeWith(t *testing.T, indexes ...uint64) (*memfs.FS, *Store) {
+	t.Helper()
+	disk := memfs.New()
+	s := must(Open(disk, ".", quiet))
+	for _, index := range indexes {
+		k := create(s, index)
+		Retain(k, indexes)
+		must(k.Write(stateAt(index)))
+		if err := k.Close(); err != nil {
+			t.Fatal(err)
+		}
+	}
+	return disk, s
+}
+
+func create(s *Store, index uint64) raft.SnapshotSink {
+	return must(s.Create(1, index, 7, raft.Configuration{}, 1, &raft.InmemTransport{}))
+}
+
+// blindFS cannot describe or list the paths with a suffix.
+type blindFS struct {
+	storage.FS
+	stat, list string
+}
+
+func (b blindFS) Stat(name string) (fs.FileInfo, error) {
+	if b.stat != "" && strings.HasSuffix(name, b.stat) {
+		return nil, syscall.EIO
+	}
+	return b.FS.Stat(name)
+}
+
+func (b blindFS) List(name string) ([]fs.DirEntry, error) {
+	if b.list != "" && strings.HasSuffix(name, b.list) {
+		return nil, syscall.EIO
+	}
+	return b.FS.List(name)
+}
+
+// The snapshots of older releases have no SumFile.
+func TestDescriptionWithoutAChecksum(t *testing.T) {
+	for _, c := range []struct {
+		from, to string
+		intact   bool
+	}{
+		{`"Version":1`, `"Version":0`, true},
+		{`"Version":1`, `"Version":-1`, false},
+		{`"Version":1`, `"Version":2`, false},
+		{`"ID":"7-`, `"ID":"8-`, false},
+		{`"Term":7`, `"Term":8`, false},
+		{`"Index":5`, `"Index":6`, false},
+		{`"ConfigurationIndex":1`, `"ConfigurationIndex":"1"`, false},
+	} {
+		disk, s := storeWith(t, 5)
+		dir := filepath.Join(Dir, s.Intact()[0].ID)
+		disk.Put(filepath.Join(dir, MetaFile), bytes.Replace(disk.Bytes(filepath.Join(dir, MetaFile)), []byte(c.from), []byte(c.to), 1))
+		if err := disk.Remove(filepath.Join(dir, SumFile)); err != nil {
+			t.Fatal(err)
+		}
+		if s = must(Open(disk, ".", quiet)); (s.Damaged() == 0) != c.intact || (s.Newest() != logstore.EntryID{}) != c.intact {
+			t.Errorf("with %s: %d damaged, newest %v", c.to, s.Damaged(), s.Newest())
+		}
+	}
+}
+
+func TestUnreadableSnapshotKeepsItsCause(t *testing.T) {
+	for _, file := range []string{MetaFile, SumFile, StateFile} {
+		for _, kind := range []memfs.Kind{memfs.Open, memfs.Read} {
+			disk, s := storeWith(t, 1)
+			disk.Fail(kind, file, syscall.EIO)
+			if err := s.Verify(s.Intact()[0].ID); !errors.Is(err, syscall.EIO) {
+				t.Errorf("operation %v on %s fails: %v", kind, file, err)
+			}
+		}
+	}
+}
+
+func TestWhatCountsAsADamagedSnapshot(t *testing.T) {
+	for path, damaged := range map[string]int{ // beside intact snapshots at 4 and 6
+		"7-3-1/" + StateFile:     0, // a crash has brought back a part of a removed one
+		"7-4-1/" + StateFile:     1,
+		"7-9-1/" + StateFile:     1,
+		"7-9-1.old/" + StateFile: 0,
+		"7-9-1":                  0,
+	} {
+		disk, _ := storeWith(t, 4, 6)
+		disk.Put(filepath.Join(Dir, path), []byte("x"))
+		if got := must(Open(disk, ".", quiet)).Damaged(); got != damaged {
+			t.Errorf("with %s, %d snapshots are damaged", path, got)
+		}
+	}
+}
+
+// Only the loss of a snapshot that raft may need is damage, and it is reported once.
+func TestDamageIsReportedForKeptSnapshots(t *testing.T) {
+	for place := range Kept + 1 {
+		disk, s := storeWith(t, 1, 2, 3)
+		var log bytes.Buffer
+		s.log = slog.New(slog.NewTextHandler(&log, nil))
+		id, want := s.All()[place].ID, 0
+		if place < Kept {
+			want = 1
+		}
+		disk.Flip(filepath.Join(Dir, id, StateFile), 0, 1)
+		first, second := s.Verify(id), s.Verify(id)
+		if first == nil || second == nil || len(s.All()) != 2 || s.Damaged() != want || strings.Count(log.String(), "\n") != want {
+			t.Errorf("snapshot %s: %d are intact, %d damaged; log:\n%s", id, len(s.All()), s.Damaged(), &log)
+		}
+	}
+}
+
+func TestOlderSnapshotDoesNotReplaceADamagedOne(t *testing.T) {
+	disk, _ := storeWith(t)
+	disk.Put(filepath.Join(Dir, "7-9-1", StateFile), []byte("x"))
+	s := must(Open(disk, ".", quiet))
+	if takeAll(t, s, 8); s.Damaged() != 1 {
+		t.Error("the damage is forgotten")
+	}
+}
+
+func TestFailingDiskDoesNotOpen(t *testing.T) {
+	for name, harm := range map[string]func(*memfs.FS) storage.FS{
+		"sync of the directory's name": func(d *memfs.FS) storage.FS { d.Fail(memfs.SyncDir, "", syscall.EIO); return d },
+		"listing":                      func(d *memfs.FS) storage.FS { return blindFS{FS: d, list: Dir} },
+		"removal":                      func(d *memfs.FS) storage.FS { d.Fail(memfs.Remove, Unfinished, syscall.EIO); return d },
+	} {
+		disk, _ := storeWith(t, 1)
+		if _, err := Open(harm(disk), ".", quiet); !errors.Is(err, syscall.EIO) {
+			t.Errorf("the %s fails: %v", name, err)
+		}
+	}
+}
+
+func TestSnapshotThatCannotBegin(t *testing.T) {
+	for name, harm := range map[string]func(*memfs.FS, *Store){
+		"it is not needed":                  func(_ *memfs.FS, s *Store) { s.CheckNeeded = func(logstore.EntryID) error { return syscall.EIO } },
+		"its directory cannot be described": func(d *memfs.FS, s *Store) { s.fs = blindFS{FS: d, stat: Unfinished} },
+		"the store's new directory is not durable": func(d *memfs.FS, _ *Store) {
+			_ = d.RemoveAll(Dir) // otherwise the snapshot succeeds
+			d.Fail(memfs.SyncDir, "", syscall.EIO)
+		},
+	} {
+		disk, s := storeWith(t)
+		harm(disk, s)
+		disk.Hook(func(op memfs.Op) error {
+			if op.Kind == memfs.Remove && !strings.HasSuffix(op.Name, Unfinished) {
+				t.Errorf("%s: %q is removed", name, op.Name)
+			}
+			return nil
+		})
+		if err := take(s, 1); !errors.Is(err, syscall.EIO) || len(s.All()) > 0 {
+			t.Errorf("%s: error %v, snapshots %v", name, err, s.All())
+		}
+	}
+	_, s := storeWith(t)
+	if _, err := s.Create(raft.SnapshotVersionMax+1, 1, 7, raft.Configuration{}, 1, &raft.InmemTransport{}); err == nil {
+		t.Error("a snapshot of an unknown version was created")
+	}
+}
+
+func TestInjectedFaultsReachASnapshot(t *testing.T) {
+	_, s := storeWith(t)
+	s.Faults = engine.NewDiskFaults()
+	s.Faults.Set(engine.DiskFault{Broken: true})
+	k := create(s, 1)
+	if _, err := k.Write(stateAt(1)); err == nil || k.Close() == nil || len(s.All()) > 0 {
+		t.Errorf("the write returns %v; snapshots %v", err, s.All())
+	}
+}
+
+func TestOnlyTheFirstEndOfASinkCounts(t *testing.T) {
+	_, s := storeWith(t)
+	closed, cancelled := create(s, 1), create(s, 2)
+	must(closed.Write(stateAt(1)))
+	if err := errors.Join(closed.Close(), closed.Cancel(), closed.Close(), cancelled.Cancel(), cancelled.Close()); err != nil {
+		t.Error(err)
+	}
+	if got := fmt.Sprint(readAll(t, s)); got != "[1]" {
+		t.Errorf("snapshots %s", got)
+	}
+}
+
+func TestRemoveOlder(t *testing.T) {
+	for name, c := range map[string]struct {
+		indexes []uint64
+		reading func(*memfs.FS, *Store) // runs when the newest snapshot is about to be verified
+		fails   bool
+		left    string
+	}{
+		"there is none": {left: "[]"},
+		"there are two": {indexes: []uint64{1, 2}, left: "[2]"},
+		"the newest is damaged": {[]uint64{1, 2}, func(d *memfs.FS, s *Store) {
+			d.Flip(filepath.Join(Dir, s.Intact()[0].ID, StateFile), 0, 1)
+		}, true, "[1]"},
+		"one arrives that was not verified": {[]uint64{1, 2}, func(_ *memfs.FS, s *Store) { takeAll(t, s, 3) }, false, "[3 2]"},
+	} {
+		disk, s := storeWith(t, c.indexes...)
+		disk.Hook(func(memfs.Op) error {
+			if disk.Hook(nil); c.reading != nil {
+				c.reading(disk, s)
+			}
+			return nil
+		})
+		if err := s.RemoveOlder(); (err != nil) != c.fails || fmt.Sprint(readAll(t, s)) != c.left {
+			t.Errorf("%s: error %v, left are %v", name, err, readAll(t, s))
 		}
 	}
 }
