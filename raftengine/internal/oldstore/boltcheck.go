@@ -80,7 +80,7 @@ func (c *boltFileCheck) all() error {
 		return fmt.Errorf("it has %d pages instead of %d: it was truncated", c.inFile, c.end)
 	}
 	if meta.freelist != boltNoFreelist {
-		if _, flags, _, err := c.read(meta.freelist); err != nil || flags != boltFreelist {
+		if _, flags, _, _ := c.read(meta.freelist); flags != boltFreelist {
 			return fmt.Errorf("page %d should be its free list and is not", meta.freelist)
 		}
 	}
@@ -153,7 +153,7 @@ func (c *boltFileCheck) tree(id uint64, first, end []byte, depth int) error {
 			return fmt.Errorf("element %d of page %d is out of bounds", i, id)
 		}
 		keys[i], values[i] = e[pos:pos+key], e[pos+key:pos+key+value]
-		if order := bytes.Compare(keys[i], first); i > 0 && order <= 0 || i == 0 && order < 0 || end != nil && bytes.Compare(keys[i], end) >= 0 {
+		if order := bytes.Compare(keys[i], first); order < 0 || order == 0 && i > 0 || end != nil && bytes.Compare(keys[i], end) >= 0 {
 			return fmt.Errorf("element %d of page %d is out of order", i, id)
 		}
 		first = keys[i]

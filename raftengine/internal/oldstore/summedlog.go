@@ -98,7 +98,7 @@ func (l *Log) begin(dir string) error {
 	}
 	l.note = f
 	b := make([]byte, noteBytes)
-	if n, _ := l.note.ReadAt(b, 0); n == noteBytes && binary.LittleEndian.Uint64(b[16:]) == xxhash.Sum64(b[:16]) {
+	if _, _ = l.note.ReadAt(b, 0); binary.LittleEndian.Uint64(b[16:]) == xxhash.Sum64(b[:16]) {
 		l.end = entryID{term: binary.LittleEndian.Uint64(b), index: binary.LittleEndian.Uint64(b[8:])}
 	}
 	return nil
@@ -222,7 +222,7 @@ func (l *Log) Damage(above uint64) (d logstore.Damage, err error) {
 	d.EndTerm, d.EndIndex = l.end.term, l.end.index
 	l.mu.Unlock()
 	var log raft.Log
-	for i := max(first, above+1); last != 0 && i <= last; i++ {
+	for i := max(first, above+1); i <= last; i++ {
 		err := l.GetLog(i, &log)
 		switch {
 		case logstore.IsLost(err):

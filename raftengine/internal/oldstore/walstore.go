@@ -24,7 +24,12 @@ import (
 )
 
 func openWAL(path string, c WALConfig) (logstore.Backend, error) {
-	if err := storage.MkdirAll(storage.OS, path, 0o700); err != nil {
+	return openWALWith(storage.OS, path, c)
+}
+
+// openWALWith creates and syncs the directory through dirs, so that a test can make that fail.
+func openWALWith(dirs storage.FS, path string, c WALConfig) (logstore.Backend, error) {
+	if err := storage.MkdirAll(dirs, path, 0o700); err != nil {
 		return nil, fmt.Errorf("make log directory: %w", err)
 	}
 	meta := filepath.Join(path, metadb.FileName)
@@ -39,14 +44,14 @@ func openWAL(path string, c WALConfig) (logstore.Backend, error) {
 	// locked. The next attempt would then wait for that lock forever. So this function creates
 	// the metadata store itself, to be able to close it if wal.Open fails.
 	db := &metadb.BoltMetaDB{}
-	w, err := wal.Open(path, wal.WithMetaStore(db), wal.WithSegmentFiler(newWALFiles(path)), wal.WithSegmentSize(cmp.Or(c.FileBytes, wal.DefaultSegmentSize)),
+	w, err := wal.Open(path, wal.WithMetaStore(db), wal.WithSegmentFiler(newWALFiles(path, walfs.New())), wal.WithSegmentSize(cmp.Or(c.FileBytes, wal.DefaultSegmentSize)),
 		wal.WithLogger(hlog.New(c.Log, "raft-wal", slog.LevelWarn)), wal.WithMetricsCollector(c.Counters))
 	if err != nil {
 		_ = db.Close()
 		return nil, fmt.Errorf("open log store %s: %w", path, err)
 	}
 	// raft-wal syncs the name of a new file at the first append, but not if another process created the file.
-	if err := storage.OS.SyncDir(path); err != nil {
+	if err := dirs.SyncDir(path); err != nil {
 		return nil, errors.Join(err, w.Close())
 	}
 	return w, nil
@@ -71,12 +76,15 @@ func (c walCounters) Values() map[string]uint64 { return c.Summary().Counters }
 type walFiles struct {
 	*segment.Filer
 	dir string
+	vfs types.VFS
 }
 
 // unsealingDir holds the copy until it is complete.
 const unsealingDir = "unsealing.tmp"
 
-func newWALFiles(dir string) walFiles { return walFiles{segment.NewFiler(dir, walfs.New()), dir} }
+func newWALFiles(dir string, vfs types.VFS) walFiles {
+	return walFiles{segment.NewFiler(dir, vfs), dir, vfs}
+}
 
 // RecoverTail implements types.SegmentFiler.
 func (f walFiles) RecoverTail(info types.SegmentInfo) (types.SegmentWriter, error) {
@@ -115,7 +123,7 @@ func (f walFiles) unseal(info types.SegmentInfo) error {
 		return err
 	}
 	defer os.RemoveAll(tmp)
-	w, err := newWALFiles(tmp).Create(info)
+	w, err := newWALFiles(tmp, f.vfs).Create(info)
 	if err != nil {
 		return err
 	}
