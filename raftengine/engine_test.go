@@ -1,13 +1,18 @@
 package raftengine
 
 import (
+	"errors"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/raftengine/internal/journallog"
+	"github.com/diarchy/diarchy/storage/memfs"
+	"github.com/hashicorp/raft"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -323,5 +328,50 @@ func TestStartAfterAFailedStart(t *testing.T) {
 		n.Config.Metrics = metrics
 		n.Start()
 		c.Leader().Write("a")
+	})
+}
+
+// The second one would take the place of the older snapshot.
+func TestSnapshotAtTheSamePositionIsIgnored(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.settled()
+		n.Snapshot("first")
+		n.Snapshot("second")
+		if all := n.E.snaps.All(); len(all) != 1 {
+			t.Errorf("it has %d snapshots", len(all))
+		}
+	})
+}
+
+func TestSnapshotThatCannotBeCreated(t *testing.T) {
+	withMemoryDisks(t, 1, func(t *testing.T, w *witness) {
+		n := w.startAndWrite()
+		w.harm(n, 1, syscall.ENOSPC)
+		if err := n.E.Snapshot(n.ctx(within), n.Host.Through(), text("state")); !errors.Is(err, syscall.ENOSPC) {
+			t.Errorf("on a full disk: %v", err)
+		}
+		n.E.confs.reset(99, raft.Configuration{}) // as a later snapshot does that is installed meanwhile
+		if err := n.E.Snapshot(n.ctx(within), n.Host.Through(), text("state")); err == nil {
+			t.Error("it has taken a snapshot without a membership")
+		}
+	})
+}
+
+func TestStartFailsWithAStoreThatCannotBeUsed(t *testing.T) {
+	withMemoryDisks(t, 1, func(t *testing.T, w *witness) {
+		n := w.option(logStoreOption, storeBolt).Nodes[0]
+		if err := n.TryStart(); err == nil || !strings.Contains(err.Error(), "real file system") {
+			t.Errorf("on boltdb: %v", err)
+		}
+		n.Config.Options[logStoreOption] = storeJournal
+		w.disks[n].fs.Hook(func(op memfs.Op) error {
+			if strings.Contains(op.Name, journallog.Dir) {
+				return syscall.EIO
+			}
+			return nil
+		})
+		if err := n.TryStart(); !errors.Is(err, syscall.EIO) {
+			t.Errorf("on a broken journal: %v", err)
+		}
 	})
 }

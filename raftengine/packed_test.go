@@ -124,3 +124,14 @@ func FuzzUnpack(f *testing.F) {
 		}
 	})
 }
+
+func TestPackedEntryEndsAtItsLimits(t *testing.T) {
+	batch := []engine.Proposal{{Data: make([]byte, packBytes/2)}, {Data: []byte("small")}, {Data: make([]byte, packBytes/2)}}
+	if got := numbering(packMax).fit(batch); got != 2 {
+		t.Errorf("%d commands fit", got)
+	}
+	got, err := numbering(packMax).unpack(&raft.Log{Index: 1, Data: pack(batch[:2])}, nil)
+	if err != nil || len(got) != 2 || string(got[1].Data) != "small" {
+		t.Errorf("%d commands, error %v", len(got), err)
+	}
+}

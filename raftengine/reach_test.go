@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	"github.com/hashicorp/raft"
 )
 
 var longCommand = strings.Repeat("x", 4000)
@@ -205,5 +206,24 @@ func TestLossyLinksCostNoLeader_extended(t *testing.T) {
 			l.Write(longCommand)
 		}
 		l.wantToStay(term)
+	})
+}
+
+func TestLeaderDoesNotCountItselfAmongThoseItCannotReach(t *testing.T) {
+	c := configurationOf([]engine.Member{{ID: "l"}, {ID: "a"}, {ID: "b"}})
+	if isMajorityWithout(c, "l", func(id raft.ServerID) bool { return id != "b" }) {
+		t.Error("one follower of two is a majority")
+	}
+}
+
+func TestLeaderGivesWayToNoLearner(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		l, learner := c.settled(), c.addStarted()
+		l.change(engine.AddLearner, learner)
+		learner.Host.UntilThrough(l.Write("on both"))
+		latest, _ := l.E.confs.latest()
+		if got := l.E.mostUpToDate(latest.conf, l.E.ledTerm()); got.ID != "" {
+			t.Errorf("it chooses %s", got.ID)
+		}
 	})
 }

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -263,9 +264,14 @@ func TestRecoverLogBeyondItsSnapshot(t *testing.T) {
 
 // A crash during the install of a snapshot has left a log of another history beside it.
 func TestRecoverLogThatASnapshotReplaced(t *testing.T) {
+	recoverReplacedLog(t, []uint64{2, 2, 2})
+	recoverReplacedLog(t, nil) // it ends before the snapshot
+}
+
+func recoverReplacedLog(t *testing.T, terms []uint64) {
 	bubble(t, 1, func(t *testing.T, c *cluster) {
 		n := c.Nodes[0]
-		survivorLog{3, []uint64{2, 2, 2}}.give(t, n, storeJournal)
+		survivorLog{3, terms}.give(t, n, storeJournal)
 		snaps, err := snapstore.Open(storage.OS, n.Config.Dir, n.Config.Logger)
 		if err != nil {
 			t.Fatal(err)
@@ -309,6 +315,14 @@ func TestRecoverJournalWithUnplacedDamage(t *testing.T) {
 				}
 			}
 		}
+		ended, copied := n.ctx(0), n.Config
+		copied.Dir = t.TempDir()
+		if err := os.CopyFS(copied.Dir, os.DirFS(n.Config.Dir)); err != nil {
+			t.Fatal(err)
+		}
+		if _, err := Recover(ended, copied, c.First); !errors.Is(err, ended.Err()) || !strings.Contains(err.Error(), "write the readable part") {
+			t.Errorf("an interrupted recovery: %v", err)
+		}
 		if rep := recoverAll(t, n)[0]; rep.Last != 4 || !rep.EndUnknown {
 			t.Errorf("the report is %+v", rep)
 		}
@@ -350,4 +364,22 @@ func TestRecoverRefusals(t *testing.T) {
 		n.Config.Dir = ""
 		expect("nothing on disk", engine.Member{ID: n.ID})
 	})
+}
+
+// Each run fails at a later change of the disk. A recovery that reports success must have happened.
+func TestRecoverReportsAFailedDisk(t *testing.T) {
+	for at, more := 1, true; more && !t.Failed(); at++ {
+		withMemoryDisks(t, 1, func(t *testing.T, w *witness) {
+			n := w.Nodes[0]
+			want := survivorLog{3, []uint64{2}}.give(t, n, storeJournal)
+			w.harm(n, at, syscall.EIO)
+			_, err := n.recover(engine.Member{ID: n.ID})
+			more = w.disks[n].hit()
+			if w.halt(n); err != nil {
+				recoverAll(t, n)
+			}
+			n.Start()
+			expectCommands(t, w.cluster, want...)
+		})
+	}
 }

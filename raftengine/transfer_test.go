@@ -153,3 +153,23 @@ func TestWhoMaySucceed(t *testing.T) {
 		}
 	})
 }
+
+// Otherwise a successor might never have the whole log.
+func TestProposalsWaitDuringATransfer(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		l := c.settled()
+		f := c.Others(l)[0]
+		f.Cut()
+		last := l.Write("not on the successor")
+		go l.E.Transfer(l.ctx(within), f.ID)
+		c.Until("the transfer has begun", l.E.transferring.Load)
+		ref := l.Send("waits")[0]
+		time.Sleep(100 * time.Millisecond)
+		if got := l.E.Status().Last; got != last {
+			t.Errorf("the log has grown from %d to %d", last, got)
+		}
+		if o := l.Outcome(ref); o.Err != nil {
+			t.Errorf("after the failed transfer: %v", o.Err)
+		}
+	})
+}

@@ -3,9 +3,11 @@ package raftengine
 import (
 	"runtime"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/hashicorp/raft"
 )
 
 // A leader counts toward the majority only once its own write is durable. Until then the entry
@@ -79,4 +81,51 @@ func TestRequestsDoNotPileUpWhileTheDiskHangs(t *testing.T) {
 		release()
 		old.Host.UntilThrough(now.Write("after"))
 	})
+}
+
+// The second write must not make the entries of the first count as durable.
+func TestNoBackgroundWriteFollowsAFailedOne(t *testing.T) {
+	disk := &faultyBackend{backend: memoryBackend{raft.NewInmemStore()}}
+	s := must(openStore(disk, newStallWatch(time.Hour, func() {}), &configHistory{}))
+	defer s.watch.stop()
+	disk.fail("StoreLogs")
+	_ = s.appendInBackground(entries(1, 1, 1))
+	if err := s.appendInBackground(entries(1, 2, 2)); err == nil || s.awaitDurable(1) {
+		t.Errorf("error %v, durable up to %d", err, s.durableIndex())
+	}
+}
+
+func TestDurableEntryDoesNotWaitForTheNextWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &store{writeDone: make(chan struct{})}
+		s.firstUnwritten.Store(5)
+		if !s.awaitDurable(4) {
+			t.Error("entry 4 is not durable")
+		}
+		go func() {
+			synctest.Wait()
+			s.firstUnwritten.Store(6) // the next write has begun already
+			close(s.writeDone)
+		}()
+		if !s.awaitDurable(5) {
+			t.Error("entry 5 is not durable")
+		}
+	})
+}
+
+func TestWhatIsNotAnnounced(t *testing.T) {
+	for name, harm := range map[string]func(e *replica, next uint64){
+		"an entry whose write has failed": func(e *replica, next uint64) { e.store.firstUnwritten.Store(next) },
+		"an entry that was announced":     func(e *replica, next uint64) { e.fsm.through.Store(next) },
+		"an entry after Close":            func(e *replica, _ uint64) { e.fsm.mute() },
+	} {
+		bubble(t, 1, func(t *testing.T, c *cluster) {
+			n := c.settled()
+			before := n.E.fsm.through.Load()
+			harm(n.E, before+1)
+			if n.E.fsm.ApplyBatch(entries(n.E.ledTerm(), before+1, before+1)); uint64(n.Host.Through()) != before {
+				t.Errorf("%s is announced", name)
+			}
+		})
+	}
 }
