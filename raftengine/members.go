@@ -17,15 +17,34 @@ var (
 	keyPreviousMembers = []byte("MembersBefore")
 )
 
-// saveMembers is called with a new configuration entry, before the entry counts as stored.
+// saveMembers is called with a new configuration entry, before the entry counts as stored. A replica that gets a lost
+// log again passes its earlier memberships. It keeps the newest, because the ends of former members' logs prove nothing.
 func (s *store) saveMembers(index uint64, encoded []byte) error {
+	if saved, _ := s.savedMembers(keyMembers); saved > index {
+		return nil
+	}
 	before, err := raftStable{s}.Get(keyMembers)
 	if err != nil && err.Error() != logstore.NotFound {
 		return err
 	}
 	s.changing = true
-	value := append(binary.BigEndian.AppendUint64(nil, index), encoded...)
-	return errors.Join(s.setMembers(keyPreviousMembers, before), s.setMembers(keyMembers, value))
+	return errors.Join(s.setMembers(keyPreviousMembers, before), s.setMembers(keyMembers, membersValue(index, encoded)))
+}
+
+func membersValue(index uint64, encoded []byte) []byte {
+	return append(binary.BigEndian.AppendUint64(nil, index), encoded...)
+}
+
+// restoreMembers is called after raft has deleted entries. If the saved membership was among them, the one in force
+// replaces it. That one is committed: a leader has followed it with another change, or it is a snapshot's.
+func (s *store) restoreMembers(low, high uint64) error {
+	saved, _ := s.savedMembers(keyMembers)
+	latest, _ := s.confs.latest()
+	if saved < low || saved > high {
+		return nil
+	}
+	s.changing = false
+	return errors.Join(s.setMembers(keyMembers, membersValue(latest.index, raft.EncodeConfiguration(latest.conf))), s.setMembers(keyPreviousMembers, nil))
 }
 
 func (s *store) setMembers(key, value []byte) error {

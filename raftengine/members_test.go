@@ -135,7 +135,8 @@ func TestPreviousMembershipIsKeptUntilTheSavedOneIsCommitted(t *testing.T) {
 	}{
 		"it is not committed": {func(*store) error { return nil }, 1},
 		"it is committed":     {func(s *store) error { s.confs.commit(2); return nil }, 0},
-		"it is deleted":       {func(s *store) error { return s.removeByRaft(2, 2) }, 1},
+		"it is deleted":       {func(s *store) error { return s.removeByRaft(2, 2) }, 0},
+		"it is lost":          {func(s *store) error { s.confs.removeFrom(2); s.confs.commit(1); return nil }, 1},
 	} {
 		s, _ := scriptedStore(t)
 		s.confs.commit(1)
@@ -158,6 +159,37 @@ func TestAppendFailsIfMembershipsCannotBeSaved(t *testing.T) {
 		b.fails[failing] = errScripted
 		if err := s.append([]*raft.Log{next}); !errors.Is(err, errScripted) {
 			t.Errorf("%s fails: the append returns %v", failing, err)
+		}
+	}
+}
+
+func TestWhichMembershipStaysSaved(t *testing.T) {
+	for name, c := range map[string]struct {
+		event func(*store) error
+		want  string
+	}{
+		"its entry is deleted":     {func(s *store) error { return s.removeByRaft(3, 4) }, "AB"},
+		"a later entry is deleted": {func(s *store) error { return s.removeByRaft(4, 4) }, "ABC"},
+		"an entry replaces it":     {func(s *store) error { return s.saveMembers(3, membersEntry(3, "AD").Data) }, "AD"},
+		"the lost log comes again": {func(s *store) error {
+			err := s.remove(1, 4)
+			s.confs.removeFrom(1)
+			return errors.Join(err, s.append([]*raft.Log{membersEntry(1, "A"), logAt(2, 1)}), s.removeByRaft(2, 2))
+		}, "ABC"},
+		"a recovery gives it up": {func(s *store) error {
+			err := s.remove(2, 4)
+			s.confs.removeFrom(2)
+			return errors.Join(err, appendRecoveryEntry(s, entryID{Term: 1, Index: 1}, []engine.Member{{ID: "a"}}))
+		}, "A"},
+	} {
+		s, _ := scriptedStore(t)
+		err := errors.Join(s.append([]*raft.Log{membersEntry(1, "A"), membersEntry(2, "AB"), membersEntry(3, "ABC"), logAt(4, 1)}), c.event(s))
+		_, saved := s.savedMembers(keyMembers)
+		if !slices.EqualFunc(saved.Servers, lettered(c.want).Servers, func(a, b raft.Server) bool { return a.ID == b.ID }) || err != nil {
+			t.Errorf("%s: %v is saved, want %s; error %v", name, saved.Servers, c.want, err)
+		}
+		if previous, _ := s.savedMembers(keyPreviousMembers); c.want == "ABC" && previous != 2 {
+			t.Errorf("%s: the previous membership is that of entry %d", name, previous)
 		}
 	}
 }

@@ -84,6 +84,9 @@ func appendRecoveryEntry(s *store, end entryID, members []engine.Member) error {
 	if err := (raftStable{s}).SetUint64(keyCurrentTerm, next); err != nil {
 		return err
 	}
+	if err := s.setMembers(keyMembers, nil); err != nil { // it may be that of a later entry, which is given up
+		return err
+	}
 	entry := &raft.Log{
 		Index: end.Index + 1, Term: entryTerm, Type: raft.LogConfiguration, Data: raft.EncodeConfiguration(configurationOf(members)),
 	}

@@ -383,3 +383,13 @@ func TestRecoverReportsAFailedDisk(t *testing.T) {
 		})
 	}
 }
+
+func TestRecoverAfterTheLastEra(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		n := c.Nodes[0]
+		survivorLog{1 << 60, []uint64{2}}.give(t, n, storeJournal)
+		if _, err := n.recover(c.First...); err == nil || !strings.Contains(err.Error(), "no term is left") {
+			t.Errorf("got %v", err)
+		}
+	})
+}

@@ -68,6 +68,7 @@ type store struct {
 func openStore(back backend, w *stallWatch, confs *configHistory) (*store, error) {
 	s := &store{back: back, watch: w, cache: newCache(logCacheEntries, logCacheBytes), confs: confs, terms: newTermGuard(), election: newElection()}
 	s.repair, s.onEnd = func(uint64) error { return logstore.ErrAppendOnly }, func(entryID) error { return nil }
+	s.onWipe = func(bool) {}
 	if err := s.reload(); err != nil {
 		return nil, err
 	}
@@ -320,7 +321,7 @@ func (s *store) removeByRaft(low, high uint64) error {
 	if wipe {
 		s.onWipe(stale)
 	}
-	return nil
+	return s.restoreMembers(low, high)
 }
 
 func (s *store) changed() {
