@@ -4,15 +4,15 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/clustersim/internal/operator"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/planted"
+	"github.com/diarchy/diarchy/clustersim/internal/progress"
 )
 
-// unhealed has so many steps of operator.ProgressKind, and a spare node for moves.
+// unhealed has so many steps of progress.Kind, and a spare node for moves.
 func unhealed(engine string, times uint64, steps ...plan.Step) plan.Plan {
 	for seed := range times {
-		steps = append(steps, plan.Step{Kind: operator.ProgressKind, Seed: seed})
+		steps = append(steps, plan.Step{Kind: progress.Kind, Seed: seed})
 	}
 	p := smallPlan(engine, steps...)
 	p.Length, p.Setup.Spare = time.Second, 1
@@ -26,5 +26,5 @@ func TestAMajorityCommitsWithoutHealing_long(t *testing.T) {
 }
 
 func TestAMajorityThatDoesNotCommitIsFound_long(t *testing.T) {
-	expect(t, operator.MajorityCommits, unhealed("vsr", 1, plan.Step{Kind: planted.NeedsAll, At: plan.BeforeStart}), planted.Progress()...)
+	expect(t, progress.MajorityCommits, unhealed("vsr", 1, plan.Step{Kind: planted.NeedsAll, At: plan.BeforeStart}), planted.Progress()...)
 }

@@ -140,10 +140,10 @@ func (o *Operator) unlessLost(node string, c command) command {
 
 // changeMembers takes a node one or two steps into a group or out of it.
 func (o *Operator) changeMembers(ctx context.Context, r *rand.Rand) {
-	o.changeMembersOf(ctx, r, o.anyGroup(ctx, r))
+	changeMembersOf(ctx, o, r, o.anyGroup(ctx, r))
 }
 
-func (o *Operator) changeMembersOf(ctx context.Context, r *rand.Rand, s *pb.GroupStatusResponse) {
+func changeMembersOf(ctx context.Context, o *Operator, r *rand.Rand, s *pb.GroupStatusResponse) {
 	nodes := o.nodes()
 	if s == nil || len(nodes) == 0 {
 		return

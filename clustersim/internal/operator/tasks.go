@@ -3,8 +3,11 @@ package operator
 import (
 	"context"
 	"math/rand/v2"
+	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 )
@@ -91,4 +94,72 @@ func (o *Operator) count(name string, err error) {
 	if err == nil {
 		o.w.Count(name)
 	}
+}
+
+// A Group lets another package aim the operator's tasks at one group. It describes the group as it was when it was picked.
+type Group struct {
+	o *Operator
+	s *pb.GroupStatusResponse
+}
+
+// PickGroup returns a healthy group of the clients that is on disk and has three voters or more, or nil.
+func PickGroup(o *Operator, r *rand.Rand) *Group {
+	cl := o.client(r)
+	defer cl.Close()
+	groups := slices.DeleteFunc(soundGroups(context.Background(), cl), func(s *pb.GroupStatusResponse) bool {
+		return leaderOf(s) == nil || len(voters(s)) < 3 || nameOf(s) == inMemory || !slices.Contains(o.w.Ledger.Groups(), nameOf(s))
+	})
+	if len(groups) == 0 {
+		return nil
+	}
+	return &Group{o, plan.OneOf(r, groups...)}
+}
+
+// Name returns the group's name.
+func (g *Group) Name() string { return nameOf(g.s) }
+
+// Leader returns the computer of its leader.
+func (g *Group) Leader() *world.Computer { return g.o.w.Computer(leaderOf(g.s).GetName()) }
+
+// Voters returns the computers of its voters.
+func (g *Group) Voters() []*world.Computer { return g.o.votersOf(g.s) }
+
+// HasMember reports whether a computer has one of its replicas.
+func (g *Group) HasMember(c *world.Computer) bool { return replicaOn(g.s, c.Name) != nil }
+
+// Write repeats a harmless command until it succeeds, or the time is over.
+func (g *Group) Write(ctx context.Context, cl *client.Client, within time.Duration) error {
+	return write(ctx, cl, g.s.GetInfo(), within)
+}
+
+// TakeSnapshot orders a snapshot on the leader.
+func (g *Group) TakeSnapshot(ctx context.Context, r *rand.Rand) {
+	g.o.takeSnapshot(ctx, r, g.Name(), g.Leader().Name)
+}
+
+// FindSpare starts a spare computer, if every node has a replica.
+func (g *Group) FindSpare(ctx context.Context, r *rand.Rand) {
+	if len(g.o.outside(g.s)) == 0 {
+		g.o.addNode(ctx, r)
+	}
+}
+
+// ChangeMembers mostly replaces a voter, and most often the leader.
+func (g *Group) ChangeMembers(ctx context.Context, r *rand.Rand) {
+	if free := g.o.outside(g.s); len(free) > 0 && r.IntN(8) != 0 {
+		old := plan.OneOf(r, append(g.Voters(), g.Leader())...)
+		_ = g.o.finish(ctx, r, g.o.replace(g.Name(), old.Name, plan.OneOf(r, free...).Name))
+	} else {
+		changeMembersOf(ctx, g.o, r, g.s)
+	}
+}
+
+// Transfer hands the leadership to any voter.
+func (g *Group) Transfer(ctx context.Context, r *rand.Rand) {
+	g.o.transfer(ctx, r, g.Name(), plan.OneOf(r, g.Voters()...).Name)
+}
+
+// Switch gives the group another engine, or other options.
+func (g *Group) Switch(ctx context.Context, r *rand.Rand) {
+	_ = g.o.run(ctx, r, g.o.switchCommand(g.Name(), g.o.drawSwitch(r, g.s.GetInfo().GetSpec())))
 }

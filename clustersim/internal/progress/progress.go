@@ -1,4 +1,9 @@
-package operator
+// Package progress checks that a group commits although its faults never end. It freezes them at some moment, and heals
+// only a core: enough nodes for a majority of that group. All others stay dead, frozen or cut off. The core need not have a
+// majority of the catalogue.
+//
+// Read this file first. core.go says which nodes the core needs.
+package progress
 
 import (
 	"context"
@@ -10,8 +15,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
-	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/faults"
+	"github.com/diarchy/diarchy/clustersim/internal/operator"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
 	"github.com/diarchy/diarchy/fsm/kv"
@@ -20,8 +25,8 @@ import (
 )
 
 const (
-	// ProgressKind is the step that Progress takes.
-	ProgressKind = "progress without healing"
+	// Kind is the step that Check takes.
+	Kind = "progress without healing"
 	// MajorityCommits is its check.
 	MajorityCommits = "a healthy majority commits"
 
@@ -37,13 +42,13 @@ const (
 	lookEvery = 2 * time.Millisecond
 )
 
-// ProgressKinds returns the step of that kind.
-func ProgressKinds() []world.Kind {
-	return []world.Kind{task(ProgressKind, 10, 6, 0, 0, func(context.Context, *rand.Rand) {})}
+// Kinds returns the step of that kind.
+func Kinds() []world.Kind {
+	return []world.Kind{{Kind: plan.Kind{Name: Kind, OneIn: 10, Most: 6}, Do: func(context.Context, *world.World, *rand.Rand) {}}}
 }
 
-// ProgressCounters returns the names of what it counts.
-func ProgressCounters() []string {
+// Counters returns the names of what it counts.
+func Counters() []string {
 	names := []string{coreGrows}
 	for _, m := range moments {
 		names = append(names, frozenDuring+m.name)
@@ -64,11 +69,11 @@ var moments = []struct {
 	{"other faults", (*standstill).inStorm},
 }
 
-// A standstill is one step of ProgressKind.
+// A standstill is one step of Kind.
 type standstill struct {
-	*Operator
+	w       *world.World
 	r       *rand.Rand
-	group   *pb.GroupStatusResponse // before the first fault
+	group   *operator.Group
 	members *memberships
 	// laggard is a follower that may miss what happens, and leader the group's first leader.
 	laggard, leader *world.Computer
@@ -77,24 +82,18 @@ type standstill struct {
 	faults []func()       // each ends a fault from before the moment
 }
 
-// Progress takes the plan's steps of that kind, when the clients have gone. Each freezes the faults at some moment, and heals
-// only a core: enough nodes for a majority of one group. All others stay dead, frozen or cut off, and that group must commit.
-// The core need not have a majority of the catalogue.
-func (o *Operator) Progress() {
-	for _, step := range o.w.Plan.Steps {
-		if step.Kind != ProgressKind {
+// Check takes the plan's steps of that kind, when the clients have gone.
+func Check(w *world.World, o *operator.Operator) {
+	for _, step := range w.Plan.Steps {
+		if step.Kind != Kind {
 			continue
 		}
 		r := step.Rand()
-		cl := o.client(r)
-		groups := slices.DeleteFunc(soundGroups(context.Background(), cl), func(s *pb.GroupStatusResponse) bool {
-			return leaderOf(s) == nil || len(voters(s)) < 3 || nameOf(s) == inMemory || !slices.Contains(o.w.Ledger.Groups(), nameOf(s))
-		})
-		_ = cl.Close()
-		if len(groups) == 0 {
+		group := operator.PickGroup(o, r)
+		if group == nil {
 			return
 		}
-		s := &standstill{Operator: o, r: r, group: plan.OneOf(r, groups...)}
+		s := &standstill{w: w, r: r, group: group}
 		s.take()
 		o.Mend()
 	}
@@ -105,8 +104,8 @@ func (s *standstill) take() {
 	ctx, cancel := context.WithCancel(context.Background())
 	defer s.tasks.Wait()
 	defer cancel()
-	s.members, s.leader = newMemberships(s.w, nameOf(s.group)), s.w.Computer(leaderOf(s.group).GetName())
-	s.laggard = plan.OneOf(s.r, slices.DeleteFunc(s.votersOf(s.group), func(c *world.Computer) bool { return c == s.leader })...)
+	s.members, s.leader = newMemberships(s.w, s.group.Name()), s.group.Leader()
+	s.laggard = plan.OneOf(s.r, slices.DeleteFunc(s.group.Voters(), func(c *world.Computer) bool { return c == s.leader })...)
 	s.members.look()
 	s.tasks.Go(func() {
 		for world.Sleep(ctx, lookEvery) {
@@ -117,14 +116,14 @@ func (s *standstill) take() {
 	if m.reach(s, ctx) {
 		s.w.Count(frozenDuring + m.name)
 	}
-	s.w.Say("fault", "the faults are frozen, aimed at %s of %s", m.name, nameOf(s.group))
+	s.w.Say("fault", "the faults are frozen, aimed at %s of %s", m.name, s.group.Name())
 	s.freeze(ctx)
 }
 
-// happens reports whether something happens within momentWithin.
-func happens(ctx context.Context, happened func() bool) bool {
+// within reports whether something happens in time.
+func within(ctx context.Context, limit, every time.Duration, happened func() bool) bool {
 	for began := time.Now(); !happened(); {
-		if time.Since(began) > momentWithin || !world.Sleep(ctx, lookEvery) {
+		if time.Since(began) > limit || !world.Sleep(ctx, every) {
 			return false
 		}
 	}
@@ -154,7 +153,7 @@ func (s *standstill) killLaggard() (release func()) {
 
 // inSnapshot lets the laggard miss some snapshots, and return behind a slow link.
 func (s *standstill) inSnapshot(ctx context.Context) bool {
-	name, cl := nameOf(s.group), s.clientOf(s.leader)
+	name, cl := s.group.Name(), s.w.NewClient("operator", client.Config{}, s.leader)
 	defer cl.Close()
 	before, _ := s.laggard.Replica(name)
 	release := s.killLaggard()
@@ -163,7 +162,7 @@ func (s *standstill) inSnapshot(ctx context.Context) bool {
 	for i := range 24 { // more than a connection can buffer, and than most logs keep
 		_, _ = cl.Group(name).ProposeWithoutSession(limited, kv.Put(fmt.Sprint("ballast/", i), make([]byte, 10_000), 0))
 		if i%8 == 7 {
-			s.takeSnapshot(limited, s.r, name, s.leader.Name)
+			s.group.TakeSnapshot(limited, s.r)
 		}
 	}
 	const bandwidth = 200_000
@@ -171,33 +170,26 @@ func (s *standstill) inSnapshot(ctx context.Context) bool {
 	s.faults = append(s.faults, s.w.Net.Inject(memnet.Fault{To: []string{s.laggard.Host}, OneWay: true, Quality: memnet.Quality{Bandwidth: bandwidth}}))
 	release()
 	enough := s.w.Net.Carried(s.laggard.Host) + plan.Between(s.r, 20_000, 200_000)
-	sent := happens(ctx, func() bool { return s.w.Net.Carried(s.laggard.Host) > enough })
+	sent := within(ctx, momentWithin, lookEvery, func() bool { return s.w.Net.Carried(s.laggard.Host) > enough })
 	ahead, _ := s.leader.Replica(name)
 	return sent && ahead.First > before.Last+1
 }
 
 // inChange waits for one of the memberships that a move goes through, or for its end.
 func (s *standstill) inChange(ctx context.Context) bool {
-	if len(s.outside(s.group)) == 0 {
-		limited, cancel := context.WithTimeout(ctx, momentWithin)
-		s.addNode(limited, s.r)
-		cancel()
-	}
+	limited, cancel := context.WithTimeout(ctx, momentWithin)
+	defer cancel()
+	s.group.FindSpare(limited, s.r)
 	if s.r.IntN(4) != 0 {
 		s.killLaggard()
 	}
 	before, ended := s.members.look(), make(chan struct{})
 	s.begin(func(r *rand.Rand) {
 		defer close(ended)
-		if free := s.outside(s.group); len(free) > 0 && r.IntN(8) != 0 {
-			old := plan.OneOf(r, append(s.votersOf(s.group), s.leader)...)
-			_ = s.finish(ctx, r, s.replace(nameOf(s.group), old.Name, plan.OneOf(r, free...).Name))
-		} else {
-			s.changeMembersOf(ctx, r, s.group)
-		}
+		s.group.ChangeMembers(ctx, r)
 	})
 	wanted := before + plan.Between(s.r, 1, 6) // a replacement has three
-	happens(ctx, func() bool {
+	within(ctx, momentWithin, lookEvery, func() bool {
 		select {
 		case <-ended:
 			return true
@@ -213,7 +205,7 @@ func (s *standstill) inHandover(ctx context.Context) bool {
 	if s.r.IntN(3) == 0 {
 		s.killLaggard()
 	}
-	s.begin(func(r *rand.Rand) { s.transfer(ctx, r, nameOf(s.group), plan.OneOf(r, voters(s.group)...).GetName()) })
+	s.begin(func(r *rand.Rand) { s.group.Transfer(ctx, r) })
 	s.linger(16)
 	return true
 }
@@ -222,10 +214,8 @@ func (s *standstill) inHandover(ctx context.Context) bool {
 func (s *standstill) inSwitch(ctx context.Context) bool {
 	limited, cancel := context.WithTimeout(ctx, momentWithin)
 	defer cancel()
-	s.begin(func(r *rand.Rand) {
-		_ = s.run(ctx, r, s.switchCommand(nameOf(s.group), s.drawSwitch(r, s.group.GetInfo().GetSpec())))
-	})
-	reached := faults.AwaitSwitch(limited, s.w, s.r, nameOf(s.group))
+	s.begin(func(r *rand.Rand) { s.group.Switch(ctx, r) })
+	reached := faults.AwaitSwitch(limited, s.w, s.r, s.group.Name())
 	if s.linger(16); s.r.IntN(2) == 0 {
 		s.killLaggard()
 		s.linger(200)
@@ -236,11 +226,11 @@ func (s *standstill) inSwitch(ctx context.Context) bool {
 // inStorm lets faults of processes and links strike a group that is written to.
 func (s *standstill) inStorm(ctx context.Context) bool {
 	const lasts = 4 * time.Second
-	s.begin(func(r *rand.Rand) {
-		cl := s.client(r)
+	s.begin(func(*rand.Rand) {
+		cl := s.w.NewClient("operator", client.Config{}, s.group.Voters()...)
 		defer cl.Close()
 		for began := time.Now(); time.Since(began) < lasts && world.Sleep(ctx, 50*time.Millisecond); {
-			_ = write(ctx, cl, s.group.GetInfo(), time.Second)
+			_ = s.group.Write(ctx, cl, time.Second)
 		}
 	})
 	for range plan.Between(s.r, 1, 5) {
@@ -258,14 +248,14 @@ func (s *standstill) inStorm(ctx context.Context) bool {
 // candidates returns all nodes, in the order in which the core takes them. Mostly the core is the hardest one: it has
 // the laggard and the new members, and lacks the leader.
 func (s *standstill) candidates() []*world.Computer {
-	all := s.nodes()
+	all := slices.DeleteFunc(slices.Clone(s.w.Computers), func(c *world.Computer) bool { return !c.Enabled() })
 	s.r.Shuffle(len(all), func(i, j int) { all[i], all[j] = all[j], all[i] })
 	if s.r.IntN(4) == 0 {
 		return all
 	}
 	rank := func(c *world.Computer) int {
 		switch {
-		case c == s.laggard || replicaOn(s.group, c.Name) == nil:
+		case c == s.laggard || !s.group.HasMember(c):
 			return -1
 		case c == s.leader:
 			return 1
@@ -294,7 +284,7 @@ func (s *standstill) freeze(ctx context.Context) {
 	commits := func() bool {
 		cl := s.w.NewClient("writer", client.Config{}, core...)
 		defer cl.Close()
-		err := write(ctx, cl, s.group.GetInfo(), 2*time.Second)
+		err := s.group.Write(ctx, cl, 2*time.Second)
 		// A change that was under way, or replace_after, may have given a vote to a stranded node.
 		grown := s.members.complete(core, candidates)
 		for _, c := range grown[len(core):] {
@@ -307,8 +297,8 @@ func (s *standstill) freeze(ctx context.Context) {
 	}
 	// The first write may come before the group has noticed anything, and before a switch or a move goes on.
 	for _, after := range []time.Duration{0, plan.Spread(s.r, 2*time.Second, 40*time.Second)} {
-		if time.Sleep(after); !soon(ctx, commitWithin, commits) {
-			s.w.Fail(MajorityCommits, "%s has taken no write for %v, although %s are healthy", nameOf(s.group), commitWithin, namesOf(core))
+		if time.Sleep(after); !within(ctx, commitWithin, time.Second, commits) {
+			s.w.Fail(MajorityCommits, "%s has taken no write for %v, although %s are healthy", s.group.Name(), commitWithin, namesOf(core))
 			select {} // the run ends here, so that its file shows the state without healing
 		}
 	}
