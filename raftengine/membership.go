@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"slices"
 	"strings"
 	"time"
 
@@ -41,8 +40,8 @@ func (e *replica) Change(ctx context.Context, change engine.Change, basedOn uint
 	if idle, err := enginekit.CheckChange(m, change); err != nil || idle {
 		return err
 	}
-	if _, ok := e.disk.(*journallog.Log); ok {
-		if err := checkMembersFit(m.Members, change); err != nil {
+	if _, ok := e.disk.(*journallog.Log); ok && change.Op == engine.AddLearner {
+		if err := checkMembersFit(append(m.Members, engine.Member{ID: change.Node})); err != nil {
 			return err
 		}
 	}
@@ -70,11 +69,8 @@ func (e *replica) Change(ctx context.Context, change engine.Change, basedOn uint
 // membershipBytesMax lets two memberships (members.go), the term and the vote fit into the journal's record.
 const membershipBytesMax = (journal.PlainRecordMax - 256) / 2
 
-// checkMembersFit refuses a change that would stop each replica that stores it.
-func checkMembersFit(members []engine.Member, change engine.Change) error {
-	if change.Op == engine.AddLearner {
-		members = append(slices.Clone(members), engine.Member{ID: change.Node})
-	}
+// checkMembersFit refuses a membership that would stop each replica that stores it.
+func checkMembersFit(members []engine.Member) error {
 	if len(raft.EncodeConfiguration(configurationOf(members))) > membershipBytesMax {
 		return engine.ErrConflict.Because("a group on raft cannot store a membership of %d replicas; remove a learner first", len(members))
 	}

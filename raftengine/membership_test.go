@@ -299,7 +299,7 @@ func TestMembershipThatCannotBeStoredIsRefused(t *testing.T) {
 			t.Errorf("after %d learners: %v", learners, err)
 		}
 		if err := change(engine.Remove, 0); err != nil {
-			t.Error(err)
+			t.Errorf("at the limit: %v", err)
 		}
 	})
 }

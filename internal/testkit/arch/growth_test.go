@@ -25,7 +25,7 @@ var larger = map[string]int{
 	"framework/replica.Group":               97,
 	"framework/replica.applier":             131,
 	"framework/replica.shared":              65,
-	"raftengine.replica":                    82,
+	"raftengine.replica":                    83,
 	"server.Server":                         152,
 	"server.rpc":                            74,
 	"storage/journal.Journal":               90,

@@ -13,7 +13,11 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
+	"github.com/diarchy/diarchy/internal/testkit/memnet"
+	"github.com/diarchy/diarchy/internal/testkit/testnet"
+	"github.com/diarchy/diarchy/raftengine"
 )
 
 const whyCatalogue = "so many do not fit on one computer, and the catalogue alone decides"
@@ -34,6 +38,23 @@ var clusterCases = map[string]limitCase{
 			r.refused("far past the limit", a.create("g", func(g *pb.GroupSpec) { g.Replicas = 1 << 40 }))
 		},
 	},
+	"members of a group on `raft`, with added learners": {why: "so many do not fit on one computer, and the engine alone decides", bubble: func(r *row) {
+		group := enginerig.NewGroup(r.T, testnet.InMemory(memnet.Quality{}), 0)
+		id := func(i int) engine.NodeID { return engine.NodeID(uuid(i).String()) }
+		n := enginerig.NewReplica[engine.Engine](&group, id(0), []engine.Member{{ID: id(0)}})
+		n.Config.Dir = r.TempDir()
+		n.New = func(c engine.Config) (engine.Engine, error) { return raftengine.New(r.Context(), c) }
+		n.Start()
+		defer n.Stop()
+		eventually.True(r.T, "it leads", func() bool { return enginerig.Leads(n.E, enginerig.Within) })
+		add := func(i int) error {
+			return n.E.Change(r.Context(), engine.Change{Op: engine.AddLearner, Node: id(i)}, 0)
+		}
+		for i := 1; i < r.n; i++ {
+			r.works("within the limit", add(i))
+		}
+		r.refused("past the limit", add(r.n))
+	}},
 	"the name of a group, a node, a zone or an access": {why: "a node and its zone are named in the catalogue",
 		bubble: func(r *row) {
 			c := newCatalogue(r, 0)
