@@ -160,6 +160,9 @@ func (d *Dir) checkWritable() error {
 	if err == nil {
 		err = d.fs.Remove(probe)
 	}
+	if above == d.path && storage.IsFull(err) {
+		return nil // a node serves reads from a full disk, and must restart to take a setting that frees space
+	}
 	var pe *fs.PathError
 	if errors.As(err, &pe) {
 		return fmt.Errorf("%s the data directory: %s: %w", verb, above, pe.Err)
