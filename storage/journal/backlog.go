@@ -117,7 +117,8 @@ func (g *segment) redo(writes []sharedlog.Write) error {
 		}
 		found := make([]byte, to-from)
 		g.f.Uncache(int64(from-g.base), int64(len(found)))
-		if unreadable := g.read(found, from-g.base); unreadable > 1 { // more than a bad block: the error may pass
+		unreadable := len(g.read(found, from-g.base))
+		if unreadable > 1 { // more than a bad block: the error may pass
 			return fmt.Errorf("%d blocks cannot be read", unreadable)
 		}
 		wanted := bytes.Clone(found)

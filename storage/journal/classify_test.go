@@ -401,3 +401,32 @@ func TestWitness(t *testing.T) {
 		})
 	}
 }
+
+// A busy log has no proof of its end but its own blocks. An opening that cannot read them must decide nothing.
+func TestUnreadableEndIsNotCut(t *testing.T) {
+	for _, blocks := range []int64{2, 1 << 20} {
+		w := write(t, 100, 1, 1, 1, 1).killed(t)
+		w.fs.Unreadable(seg0, w.at[2]/blockBytes*blockBytes, blocks*blockBytes)
+		if j, _, err := journal.Open(w.o.conf); err == nil {
+			_ = j.Close()
+			t.Fatalf("it opens with %d unreadable blocks", blocks)
+		}
+		w.fs.Readable()
+		found := w.o.open()
+		if got := ops(&found.State); !slices.Equal(got, []int{1, 2, 3, 4}) || found.State.Unplaced {
+			t.Errorf("after the error has passed: %v, unplaced %t", got, found.State.Unplaced)
+		}
+		w.o.close()
+	}
+}
+
+// A later write proves what these blocks held, so the replica can fetch it.
+func TestUnreadableBlocksBeforeTheEndAreDamage(t *testing.T) {
+	w := write(t, 100, 1, 1, 1, 1).killed(t)
+	w.fs.Unreadable(seg0, w.at[1]/blockBytes*blockBytes, 2*blockBytes)
+	found := w.o.open()
+	if got := ops(&found.State); !slices.Equal(got, []int{1, -1002, -1003, 4}) {
+		t.Errorf("found %v", got)
+	}
+	w.o.close()
+}

@@ -285,7 +285,7 @@ func (v *inspection) segment(s *scan, base uint64) error {
 		header = "DAMAGED"
 	}
 	buf := make([]byte, g.size)
-	unreadable := g.read(buf, 0)
+	unreadable := len(g.read(buf, 0))
 	for _, w := range v.deferred {
 		overlay(buf, base, w)
 	}

@@ -188,7 +188,9 @@ func (o *opening) readLog() error {
 		}
 	}
 	o.onError(func() { closeAll(o.segs) })
-	o.scanLog()
+	if err := o.scanLog(); err != nil {
+		return err
+	}
 	s := o.scan
 	o.report.Segments, o.report.Records, o.report.End = len(o.segs), s.good, s.end
 	o.report.Torn, o.report.Strays, o.report.Took = s.torn, s.strays, time.Since(o.began)
@@ -234,7 +236,7 @@ func (o *opening) countOpening() {
 	o.boot.addCut(cut{pos: o.scan.end, boot: o.boot.count, tail: o.scan.tail})
 }
 
-func (o *opening) scanLog() {
+func (o *opening) scanLog() error {
 	o.scan = newScan(o.seed, o.headSeed, &o.boot)
 	var largest uint64
 	for _, g := range o.segs {
@@ -242,12 +244,13 @@ func (o *opening) scanLog() {
 	}
 	buf := make([]byte, largest)
 	late := len(o.segs) - 2*readyMax - 2
+	var unreadable []uint64
 	for i, g := range o.segs {
 		if i >= late {
 			g.f.Uncache(0, int64(g.size)) // read from the disk: the system's cache may hold bytes that were never synced
 		}
 		buf = buf[:g.size]
-		o.report.Unreadable += g.read(buf, 0)
+		unreadable = append(unreadable, g.read(buf, 0)...)
 		o.scan.segment(g.base, buf)
 	}
 	if o.bootTwin != nil { // nil: the directory is being created
@@ -258,10 +261,25 @@ func (o *opening) scanLog() {
 		}
 	}
 	o.scan.finish()
+	o.report.Unreadable = len(unreadable)
+	if err := checkEndIsReadable(unreadable, o.scan.end); err != nil {
+		return err
+	}
 	if o.isEndLost {
 		o.foundEnd = cut{pos: o.scan.end, tail: o.scan.tail}
 		o.scan.loseEnd()
 	}
+	return nil
+}
+
+// checkEndIsReadable refuses a log that may go on in unreadable blocks. The error may pass, and the opening's cut would
+// make their writes void permanently. One block is what a power cut can leave of an interrupted write.
+func checkEndIsReadable(unreadable []uint64, end uint64) error {
+	after := slices.DeleteFunc(unreadable, func(pos uint64) bool { return pos+block <= end })
+	if len(after) > 1 {
+		return fmt.Errorf("%d blocks at the end of the log cannot be read, and may hold acknowledged entries: check the disk; if the error stays, %s", len(after), keepAndReplace)
+	}
+	return nil
 }
 
 func (o *opening) newJournal() (*Journal, error) {

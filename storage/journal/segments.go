@@ -200,9 +200,9 @@ func closeAll(segs []*segment) {
 	}
 }
 
-// read fills buf from the file, beginning at the given offset. Unreadable blocks are filled with zeros and
-// counted.
-func (g *segment) read(buf []byte, from uint64) (unreadable int) {
+// read fills buf from the file, beginning at the given offset. Unreadable blocks are filled with zeros. It returns
+// their positions in the log.
+func (g *segment) read(buf []byte, from uint64) (unreadable []uint64) {
 	const piece = 1 << 20
 	for off := 0; off < len(buf); off += piece {
 		b := buf[off:min(off+piece, len(buf))]
@@ -217,7 +217,7 @@ func (g *segment) read(buf []byte, from uint64) (unreadable int) {
 			if n, err := g.f.ReadAt(small, int64(from)+int64(off+at)); err != nil {
 				clear(small)
 				if n == 0 || !errors.Is(err, io.EOF) {
-					unreadable++
+					unreadable = append(unreadable, g.base+from+uint64(off+at))
 				}
 			}
 		}
