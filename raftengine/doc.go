@@ -9,13 +9,13 @@
 //
 // Read engine.go first: the parts of a replica, and how it starts and stops. Then propose.go
 // and pending.go (how each proposal gets exactly one outcome), fsm.go (how committed entries
-// reach the host), read.go, snapshot.go, transport.go (what a replica sends), admit.go (what it
+// reach the host), read.go, snapshot.go, transport.go (what a replica sends), admit.go and install.go (what it
 // accepts) and store.go. succeed.go, turns.go and reach.go replace a leader sooner than raft would, and election.go
 // gives elections the time that slow disks need.
 // The additions that stand by themselves are packages in internal: journallog
 // (the default log store), oldstore (raft-wal and raft-boltdb), snapstore (snapshots), repair
-// (damaged entries, and the votes of a replica that has lost some), candidacy (candidates that raft would refuse), idle (heartbeats and timers) and traced
-// (engine.Config.Trace).
+// (damaged entries, and the votes of a replica that has lost some), candidacy (candidates that raft would
+// refuse), idle (heartbeats and timers) and traced (engine.Config.Trace).
 //
 // # What it uses of raft, and what it does not
 //

@@ -210,3 +210,13 @@ func TestEmptiedVoterDoesNotAskAnOutdatedMembership(t *testing.T) {
 		})
 	}
 }
+
+// The snapshot has the leader's last entry, so no append follows it.
+func TestSnapshotAloneCompletesAnEmptiedVoter(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		_, emptied := c.needSnapshot(func(int) {})
+		emptied.empty()
+		emptied.Start()
+		c.Until("it votes again", func() bool { _, lost := emptied.E.healer.LostEnd.Get(); return !lost })
+	})
+}

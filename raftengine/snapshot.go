@@ -116,7 +116,7 @@ func (e *replica) compactLog(retained []uint64) error {
 	}
 	first, last := e.store.bounds()
 	oldest := slices.Min(append([]uint64{all[len(all)-1].Index}, retained...))
-	high := min(oldest-1, last-min(last, e.trailingEntries(first, last)))
+	high := min(max(oldest, 1)-1, last-min(last, e.trailingEntries(first, last)))
 	if from := e.trans.peers.keepFrom(last); from != 0 && !e.set.stock {
 		high = min(high, from-1)
 	}

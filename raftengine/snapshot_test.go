@@ -225,3 +225,18 @@ func TestSnapshotContainsItsMembership(t *testing.T) {
 		}
 	})
 }
+
+// The host's first choice stands for the whole log, and has the index 0.
+func TestRetainedLogIsKeptWhole(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		c.Nodes[0].Config.Retain = func([]engine.StoredSnapshot) []int { return []int{0} }
+		n := c.option(trailingLogsOption, "0").startAndWrite()
+		for _, payload := range numbered("state", 3) {
+			n.Write("x")
+			n.Snapshot(payload)
+		}
+		if s := n.E.Status(); s.First != 1 {
+			t.Errorf("the log begins at %d", s.First)
+		}
+	})
+}

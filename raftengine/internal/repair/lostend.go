@@ -191,10 +191,11 @@ func (d *LostEnd) Warning() string {
 // trueEndEvery is how often the replica asks the other replicas where their logs end.
 const trueEndEvery = time.Second
 
-// AskForTrueEnd lowers the saved end if the other replicas' logs end earlier.
+// AskForTrueEnd runs until the log is complete. Meanwhile it lowers the lost end if the other replicas' logs end earlier.
 func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
 	t := time.NewTicker(trueEndEvery)
 	defer t.Stop()
+	atStart, _ := d.Get()
 	for {
 		select {
 		case <-t.C:
@@ -206,40 +207,40 @@ func (d *LostEnd) AskForTrueEnd(ctx context.Context) {
 		if !on {
 			return
 		}
-		if lost == UnknownEnd {
-			if d.confirmLeader(ctx) {
-				_ = d.clearIfReached(d.h.ownEnd()) // after an error, the replica stops
-				return
-			}
-			continue
+		// After an error the replica stops, which ends ctx.
+		switch {
+		case lost == UnknownEnd:
+			d.confirmLeader(ctx)
+		case atStart != UnknownEnd:
+			_ = d.lower(ctx, lost)
 		}
-		theirs, known := d.h.askOthers(ctx, []question{leaderProbe}).safeEnd()
-		if known && theirs.Before(lost) {
-			if err := d.set(theirs); err != nil {
-				return // the replica stops
-			}
-		}
-		if err := d.clearIfReached(d.h.ownEnd()); err != nil {
-			return
-		}
+		_ = d.clearIfReached(d.h.ownEnd()) // a snapshot completes the log without an append
 	}
 }
 
+// lower saves the end of the other replicas' logs, if that is known and before the lost end.
+func (d *LostEnd) lower(ctx context.Context, lost entryID) error {
+	theirs, known := d.h.askOthers(ctx, []question{leaderProbe}).safeEnd()
+	if !known || !theirs.Before(lost) {
+		return nil
+	}
+	return d.set(theirs)
+}
+
 // confirmLeader asks the last refused leader whether it leads. If so, the end of its log replaces UnknownEnd.
-func (d *LostEnd) confirmLeader(ctx context.Context) bool {
+func (d *LostEnd) confirmLeader(ctx context.Context) {
 	d.mu.Lock()
 	leader := d.refused
 	d.mu.Unlock()
 	if leader == "" {
-		return false
+		return
 	}
 	a, err := d.h.ask(ctx, engine.NodeID(leader), leaderProbe)
 	if err != nil || a.verdict != verdictLeads {
-		return false
+		return
 	}
 	d.mu.Lock()
 	d.end = a.end
 	d.mu.Unlock()
 	d.h.Replica.LostEndChanged()
-	return true
 }
