@@ -91,7 +91,8 @@ func (e *replica) warning(m engine.Membership) string {
 	_, in := m.Find(engine.NodeID(e.id))
 	switch {
 	case len(m.Members) == 0:
-		return engine.WarningNoMembers + ": it was not added yet, or has lost what it kept on disk"
+		return engine.WarningNoMembers + ": it was not added yet, or has lost what it kept on disk. " +
+			"It waits until the other voters have a leader without it: start them, or see 'diarchy group recover --help' if they are permanently gone"
 	case !in && m.Committed:
 		return engine.WarningNotMember + ": it was removed, or not added yet"
 	}

@@ -257,6 +257,9 @@ func (e *examination) adviseProgram(p *service.Problem, r *service.ReplicaStatus
 // retriesWarnMin is how many failed tries suggest that the operator has to act.
 const retriesWarnMin = 5
 
+// mayReopen reports whether a stopped replica can return without an operator.
+func mayReopen(r *service.ReplicaStatus) bool { return r.Retry != nil && !r.Retry.InVain }
+
 // addRemedy says what the node does by itself about a stopped replica, and what the
 // operator can do if that does not help.
 func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
@@ -264,7 +267,7 @@ func (e *examination) addRemedy(p *service.Problem, r *service.ReplicaStatus) {
 		e.adviseProgram(p, r, "engine")
 		return
 	}
-	if r.Retry != nil {
+	if mayReopen(r) {
 		p.Text += "; its node reopens it automatically"
 		if r.Retry.In > 0 {
 			p.Text += " in " + r.Retry.In.Round(100*time.Millisecond).String()

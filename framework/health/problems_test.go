@@ -119,6 +119,8 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		{"Lfx", 3, ofC(func(s *service.ReplicaStatus) { s.Err = LostCommands }), "stopped(quorum-at-risk)", status},
 		{"Lfx", 3, moving, "stopped(quorum-at-risk) moving", status},
 		{"L-x", 3, retried(1), "quorum-lost-for-now unreachable stopped", status},
+		{"L-x", 3, ofC(func(s *service.ReplicaStatus) { s.Retry = &service.Retry{InVain: true} }), "quorum-lost(unreachable) stopped", status},
+		{"Lfx", 3, ofC(func(s *service.ReplicaStatus) { s.Retry = &service.Retry{InVain: true} }), "stopped(quorum-at-risk)", "replace g n3 n3"},
 		{"Lfx", 3, nil, "stopped(quorum-at-risk)", "replace g n3 n3"},
 		{"Lfx", 3, retried(retriesWarnMin - 1), "stopped(quorum-at-risk)", status},
 		{"Lfx", 3, retried(retriesWarnMin), "stopped(quorum-at-risk)", "replace g n3 n3"},

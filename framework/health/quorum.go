@@ -34,7 +34,7 @@ func (e *examination) countVoters() (c voterCount) {
 		case !isVoter(r) && e.Health.Voters > 0: // if no replica has told the members, any may be a voter
 		case answers(r):
 			c.live++
-		case r.Retry != nil:
+		case mayReopen(r):
 			c.retried++
 		case !r.Reachable && e.state.Successor(r.Node) == "":
 			c.absent = append(c.absent, r.Name)
