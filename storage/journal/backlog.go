@@ -101,11 +101,15 @@ func (c *Config) redo(state *boot, b *sharedlog.Backlog) (isComplete bool, err e
 		}
 		written += len(own)
 	}
-	return isComplete && written == len(writes), nil // otherwise a segment is missing or cut short
+	if written < len(writes) {
+		return false, errEndFileMissing // so the shared log keeps the writes, in case the file is put back
+	}
+	return isComplete, nil
 }
 
 // redo makes writes durable, which are in ascending order. It writes only the blocks that differ: a block may also have
-// durable bytes that the shared log does not have, and a power cut during the write could destroy them.
+// durable bytes that the shared log does not have, and a power cut during the write could destroy them. For the same
+// reason it stops at an unreadable block.
 func (g *segment) redo(writes []sharedlog.Write) error {
 	if len(writes) == 0 {
 		return nil
@@ -117,9 +121,8 @@ func (g *segment) redo(writes []sharedlog.Write) error {
 		}
 		found := make([]byte, to-from)
 		g.f.Uncache(int64(from-g.base), int64(len(found)))
-		unreadable := len(g.read(found, from-g.base))
-		if unreadable > 1 { // more than a bad block: the error may pass
-			return fmt.Errorf("%d blocks cannot be read", unreadable)
+		if unreadable := g.read(found, from-g.base); len(unreadable) > 0 {
+			return errEndUnreadable
 		}
 		wanted := bytes.Clone(found)
 		for _, w := range writes[:n] {
@@ -160,19 +163,17 @@ func (o *opening) applyOwnBacklog() error {
 		b = o.c.SharedLog.Backlog()
 	}
 	isComplete, err := o.c.redo(&o.boot, b)
-	if err != nil {
+	switch {
+	case errors.Is(err, errEndUnreadable):
+		o.endLost = errEndUnreadable
+	case errors.Is(err, errEndFileMissing):
+		o.endLost = errEndFileMissing
+	case err != nil:
 		return fmt.Errorf("apply the shared log: %w", err)
-	}
-	if o.isEndLost = !isComplete; o.isEndLost {
-		o.c.Logger.Warn("journal: the newest entries were in the node's shared log, which is lost or damaged; the end of the log is unknown", "dir", o.c.Dir)
+	case !isComplete:
+		o.endLost = errEndNotShared
 	}
 	return nil
-}
-
-// loseEnd adds a damaged record of unknown op at the end of the log, in place of any number of records. The opening's
-// cut makes that durable, so the end stays unknown until the replica has healed its log.
-func (s *scan) loseEnd() {
-	s.attest(roundUp(s.end, block)+block, &tail{seq: s.tail.seq + 1})
 }
 
 // sharedLogAbove returns the backlog of the node whose directory contains dir, or nil.

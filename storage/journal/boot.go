@@ -49,12 +49,6 @@ const (
 
 var _ [witnessAt - twin.HeadSize - bootNeeded]byte // compile-time check: the value fits in front of the witness
 
-// witnessAt is the offset of the witness in each half of the boot file. The witness is a
-// mark that records where the log ended when it was last idle. It shows if records are
-// missing because a log file was lost, cut short or replaced by an older copy. Each write
-// replaces the older of the two witnesses.
-const witnessAt = bootSlot - block
-
 func bootLayout(seed uint64) twin.Layout {
 	return twin.Layout{Slot: bootSlot, Kind: twin.JournalBoot, Seed: seed}
 }
@@ -121,32 +115,6 @@ func (c *Config) readBoot(seed uint64) (*twin.File, boot, error) {
 		return nil, boot{}, errors.Join(ErrBootDamaged, t.Close())
 	}
 	return t, s, nil
-}
-
-// readWitness returns the newer witness.
-func readWitness(f File, seed uint64) (m mark) {
-	b := make([]byte, markSize)
-	for i := range uint64(2) {
-		at := i*bootSlot + witnessAt
-		if _, err := f.ReadAt(b, int64(at)); err != nil {
-			continue
-		}
-		if w, ok := decodeMark(b, at, seed); ok && w.synced > m.synced {
-			m = w
-		}
-	}
-	return m
-}
-
-// writeWitness records in the boot file where the log ends.
-func (j *Journal) writeWitness() error {
-	j.witnesses++
-	m := j.nextMark()
-	m.pos = j.witnesses%2*bootSlot + witnessAt
-	if _, err := j.bootTwin.Raw.WriteAt(appendMark(nil, &m, j.seed), int64(m.pos)); err != nil {
-		return err
-	}
-	return j.sync(j.bootTwin.Raw)
 }
 
 // lastCut returns the newest cut. If there is none, it returns the beginning of the log.

@@ -169,7 +169,7 @@ func TestUnplaced(t *testing.T) {
 	}
 }
 
-// TestDroppedStaysDropped: records that Open has dropped never reappear. This holds even if
+// TestDroppedStaysDropped: records that the owner has given up never reappear. This holds even if
 // a later write ends exactly where a dropped record begins, or if the disk can read the
 // dropped blocks again.
 func TestDroppedStaysDropped(t *testing.T) {
@@ -180,6 +180,7 @@ func TestDroppedStaysDropped(t *testing.T) {
 	if got := ops(&found.State); !slices.Equal(got, want) {
 		t.Fatalf("found %v", got)
 	}
+	w.o.store(vsr.Write{Kind: vsr.WriteHeal})
 	w.fs.Readable()
 	for range 3 {
 		w.o.close()
@@ -399,24 +400,6 @@ func TestWitness(t *testing.T) {
 				}
 			})
 		})
-	}
-}
-
-// A busy log has no proof of its end but its own blocks. An opening that cannot read them must decide nothing.
-func TestUnreadableEndIsNotCut(t *testing.T) {
-	for _, blocks := range []int64{2, 1 << 20} {
-		w := write(t, 100, 1, 1, 1, 1).killed(t)
-		w.fs.Unreadable(seg0, w.at[2]/blockBytes*blockBytes, blocks*blockBytes)
-		if j, _, err := journal.Open(w.o.conf); err == nil {
-			_ = j.Close()
-			t.Fatalf("it opens with %d unreadable blocks", blocks)
-		}
-		w.fs.Readable()
-		found := w.o.open()
-		if got := ops(&found.State); !slices.Equal(got, []int{1, 2, 3, 4}) || found.State.Unplaced {
-			t.Errorf("after the error has passed: %v, unplaced %t", got, found.State.Unplaced)
-		}
-		w.o.close()
 	}
 }
 

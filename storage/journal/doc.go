@@ -24,7 +24,7 @@
 // opens no network connection, and keeps a body in memory only until it is written.
 //
 // docs/internals/vsr-formats.md describes every byte on disk. Read writer.go first, then scan.go
-// (reads the log at start) and open.go.
+// (reads the log at start) and open.go. lostend.go decides whether the log may have been longer.
 // create.go makes new directories, and fill.go explains how
 // new log files get their disk space. On Linux, the log bypasses the page cache
 // (direct_linux.go in package storage).

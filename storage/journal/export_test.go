@@ -15,6 +15,9 @@ func SmallSegments(bytes int) { memberBytesMax = bytes }
 // pauses between the parts (fill.go).
 func FillSmallSegments() { fillFrom, fillEvery = 0, 100*time.Microsecond }
 
+// RereadAtOnce removes the pauses between the attempts to read the end of a log.
+func RereadAtOnce() { clear(rereadAfter) }
+
 // Reserving returns a disk that can reserve space without writing to it, as [OS] does on Linux.
 func Reserving(fs FS) FS { return reservingFS{fs} }
 

@@ -17,6 +17,7 @@ import (
 func TestMain(m *testing.M) {
 	journal.SmallSegments(1) // for all tests except those that need large segments
 	journal.FillSmallSegments()
+	journal.RereadAtOnce()
 	goleak.VerifyTestMain(m)
 }
 

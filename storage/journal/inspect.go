@@ -44,9 +44,11 @@ type inspection struct {
 	note     func(*vsr.Entry) string // may be nil
 	boot     boot
 	bootLost bool // the boot file cannot be read
+	witness  mark
 
 	deferred  []sharedlog.Write
-	isEndLost bool
+	isEndLost bool       // in the shared log
+	segs      []*segment // closed
 }
 
 func (v *inspection) printf(format string, args ...any) { fmt.Fprintf(v.out, format+"\n", args...) }
@@ -56,6 +58,7 @@ func (v *inspection) all() error {
 		return err
 	}
 	v.format()
+	v.witness = witnessIn(&v.c) // before the files are listed, so that those of a log in use have reached it
 	bases := v.segmentBases()
 	if !v.known {
 		v.identifyFromSegment(bases)
@@ -238,7 +241,7 @@ func (v *inspection) segmentBases() (bases []uint64) {
 // log prints every record and mark of every segment, and how the scan classified it.
 func (v *inspection) log(bases []uint64) {
 	if v.bootLost {
-		v.boot.first = v.lastGap(bases)
+		v.boot.first, v.witness = v.lastGap(bases), mark{}
 	}
 	s := newScan(v.seed(), vsr.Seed(v.c.Cluster, v.c.Group), &v.boot)
 	s.visit, s.note, s.bootLost = v.piece, v.note, v.bootLost
@@ -247,12 +250,26 @@ func (v *inspection) log(bases []uint64) {
 			v.printf("segment %016x: %v", base, err)
 		}
 	}
-	s.finish()
-	if v.isEndLost {
-		s.loseEnd()
+	s.finish(&v.witness)
+	endLost := s.whyEndIsLost(v.segs)
+	if endLost != nil {
+		v.printf("log: DAMAGED, and its end is unknown: %v", endLost)
+	}
+	if v.isEndLost || endLost != nil {
+		s.loseEnd(v.segs)
 	}
 	v.printf("log: ends at %d, record %d is next; %d readable, %d not, %d pieces torn, %d strays, unplaced damage %t",
 		s.end, s.tail.seq, s.good, len(s.damaged), s.torn, s.strays, s.unplaced)
+}
+
+// witnessIn returns the witness of the directory, or the zero mark.
+func witnessIn(c *Config) mark {
+	f, err := c.FS.OpenFile(filepath.Join(c.Dir, bootName), os.O_RDONLY)
+	if err != nil {
+		return mark{}
+	}
+	defer f.Close()
+	return readWitness(f, seedOf(c.Cluster, c.Group, c.Replica))
 }
 
 // lastGap returns the position of the first segment after the last gap between the log's files.
@@ -281,17 +298,18 @@ func (v *inspection) segment(s *scan, base uint64) error {
 	}
 	g := &segment{f: f, base: base, size: uint64(min(size, segmentBytesMax)) / block * block}
 	header := "intact"
-	if !g.readHeader(&v.c) {
+	if g.readHeader(&v.c); !g.headerOK {
 		header = "DAMAGED"
 	}
 	buf := make([]byte, g.size)
-	unreadable := len(g.read(buf, 0))
+	g.unreadable = g.read(buf, 0)
 	for _, w := range v.deferred {
 		overlay(buf, base, w)
 	}
-	v.printf("segment %016x: %d bytes, header %s, %d blocks unreadable%s", base, g.size, header, unreadable, v.skippedNote(base))
+	v.printf("segment %016x: %d bytes, header %s, %d blocks unreadable%s", base, g.size, header, len(g.unreadable), v.skippedNote(base))
 	if base >= v.boot.first {
 		s.segment(base, buf)
+		v.segs = append(v.segs, g)
 	}
 	return nil
 }

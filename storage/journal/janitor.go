@@ -21,7 +21,6 @@ const retryRoom = time.Second
 var errMayNotGrow = errors.New("the rest of the disk is kept in reserve")
 
 func (j *Journal) janitor() {
-	defer j.background.Done()
 	retry, unused := time.NewTimer(math.MaxInt64), time.NewTimer(math.MaxInt64)
 	defer retry.Stop()
 	defer unused.Stop()
@@ -127,7 +126,7 @@ func (j *Journal) prepare() bool {
 // journal reserves room for the largest ones. If the answer is no, the journal calls Config.Reserved
 // when the owner should ask again, or Config.Full if the disk is too full.
 func (j *Journal) Admits(bytes int) bool {
-	if bytes == 0 || j.c.Memory {
+	if bytes == 0 || j.c.Memory || j.pendingCut.Load() != nil { // no room is prepared before the first write
 		return true
 	}
 	if j.large.Load() {

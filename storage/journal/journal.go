@@ -46,13 +46,15 @@ type Journal struct {
 	refused               atomic.Bool   // Admits has refused a batch since the last call of askAgain
 	left                  atomic.Int64  // bytes left in the current segment
 
+	pendingCut atomic.Pointer[pendingCut] // not nil until the first write, if the end of the log is lost
+
 	writeLock      chan struct{} // holds one token; guards the fields up to segmentBegunAt
 	cur            *segment      // the segment to which the next write goes
 	at             uint64
 	logEnd         uint64 // end of the last record
 	marked         uint64 // when the journal is opened again, the files show that the log was durable up to here (see mark)
 	tail           tail
-	witnesses      uint64 // how often the end of the log was also saved in the boot file
+	witness        witness
 	batch          batch
 	record         *twin.File
 	recordBuf      []byte

@@ -1,6 +1,8 @@
 package journal
 
 import (
+	"cmp"
+	"errors"
 	"fmt"
 	"math"
 	"path/filepath"
@@ -32,24 +34,33 @@ type Report struct {
 	Torn       int // records and marks of an interrupted write after the end; dropped
 	Strays     int // intact records and marks whose record numbers do not fit their positions; ignored
 	End        uint64
+	EndLost    error // why the log may have had more records, or nil; State.Unplaced is then true
 	Took       time.Duration
 }
 
 // Open opens a replica's directory and returns its contents. The directory stays locked
-// until Close. The new boot count is durable before Open returns.
+// until Close. The new boot count is durable before Open returns. If the end of the log is lost, Open changes none
+// of the log's files, and neither does the journal until its first write.
 func Open(c Config) (*Journal, Found, error) {
 	c.setDefaults()
 	if err := c.check(); err != nil {
 		return nil, Found{}, err
 	}
-	j, found, err := open(&c)
+	j, found, err := open(&c, 0)
+	for try := 1; errors.Is(err, errEndUnreadable); try++ {
+		time.Sleep(rereadAfter[try-1])
+		j, found, err = open(&c, try)
+	}
 	if err != nil {
 		return nil, Found{}, fmt.Errorf("journal: open %s: %w", c.Dir, err)
 	}
 	return j, found, nil
 }
 
-func open(c *Config) (*Journal, Found, error) {
+// rereadAfter has the pauses between the attempts to read the end of a log.
+var rereadAfter = []time.Duration{100 * time.Millisecond, time.Second}
+
+func open(c *Config, try int) (*Journal, Found, error) {
 	if is, err := Formatted(c.FS, c.Dir); err != nil {
 		return nil, Found{}, err
 	} else if !is {
@@ -59,7 +70,7 @@ func open(c *Config) (*Journal, Found, error) {
 	if err != nil {
 		return nil, Found{}, err
 	}
-	o := &opening{c: c, began: time.Now()}
+	o := &opening{c: c, began: time.Now(), mayReread: try < len(rereadAfter)}
 	o.onError(func() { _ = held.Close() })
 	if err := c.syncNames(); err != nil { // if Format was interrupted, the names may not be durable yet
 		o.cleanup()
@@ -77,9 +88,10 @@ func open(c *Config) (*Journal, Found, error) {
 
 // opening is the state of a call of Open.
 type opening struct {
-	c        *Config
-	began    time.Time
-	cleanups []func()
+	c         *Config
+	began     time.Time
+	cleanups  []func()
+	mayReread bool // an unreadable end fails this attempt
 
 	seed, headSeed uint64
 	record         *twin.File
@@ -91,8 +103,8 @@ type opening struct {
 	lostFiles      []string
 	scan           *scan
 	report         Report
-	isEndLost      bool // the shared log has lost writes of this journal, or may have
-	foundEnd       cut  // if isEndLost: the end of the records that were found
+	endLost        error // why the end of the log is unknown, or nil (lostend.go)
+	foundEnd       cut   // if the end is lost: the end of the records that were found
 }
 
 func (o *opening) onError(f func()) { o.cleanups = append(o.cleanups, f) }
@@ -188,10 +200,16 @@ func (o *opening) readLog() error {
 		}
 	}
 	o.onError(func() { closeAll(o.segs) })
-	if err := o.scanLog(); err != nil {
-		return err
+	o.scanLog()
+	if errors.Is(o.endLost, errEndUnreadable) && o.mayReread {
+		return o.endLost
 	}
 	s := o.scan
+	if o.endLost != nil {
+		o.c.Logger.Warn("journal: the end of the log is unknown", "dir", o.c.Dir, "err", o.endLost)
+		o.foundEnd, o.report.EndLost = cut{pos: s.end, tail: s.tail}, o.endLost
+		s.loseEnd(o.segs)
+	}
 	o.report.Segments, o.report.Records, o.report.End = len(o.segs), s.good, s.end
 	o.report.Torn, o.report.Strays, o.report.Took = s.torn, s.strays, time.Since(o.began)
 	for i := range s.damaged {
@@ -215,28 +233,35 @@ func (o *opening) saveOpening(record []byte) error {
 	if err := o.bootTwin.Repair(o.boot.append(nil)); err != nil {
 		return fmt.Errorf("repair the boot counter: %w", err)
 	}
+	attached, uncut := o.boot.attached, o.boot
+	uncut.cuts = slices.Clone(uncut.cuts)
 	o.countOpening()
-	attached := o.boot.attached
-	o.boot.attached = sharedlog.ID{}
-	if err := o.bootTwin.Write(o.boot.append(nil)); err != nil {
+	saved := &o.boot
+	if o.endLost != nil {
+		uncut.count = o.boot.count
+		saved = &uncut
+	}
+	if err := o.bootTwin.Write(saved.append(nil)); err != nil {
 		return fmt.Errorf("write the boot counter: %w", err)
 	}
-	if attached != (sharedlog.ID{}) && o.c.SharedLog != nil {
+	if attached != saved.attached && o.c.SharedLog != nil {
 		o.c.SharedLog.Applied(attached)
 	}
 	return nil
 }
 
+// countOpening adds this opening and its cuts to the boot state, and detaches it from the shared log.
 func (o *opening) countOpening() {
 	o.boot.count++
-	if o.isEndLost { // the pieces of a torn write must stay void, although they lie before the next cut
+	o.boot.attached = sharedlog.ID{}
+	if o.endLost != nil { // the pieces of a torn write must stay void, although they lie before the next cut
 		o.foundEnd.boot = o.boot.count
 		o.boot.addCut(o.foundEnd)
 	}
 	o.boot.addCut(cut{pos: o.scan.end, boot: o.boot.count, tail: o.scan.tail})
 }
 
-func (o *opening) scanLog() error {
+func (o *opening) scanLog() {
 	o.scan = newScan(o.seed, o.headSeed, &o.boot)
 	var largest uint64
 	for _, g := range o.segs {
@@ -244,42 +269,21 @@ func (o *opening) scanLog() error {
 	}
 	buf := make([]byte, largest)
 	late := len(o.segs) - 2*readyMax - 2
-	var unreadable []uint64
 	for i, g := range o.segs {
 		if i >= late {
 			g.f.Uncache(0, int64(g.size)) // read from the disk: the system's cache may hold bytes that were never synced
 		}
 		buf = buf[:g.size]
-		unreadable = append(unreadable, g.read(buf, 0)...)
+		g.unreadable = g.read(buf, 0)
+		o.report.Unreadable += len(g.unreadable)
 		o.scan.segment(g.base, buf)
 	}
+	var witness mark
 	if o.bootTwin != nil { // nil: the directory is being created
-		w := readWitness(o.bootTwin.Raw, o.seed)
-		o.scan.record = max(o.scan.record, w.record)
-		if w.synced > o.scan.attested {
-			o.scan.attest(w.synced, &w.before)
-		}
+		witness = readWitness(o.bootTwin.Raw, o.seed)
 	}
-	o.scan.finish()
-	o.report.Unreadable = len(unreadable)
-	if err := checkEndIsReadable(unreadable, o.scan.end); err != nil {
-		return err
-	}
-	if o.isEndLost {
-		o.foundEnd = cut{pos: o.scan.end, tail: o.scan.tail}
-		o.scan.loseEnd()
-	}
-	return nil
-}
-
-// checkEndIsReadable refuses a log that may go on in unreadable blocks. The error may pass, and the opening's cut would
-// make their writes void permanently. One block is what a power cut can leave of an interrupted write.
-func checkEndIsReadable(unreadable []uint64, end uint64) error {
-	after := slices.DeleteFunc(unreadable, func(pos uint64) bool { return pos+block <= end })
-	if len(after) > 1 {
-		return fmt.Errorf("%d blocks at the end of the log cannot be read, and may hold acknowledged entries: check the disk; if the error stays, %s", len(after), keepAndReplace)
-	}
-	return nil
+	o.scan.finish(&witness)
+	o.endLost = cmp.Or(o.endLost, o.scan.whyEndIsLost(o.segs))
 }
 
 func (o *opening) newJournal() (*Journal, error) {
@@ -290,35 +294,50 @@ func (o *opening) newJournal() (*Journal, error) {
 		quit: make(chan struct{}), writeLock: make(chan struct{}, 1), bootLock: make(chan struct{}, 1), filling: make(chan struct{}, 1), written: make(chan struct{}), idle: time.NewTimer(math.MaxInt64),
 		executedDue: time.NewTimer(math.MaxInt64), logEnd: s.end, marked: s.end, tail: s.tail, batch: batch{seed: o.seed}, record: o.record,
 		bootCount: o.boot.count, bootState: o.boot, bootTwin: o.bootTwin, index: s.index, oldFiles: o.oldFiles, snaps: o.snaps, lostFiles: o.lostFiles,
+		witness: witness{nextSeq: s.tail.seq},
 	}
 	if o.c.Memory {
 		j.large.Store(true)
 		return j, nil
 	}
-	err := o.sortSegments(j)
+	unused := o.sortSegments(j)
 	if !o.c.Plain && (o.c.SmallBatch == 0 || o.c.enoughReady(j.ready, true)) {
 		j.largeWanted.Store(true)
 		j.large.Store(true)
 	}
-	if err != nil || len(j.segs) > 0 {
-		return j, err
+	if o.endLost != nil {
+		j.pendingCut.Store(&pendingCut{unused})
+		return j, nil
 	}
-	// This is the first opening, or every segment of the log is lost.
-	g, err := o.c.makeSegment(j.nextBase, o.c.sizeAfter(0, 0, j.large.Load()), "")
+	return j, prepareFirstWrite(j, unused)
+}
+
+// prepareFirstWrite removes the unused files, because a new segment may need one of their names. It creates a segment at
+// the first opening, and if all are lost.
+func prepareFirstWrite(j *Journal, unused []string) error {
+	if err := j.c.removeAll(unused); err != nil {
+		return fmt.Errorf("remove an unused segment: %w", err)
+	}
+	if len(j.segs) > 0 {
+		return nil
+	}
+	g, err := j.c.makeSegment(j.nextBase, j.c.sizeAfter(0, 0, j.large.Load()), "")
 	if err != nil {
-		return nil, fmt.Errorf("make a segment of the log: %w", err)
+		return fmt.Errorf("make a segment of the log: %w", err)
 	}
 	g.firstSeq = j.tail.seq
+	j.mu.Lock()
+	defer j.mu.Unlock()
 	j.segs = []*segment{g}
-	o.segs = append(o.segs, g)
 	j.cur, j.at, j.nextBase = g, g.base+block, g.end()
-	return j, nil
+	j.left.Store(int64(g.size - block))
+	return nil
 }
 
 // sortSegments separates the segments with records from those that were only prepared,
-// and finds the place of the next write. A prepared segment that cannot continue the log is
-// removed at once, because a new segment may need its file name.
-func (o *opening) sortSegments(j *Journal) error {
+// and finds the place of the next write. It closes the prepared segments that cannot continue the log, and returns
+// their names.
+func (o *opening) sortSegments(j *Journal) (unused []string) {
 	next := max(roundUp(j.logEnd, block), o.boot.first)
 	n := len(o.segs)
 	for n > 0 && o.segs[n-1].base >= next && o.segs[n-1].base > 0 {
@@ -336,17 +355,15 @@ func (o *opening) sortSegments(j *Journal) error {
 		j.nextBase = max(j.cur.end(), next)
 	}
 	for _, g := range o.segs[n:] {
-		if g.headerOK && g.base == j.nextBase && g.size >= 2*block {
+		if g.headerOK && g.base == j.nextBase && g.size >= 2*block && len(g.unreadable) == 0 {
 			j.ready = append(j.ready, g)
 			j.nextBase = g.end()
 			continue
 		}
-		if err := o.c.FS.Remove(segmentName(o.c.Dir, g.base)); err != nil {
-			return fmt.Errorf("remove an unused segment: %w", err)
-		}
+		unused = append(unused, segmentName(o.c.Dir, g.base))
 		_ = g.f.Close()
 	}
-	return nil
+	return unused
 }
 
 // numberSegments sets the first record number and the highest op of each segment. A
@@ -379,8 +396,9 @@ func (j *Journal) begin() {
 		j.left.Store(int64(j.cur.end() - j.at))
 	}
 	go j.write()
-	j.background.Add(1)
-	go j.janitor()
+	if j.pendingCut.Load() == nil {
+		j.background.Go(j.janitor)
+	}
 	if j.c.ScrubBytes > 0 {
 		j.background.Add(1)
 		go j.scrub()

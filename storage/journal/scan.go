@@ -29,6 +29,8 @@ type scan struct {
 	tail     tail   // the end of the records classified so far
 	attested uint64 // the log is known to have been durable up to this position
 	end      uint64 // end of the log
+	reach    uint64 // end of the last mark or record that was found, even in part
+	nextSeen uint64 // the number after the last record that a mark or record in the segments names
 	pending  []item // marks and records after attested, not classified yet
 
 	index    *index
@@ -88,7 +90,7 @@ type damage struct {
 func newScan(seed, headSeed uint64, b *boot) *scan {
 	return &scan{
 		seed: seed, headSeed: headSeed, boot: b, attested: b.first, end: b.first,
-		tail: tail{seq: b.firstSeq}, index: newIndex(b.firstSeq),
+		tail: tail{seq: b.firstSeq}, nextSeen: b.firstSeq, index: newIndex(b.firstSeq),
 	}
 }
 
@@ -141,12 +143,14 @@ func (s *scan) piece(b []byte, pos uint64) (it item, ok bool) {
 			return it, false
 		}
 		s.record = max(s.record, m.record)
+		s.reach, s.nextSeen = pos+markSize, m.before.seq
 		return item{pos: pos, end: pos + markSize, boot: m.boot, before: m.before, mark: true, synced: m.synced}, true
 	case recordMagic:
 		p, ok := decodePrefix(b, pos, s.seed)
 		if !ok || !s.allowsBoot(pos, uint64(p.boot)) {
 			return it, false
 		}
+		s.reach, s.nextSeen = pos+p.size(), p.before.seq+1
 		return s.readRecord(b, &p), true
 	}
 	return it, false
@@ -275,9 +279,13 @@ func (s *scan) addRecord(it *item) {
 	s.tail.add(it.header.Op)
 }
 
-// finish classifies the end of the log. The newest cut attests everything before it. After
+// finish classifies the end of the log. The witness and the newest cut attest everything before them. After
 // the highest attested position there can be only one write.
-func (s *scan) finish() {
+func (s *scan) finish(witness *mark) {
+	s.record = max(s.record, witness.record)
+	if witness.synced > s.attested {
+		s.attest(witness.synced, &witness.before)
+	}
 	if c := s.boot.lastCut(); c.pos > s.attested {
 		s.attest(c.pos, &c.tail)
 	} else if c.pos == s.attested && c.tail.seq > s.tail.seq {

@@ -27,6 +27,10 @@ type segment struct {
 	trimmed  atomic.Bool
 	deferred deferred
 
+	// What the opening has found.
+	lostBytes  uint64   // by how much the file is shorter than its header says
+	unreadable []uint64 // positions of blocks
+
 	unwritten uint64 // how many bytes at the end still need zeros (fill.go); guarded by Journal.filling
 
 	// Guarded by Journal.mu.
@@ -142,6 +146,10 @@ func (c *Config) openSegments(first uint64) (segs []*segment, old []oldFile, err
 			closeAll(segs)
 			return nil, nil, fmt.Errorf("open a segment of the log: %w", err)
 		}
+		if n := len(segs); n > 0 && segs[n-1].end() > base {
+			// The earlier file was put back after the log had continued without it. Its rest is void.
+			segs[n-1].size, segs[n-1].headerOK = base-segs[n-1].base, false
+		}
 		segs = append(segs, g)
 	}
 	slices.SortFunc(old, func(a, b oldFile) int { return cmp.Compare(a.size, b.size) })
@@ -175,23 +183,22 @@ func (c *Config) openSegment(name string, base uint64) (*segment, error) {
 	}
 	optional.BypassCache(f)
 	g := &segment{f: f, base: base, size: uint64(size) / block * block}
-	g.headerOK = g.readHeader(c)
+	g.readHeader(c)
 	return g, nil
 }
 
-// readHeader reports whether at least one copy of the header matches the file's name
-// and size.
-func (g *segment) readHeader(c *Config) bool {
+// readHeader compares the first intact copy of the header with the file's name and size.
+func (g *segment) readHeader(c *Config) {
 	b := make([]byte, block)
 	if _, err := g.f.ReadAt(b, 0); err != nil {
-		return false
+		return
 	}
 	for _, b := range [][]byte{b, b[headerCopy:]} {
-		if h, whose, ok := decodeSegmentHeader(b); ok && c.owns(&whose) && h.base == g.base && h.size == g.size {
-			return true
+		if h, whose, ok := decodeSegmentHeader(b); ok && c.owns(&whose) && h.base == g.base {
+			g.headerOK, g.lostBytes = h.size == g.size, h.size-min(h.size, g.size)
+			return
 		}
 	}
-	return false
 }
 
 func closeAll(segs []*segment) {

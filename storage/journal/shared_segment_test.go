@@ -29,16 +29,50 @@ func TestEntryBeforeTheDeferredOnesCanBeRead(t *testing.T) {
 	})
 }
 
-// The bad block reads as zeros each time, so its writes must be applied together.
-func TestBacklogRewritesABadBlock(t *testing.T) {
+// The shared log has the only copy of these writes, so it keeps them while their place cannot be used.
+func TestBacklogOutlastsAFaultOfItsSegment(t *testing.T) {
+	for name, harm := range map[string]func(*node){
+		"one bad block":  func(n *node) { n.fs.Unreadable(firstSegmentOfNode, n.firstDeferredBlock(), blockBytes) },
+		"a missing file": func(n *node) { _ = n.fs.Remove(firstSegmentOfNode) },
+	} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) {
+				n := busyNode(t)
+				defer n.close()
+				left := n.crashed()
+				sound := left.fs.Bytes(firstSegmentOfNode)
+				harm(left)
+				if found := left.open(); found[0].Report.EndLost == nil || found[1].State.Unplaced {
+					t.Errorf("the journals have found %+v and %+v", found[0].Report, found[1].Report)
+				}
+				if now := left.fs.Bytes(firstSegmentOfNode); now != nil && !bytes.Equal(now, sound) {
+					t.Error("the segment has changed")
+				}
+				left.close()
+				left.fs.Readable()
+				left.fs.Put(firstSegmentOfNode, sound)
+				left.expectWhole("when the fault has passed")
+			})
+		})
+	}
+}
+
+func TestBacklogIsDroppedWithTheLostEnd(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := busyNode(t)
 		defer n.close()
 		left := n.crashed()
-		left.fs.Unreadable(firstSegmentOfNode, left.firstDeferredBlock(), blockBytes)
-		left.applyBacklog()
-		left.fs.Readable()
-		left.expectWhole("after the block was written again")
+		_ = left.fs.Remove(firstSegmentOfNode)
+		left.open()
+		defer left.close()
+		if left.log.Stats().Err == nil {
+			t.Error("the shared log reports no error while it keeps the backlog")
+		}
+		left.owners[0].store(left.chains[0].run(1, 10)...)
+		time.Sleep(time.Hour)
+		if err := left.log.Stats().Err; err != nil || left.log.Backlog() != nil {
+			t.Errorf("the shared log still keeps the backlog: %v", err)
+		}
 	})
 }
 

@@ -223,6 +223,11 @@ func (j *Journal) writeAll(ws []vsr.Write) error {
 // writeNext does the first write, and as many of the following writes as can be
 // combined with the first.
 func (j *Journal) writeNext(ws []vsr.Write) (n int, err error) {
+	if p := j.pendingCut.Load(); p != nil {
+		if err := p.apply(j); err != nil {
+			return 0, err
+		}
+	}
 	w := &ws[0]
 	switch w.Kind {
 	case vsr.WriteEntry:
@@ -289,7 +294,11 @@ func (j *Journal) writeEntries(ws []vsr.Write) (n int, err error) {
 		b.add(&ws[n].Entry)
 		n++
 	}
-	if err := j.flush(); err != nil {
+	err = j.flush()
+	if err == nil && !j.sharing.isDirty {
+		err = j.witness.afterWrite(j)
+	}
+	if err != nil {
 		return 0, fmt.Errorf("write %d entries from op %d on: they may be durable: %w", n, ws[0].Entry.Op, err)
 	}
 	return n, nil
@@ -346,10 +355,7 @@ func (j *Journal) writeMark() error {
 	if err := j.flush(); err != nil {
 		return fmt.Errorf("write a mark at the end of the log: %w", err)
 	}
-	if err := j.writeWitness(); err != nil {
-		return fmt.Errorf("save the end of the log: %w", err)
-	}
-	return nil
+	return j.witness.write(j)
 }
 
 var errTooLarge = errors.New("the entry is larger than the group's constants allow")

@@ -28,7 +28,7 @@ var larger = map[string]int{
 	"raftengine.replica":                    83,
 	"server.Server":                         152,
 	"server.rpc":                            74,
-	"storage/journal.Journal":               90,
+	"storage/journal.Journal":               89,
 	"vsrengine.replica":                     121,
 	"vsrengine/vsr.Replica":                 277,
 	"vsrengine/vsrsim.world":                136,
