@@ -2,6 +2,7 @@ package raftengine
 
 import (
 	"bytes"
+	"errors"
 	"io/fs"
 	"os"
 	"path/filepath"
@@ -168,6 +169,53 @@ func TestSingleReplicaReportsALostEntry(t *testing.T) {
 			c.Leader().Write("after the loss was accepted")
 		})
 	}
+}
+
+// The readable part of the log ends before the snapshot, like a log that an install has replaced. But the rest may not.
+func TestLogOfUnknownEndIsNotTakenForReplaced(t *testing.T) {
+	bubble(t, 1, func(t *testing.T, c *cluster) {
+		c.Start()
+		n := c.Leader()
+		n.Write("entry-a")
+		n.Host.UntilThrough(n.Write("entry-b"))
+		n.Snapshot("state")
+		last := n.Write("entry-c")
+		n.Stop()
+		name := filepath.Join(n.Config.Dir, "journal", "log", "0000000000000000.seg")
+		whole, err := os.ReadFile(name)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for _, content := range [][]byte{whole[:bytes.Index(whole, []byte("entry-b"))], whole} {
+			if err := os.WriteFile(name, content, 0o600); err != nil {
+				t.Fatal(err)
+			}
+			if err := n.TryStart(); engine.IsBeyondRepair(err) != (len(content) < len(whole)) {
+				t.Fatalf("start with %d of %d bytes: %v", len(content), len(whole), err)
+			}
+		}
+		if got := n.E.Status().Last; got < last {
+			t.Errorf("the log ends at %d, before %d", got, last)
+		}
+	})
+}
+
+// The node must not count on a replica that only a leader can repair.
+func TestReplicaWithoutItsEndAwaitsRepair(t *testing.T) {
+	bubble(t, 3, func(t *testing.T, c *cluster) {
+		c.Start()
+		n := c.Leader()
+		n.Write("a")
+		c.Close()
+		if err := os.Remove(filepath.Join(n.Config.Dir, "journal", "log", "0000000000000000.seg")); err != nil {
+			t.Fatal(err)
+		}
+		if err := n.TryStart(); !errors.Is(err, engine.ErrAwaitsRepair) || !strings.Contains(err.Error(), "the end of the log is unknown") {
+			t.Errorf("alone: %v", err)
+		}
+		c.startTogether()
+		n.Host.UntilThrough(c.Leader().Write("b"))
+	})
 }
 
 // A replica that has lost its log store must not start. The store also contained the replica's

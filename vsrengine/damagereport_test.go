@@ -2,6 +2,7 @@ package vsrengine
 
 import (
 	"errors"
+	"path/filepath"
 	"strings"
 	"testing"
 
@@ -84,5 +85,28 @@ func TestNoGoodCopyLeft(t *testing.T) {
 		for _, n := range l.Nodes {
 			l.Until(string(n.ID)+" warns", func() bool { return strings.Contains(n.E.Status().Warning, "damaged on this disk") })
 		}
+	})
+}
+
+// The node must not count on a replica that only a leader can repair.
+func TestReplicaWithoutItsEndAwaitsRepair(t *testing.T) {
+	withLedger(t, 3, 1, func(t *testing.T, l *ledger) {
+		l.Start()
+		l.commit(3)
+		n := l.Leader()
+		for _, n := range l.Nodes {
+			l.stop(n)
+		}
+		if err := n.fs.Remove(filepath.Join(n.Config.Dir, "log", "0000000000000000.seg")); err != nil {
+			t.Fatal(err)
+		}
+		l.restart(n)
+		l.Until("it awaits repair", func() bool { return n.E.Status().AwaitsRepair })
+		for _, n := range l.Nodes {
+			l.restart(n)
+		}
+		l.Until("it is repaired", func() bool { return !n.E.Status().AwaitsRepair })
+		l.commit(1)
+		l.checkAgreement()
 	})
 }

@@ -136,9 +136,6 @@ func driverWith(s seams) engine.Driver {
 				return nil, err
 			}
 			e, err := start(c, all, s)
-			if errors.Is(err, vsr.ErrNoCopy) {
-				err = engine.BeyondRepair(err)
-			}
 			if err != nil {
 				return nil, fmt.Errorf("engine vsr: %w", err)
 			}
@@ -239,10 +236,23 @@ func (e *replica) open(s seams) error {
 	e.journal, e.boot = j, found.Boot
 	found.State.Incarnation = drawNonce()
 	e.incarnation = found.State.Incarnation
-	if err := e.startCore(s, &found.State); err != nil {
+	err = e.startCore(s, &found.State)
+	if errors.Is(err, vsr.ErrNoCopy) {
+		err = noCopy(found.Report.EndLost)
+	}
+	if err != nil {
 		return errors.Join(err, j.Close())
 	}
 	return nil
+}
+
+// noCopy returns the error of a sole replica whose log is damaged. Its argument may be nil.
+func noCopy(endLost error) error {
+	err := vsr.ErrNoCopy
+	if endLost != nil {
+		err = fmt.Errorf("%w (%w)", err, endLost)
+	}
+	return engine.BeyondRepair(fmt.Errorf("%w: %s", err, engine.AdviceNoCopy))
 }
 
 func journalConfig(c *engine.Config, set *settings) journal.Config {

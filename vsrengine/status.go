@@ -90,6 +90,7 @@ func (e *replica) refreshStatus() {
 	e.disputed = st.Disputed
 	e.leading = st.Serving && e.mayLead() && !e.HasStopped()
 	s := engine.Status{Role: e.roleOf(&st), Term: termOf(st.View), Membership: e.members, Warning: e.warning(&st)}
+	s.AwaitsRepair = st.Phase == vsr.RecoveringHead
 	switch {
 	case s.Role == engine.RoleLeader:
 		s.Leader = e.conf.Self

@@ -323,6 +323,8 @@ type Status struct {
 	// Warning describes a problem of a replica that still runs, such as a disk call that
 	// hangs. While there is one, the node does not count on the replica.
 	Warning string
+	// AwaitsRepair is set on a running replica that cannot help to elect a leader until a leader has repaired its log.
+	AwaitsRepair bool
 	// Err is why the replica has stopped, nil while it runs. The node closes and reopens
 	// a stopped replica by itself, unless Forgot is set.
 	Err error

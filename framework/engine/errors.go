@@ -175,6 +175,14 @@ func IsBeyondRepair(err error) bool {
 	return errors.As(err, &e)
 }
 
+// ErrAwaitsRepair is wrapped by an error of Driver.New if only other replicas can repair this one, and too few of
+// them run. The node keeps trying, but does not count on the replica for a quorum. See also Status.AwaitsRepair.
+var ErrAwaitsRepair = errors.New("the replica waits for others to repair it")
+
+// AdviceNoCopy is the next step for a group whose only replica has lost entries.
+const AdviceNoCopy = "repair the disk or put the file back; otherwise restore a backup (diarchy group snapshot restore) into a new group, " +
+	"or continue without the lost entries (diarchy group recover)"
+
 // Contradicted marks an error as Status.Err or as the error of Driver.New: the group has told
 // this replica to replace an entry that the replica has executed, or has stored as committed.
 // The group has then lost that entry, for example because disks were put back to older images.

@@ -72,6 +72,19 @@ func overloaded(node engine.NodeID, o service.Overload) edit {
 	}
 }
 
+func awaitingRepair(nodes ...engine.NodeID) edit {
+	return func(_ *catalogue.State, rs Reports) {
+		for _, id := range nodes {
+			r := rs[id]
+			r.Status.AwaitsRepair = true
+			if r.Status.Err != "" {
+				r.Status.Retry = &service.Retry{}
+			}
+			rs[id] = r
+		}
+	}
+}
+
 func founded(_ *catalogue.State, rs Reports) {
 	r := rs["a"]
 	r.New = true
@@ -121,6 +134,11 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		{"L-x", 3, retried(1), "quorum-lost-for-now unreachable stopped", status},
 		{"L-x", 3, ofC(func(s *service.ReplicaStatus) { s.Retry = &service.Retry{InVain: true} }), "quorum-lost(unreachable) stopped", status},
 		{"Lfx", 3, ofC(func(s *service.ReplicaStatus) { s.Retry = &service.Retry{InVain: true} }), "stopped(quorum-at-risk)", "replace g n3 n3"},
+		{"fxx", 3, awaitingRepair("b", "c"), "quorum-lost(no-leader) stopped stopped", "recover --help"},
+		{"fff", 3, awaitingRepair("b", "c"), "quorum-lost(no-leader)", "recover --help"},
+		{"f-x", 3, awaitingRepair("c"), "quorum-lost(unreachable)(no-leader) stopped", status},
+		{"fff", 3, awaitingRepair("c"), "no-leader", status},
+		{"Lff", 3, awaitingRepair("b", "c"), "", ""},
 		{"Lfx", 3, nil, "stopped(quorum-at-risk)", "replace g n3 n3"},
 		{"Lfx", 3, retried(retriesWarnMin - 1), "stopped(quorum-at-risk)", status},
 		{"Lfx", 3, retried(retriesWarnMin), "stopped(quorum-at-risk)", "replace g n3 n3"},

@@ -25,6 +25,7 @@ const (
 type voterCount struct {
 	live    int
 	retried int      // stopped; their nodes open them again
+	damaged []string // they cannot vote until the others have repaired them
 	absent  []string // their nodes do not answer, and may still have their data
 }
 
@@ -32,6 +33,8 @@ func (e *examination) countVoters() (c voterCount) {
 	for i := range e.Replicas {
 		switch r := &e.Replicas[i]; {
 		case !isVoter(r) && e.Health.Voters > 0: // if no replica has told the members, any may be a voter
+		case r.Reachable && r.AwaitsRepair && e.Leader == "":
+			c.damaged = append(c.damaged, r.Name)
 		case answers(r):
 			c.live++
 		case mayReopen(r):
@@ -41,6 +44,7 @@ func (e *examination) countVoters() (c voterCount) {
 		}
 	}
 	slices.Sort(c.absent)
+	slices.Sort(c.damaged)
 	return c
 }
 
@@ -65,6 +69,10 @@ func (e *examination) checkQuorum() {
 		if !inMemory {
 			mention(p, ". If that can never be done, see '%s'", "diarchy group recover --help")
 		}
+	case c.live < need && len(c.damaged) > 0:
+		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %s cannot vote with a damaged log, and too few voters are intact to elect a leader that repairs it. "+
+			"After a read error, repair the disk and restart its node; otherwise recover the group with all voters as peers, which keeps the most complete log",
+			series(c.damaged, "and")).Command = "diarchy group recover --help"
 	case c.live < need:
 		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are permanently gone, see 'diarchy group recover'",
 			c.live, h.Voters, need).Command = "diarchy group recover --help"

@@ -36,7 +36,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 		Node: g.cfg.Self, Reachable: true, Role: es.Role.String(), Term: es.Term, Leader: es.Leader,
 		Commit: es.Commit, Last: es.Last, First: es.First, Snapshot: es.Snapshot, PerEntry: es.PerEntry,
 		Applied: at, Number: number, History: history, Time: time.Unix(0, now), Clock: g.cfg.Now(),
-		Machine: machineStatus(g.a.shared), Warning: es.Warning, Impaired: es.Warning != "", Disk: g.disk(),
+		Machine: machineStatus(g.a.shared), Warning: es.Warning, Impaired: es.Warning != "", AwaitsRepair: es.AwaitsRepair, Disk: g.disk(),
 		SnapshotProgress: g.a.snapshotBytes.Load(), Lag: -1, Digests: g.a.compared.Load(), Skipped: *g.a.skipped.Load(),
 		Leaderships: g.leaders.newest(), Level: int(g.a.level.Load()), Usage: g.Usage(), SkipsCrashes: g.cfg.SkipsCrashes(), LastSkip: g.a.lastSkip.Load(),
 		Archived: g.a.feed.Load().Published(), ArchiveLag: g.a.feed.Load().Lag(), ArchiveCheck: g.a.feed.Load().Check(),

@@ -84,6 +84,8 @@ type ReplicaStatus struct {
 	Disk DiskStatus `json:"disk,omitzero"`
 	// Impaired is true if the engine has a warning.
 	Impaired bool `json:"impaired,omitempty"`
+	// AwaitsRepair is true if the replica's log is damaged, and it cannot vote until other replicas have repaired it.
+	AwaitsRepair bool `json:"awaits_repair,omitempty"`
 	// Clock is the time of the replica's own clock when the replica answered. ClockAhead is
 	// how far this clock was ahead of the clock of the node that asked, or nil if unknown.
 	Clock      time.Time      `json:"clock"`

@@ -250,7 +250,7 @@ func (r *Replica) trouble() string {
 	}
 	switch r.phase {
 	case RecoveringHead:
-		return "the end of the log is damaged: waiting for a primary of this view or a later one to say where it ends; if a quorum is in this state, recover the group from the best copy"
+		return "the end of the log is damaged: waiting for a primary of this view or a later one to say where it ends; if a quorum is in this state, recover the group"
 	case Recovering:
 		lost := 1
 		for i, at := range r.recovery.recoveringAt {

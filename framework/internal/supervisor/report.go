@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"errors"
 	"fmt"
 	"time"
 
@@ -86,6 +87,7 @@ func (r *Replica) reportDown() health.Report {
 		s.Suffrage = "none"
 	}
 	s.Impaired, s.Disk, s.Capture = false, service.DiskStatus{}, service.CaptureStatus{}
+	s.AwaitsRepair = errors.Is(r.err, engine.ErrAwaitsRepair)
 	s.Err, s.Retry, s.Machine = "", nil, service.MachineStatus{State: "starting"}
 	if r.err == nil {
 		return rep

@@ -134,7 +134,7 @@ func (l *Log) Damage(above uint64) (d logstore.Damage, err error) {
 		d.EndTerm, d.EndIndex = e.term, l.last
 	}
 	if d.Uncertain = l.uncertain; d.Uncertain {
-		d.EndTerm, d.EndIndex = 0, l.highest
+		d.EndTerm, d.EndIndex, d.Cause = 0, l.highest, l.endLost
 	}
 	return d, nil
 }

@@ -62,6 +62,7 @@ type Log struct {
 	// index at which the log may have ended.
 	uncertain bool
 	highest   uint64
+	endLost   error // from journal.Report
 	values    map[string][]byte
 	ahead     readAhead
 	dropAhead *time.Timer // empties "ahead"; nil before the first read
@@ -114,6 +115,7 @@ func Open(c journal.Config, fresh bool, onLost func()) (*Log, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.load(&found.State)
+	l.endLost = found.Report.EndLost
 	return l, nil
 }
 

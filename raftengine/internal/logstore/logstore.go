@@ -50,6 +50,8 @@ type Damage struct {
 	EndTerm, EndIndex uint64
 	// Uncertain is true if there is also damage whose place in the log is unknown.
 	Uncertain bool
+	// Cause may say why Uncertain is true.
+	Cause error
 }
 
 // LostError means that an entry of the log is damaged.

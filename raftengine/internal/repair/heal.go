@@ -42,6 +42,15 @@ func (h *Healer) Heal(ctx context.Context) error {
 	if h.Disk == nil {
 		return nil
 	}
+	d, err := h.Disk.Damage(0)
+	if err != nil {
+		return err
+	}
+	if d.Uncertain { // the log may be longer than it looks, so no snapshot is known to replace it
+		w := &logRepair{h: h, damage: d}
+		w.findDamage()
+		return w.heal(ctx)
+	}
 	base, err := h.removeReplacedLog()
 	if err != nil {
 		return err
@@ -49,8 +58,7 @@ func (h *Healer) Heal(ctx context.Context) error {
 	if err := h.removeLostSnapshotEntry(base); err != nil {
 		return err
 	}
-	d, err := h.Disk.Damage(base)
-	if err != nil {
+	if d, err = h.Disk.Damage(base); err != nil {
 		return err
 	}
 	w := &logRepair{h: h, base: base, damage: d}
@@ -125,7 +133,16 @@ func (w *logRepair) recordedEnd() entryID {
 
 func (w *logRepair) needed() bool { return len(w.runs) > 0 || w.cut != 0 }
 
+// String describes the damage.
 func (w *logRepair) String() string {
+	switch {
+	case w.damage.Cause != nil:
+		return "the end of the log is unknown, because " + w.damage.Cause.Error()
+	case w.damage.Uncertain:
+		return "the end of the log is unknown, because a part of it is damaged or missing"
+	case w.needsLeader:
+		return fmt.Sprintf("the snapshot with the entries before %d is damaged or missing", w.cut)
+	}
 	var parts []string
 	for _, q := range w.runs {
 		parts = append(parts, span(q.first, q.last))
@@ -133,7 +150,7 @@ func (w *logRepair) String() string {
 	if w.cut != 0 {
 		parts = append(parts, fmt.Sprintf("all entries from %d on", w.cut))
 	}
-	return strings.Join(parts, ", ")
+	return strings.Join(parts, ", ") + ": damaged on this disk"
 }
 
 func span(first, last uint64) string {
@@ -185,10 +202,10 @@ func (w *logRepair) heal(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, healPatience)
 	defer cancel()
 	if len(w.h.Replica.Others()) == 0 {
-		return engine.BeyondRepair(fmt.Errorf("%s: damaged on this disk, and the group has no other replica that could have a copy: restore a backup (diarchy group snapshot restore) into a new group, or continue without the lost entries (diarchy group recover)", w))
+		return engine.BeyondRepair(fmt.Errorf("%s, and the group has no other replica that could have a copy: %s", w, engine.AdviceNoCopy))
 	}
 	if w.h.Stock {
-		return fmt.Errorf("%s: damaged on this disk, and %w", w, ErrStock)
+		return fmt.Errorf("%s, and %w", w, ErrStock)
 	}
 	w.h.Logger.Warn("the log is damaged; fetching the damaged entries from other replicas", "damaged", w.String())
 	for {
@@ -208,7 +225,7 @@ func (w *logRepair) heal(ctx context.Context) error {
 		case <-t.C:
 		case <-ctx.Done():
 			t.Stop()
-			return fmt.Errorf("%s: damaged on this disk, and no running replica has a copy (%s): start the group's other nodes; if their copies are lost too, continue without them (diarchy group recover)", w, heard)
+			return fmt.Errorf("%s; %w (%s): start the group's other nodes; if no majority of them is intact, see 'diarchy group recover'", w, engine.ErrAwaitsRepair, heard)
 		}
 	}
 }

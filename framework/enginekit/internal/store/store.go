@@ -144,6 +144,8 @@ func (s *Store) load(found *journal.Found, protocol string) (stored node.Stored,
 		return stored, fmt.Errorf("the files are those of protocol %q, not %q: start the binary that wrote them", id.Protocol, protocol)
 	case st.SnapshotDamaged:
 		return stored, Corrupt(errors.New("a snapshot is damaged"))
+	case found.Report.EndLost != nil:
+		return stored, Corrupt(found.Report.EndLost)
 	case st.Unplaced:
 		return stored, Corrupt(errors.New("a part of the log is damaged or missing"))
 	}
