@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/internal/base/text/mark"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/testkit/testnet"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // engineGroup is a group of engines without appliers and machines. It tests behaviour
@@ -37,6 +38,7 @@ type member struct {
 	first      []engine.Member
 	faults     *streamnet.Faults
 	disk       *engine.DiskFaults // nil: no faults
+	fs         storage.FS         // nil: the real file system
 	lostMemory bool               // a restart in memory mode lost the member's state, and it has not caught up yet
 
 	host    *host         // the host of the running engine or, while stopped, of the last engine
@@ -100,7 +102,7 @@ func (n *member) tryStart() error {
 	}
 	n.host = &host{t: b.t, id: n.id, record: b.record, open: true}
 	c := engine.Config{
-		Cluster: testnet.Cluster, Group: b.group, Self: n.id, Dir: n.dir, Bootstrap: n.first, Streams: n.streams, Host: n.host,
+		Cluster: testnet.Cluster, Group: b.group, Self: n.id, Dir: n.dir, FS: n.fs, Bootstrap: n.first, Streams: n.streams, Host: n.host,
 		CreatedLevel: level.Max, OriginalLevel: level.Max, Durability: b.s.Durability, Options: b.s.Options,
 		Heartbeat: b.s.Heartbeat, Election: b.s.Election, Logger: logger(b.t), DiskFaults: n.disk,
 	}

@@ -1,7 +1,6 @@
 package enginetest
 
 import (
-	"fmt"
 	"hash/fnv"
 	"math/rand/v2"
 	"os"
@@ -17,7 +16,7 @@ import (
 // must still exist, unchanged and in order, on every replica that answers. If a replica
 // cannot guarantee this, it must say so, with the cause. Damage knows no file formats: it
 // flips a byte of a file, truncates, empties or deletes it, or replaces it by an older
-// copy or by another group's file.
+// copy or by another group's file. It also makes a file unreadable for one start.
 //
 //	func TestDamage(t *testing.T) {
 //		enginetest.Damage(t, enginetest.Start{Driver: myengine.Driver()})
@@ -32,7 +31,7 @@ func Damage(t *testing.T, s Start, excuses ...Excuse) {
 		t.Fatal("memory mode has no files to damage")
 	}
 	r := &damageRunner{
-		s: s, excuses: excuses, seed: os.Getenv("ENGINETEST_SEED"), all: os.Getenv("ENGINETEST_DAMAGE") == "all", made: map[string]*specimen{},
+		s: s, excuses: excuses, seed: os.Getenv("ENGINETEST_SEED"), all: os.Getenv("ENGINETEST_DAMAGE") == "all", made: map[specimenKind]*specimen{},
 	}
 	for _, e := range excuses {
 		e.check(t)
@@ -55,12 +54,16 @@ func Damage(t *testing.T, s Start, excuses ...Excuse) {
 		})
 	}
 	t.Run("DiskErrors", r.diskErrors)
+	t.Run(passing, r.passingFaults)
 	t.Run(underLoad, r.underLoad)
 }
 
 // underLoad is the scenario in which clients read and write while files are damaged. It runs
 // whole replicas, not only their engines.
 const underLoad = "UnderLoad"
+
+// passing is the scenario in which a file is missing or unreadable for one start.
+const passing = "Passing"
 
 // An Excuse exempts an engine from some cases of Damage. An empty field matches
 // everything.
@@ -78,8 +81,10 @@ type Excuse struct {
 }
 
 func (e Excuse) check(t *testing.T) {
-	known := func(sc scenario) bool { return sc.name == e.Scenario || e.Scenario == underLoad }
-	kinds := []string{"", flipByte, zeroBlock, cutShort, emptied, deleted, olderCopy, ofAnother, dirDeleted, allDeleted}
+	known := func(sc scenario) bool {
+		return sc.name == e.Scenario || e.Scenario == underLoad || e.Scenario == passing
+	}
+	kinds := []string{"", flipByte, zeroBlock, cutShort, emptied, deleted, olderCopy, ofAnother, dirDeleted, allDeleted, unreadable}
 	if _, err := path.Match(e.File, ""); err != nil || e.Why == "" || !slices.Contains(kinds, e.Kind) ||
 		e.Place != "" && !slices.Contains(places, e.Place) || e.Scenario != "" && !slices.ContainsFunc(scenarios, known) {
 		t.Errorf("%+v matches no case, or has no reason", e)
@@ -110,7 +115,7 @@ type damageRunner struct {
 	excuses []Excuse
 	seed    string
 	all     bool
-	made    map[string]*specimen
+	made    map[specimenKind]*specimen
 }
 
 // specimen returns the files that a scenario starts with. Scenarios with the same start
@@ -118,9 +123,9 @@ type damageRunner struct {
 func (r *damageRunner) specimen(t *testing.T, sc scenario) *specimen {
 	t.Helper()
 	begin := func(id byte, voters int, lagging bool) *specimen {
-		key := fmt.Sprint(id, voters, lagging)
+		key := specimenKind{id: id, voters: voters, lagging: lagging}
 		if r.made[key] == nil {
-			r.made[key] = newSpecimen(t, r.s, id, voters, lagging)
+			r.made[key] = newSpecimen(t, r.s, key)
 		}
 		return r.made[key]
 	}
@@ -181,7 +186,7 @@ func (r *damageRunner) run(t *testing.T, sc scenario, x *specimen, w damage) {
 	})
 }
 
-// scenarios are all scenarios of Damage except DiskErrors and UnderLoad.
+// scenarios are all scenarios of Damage except DiskErrors, Passing and UnderLoad.
 var scenarios = []scenario{
 	{"One", 1, false, damageOne},
 	{"OneOfTwo", 2, false, damageOneOfTwo},

@@ -1,11 +1,21 @@
 package enginetest
 
 import (
+	"bytes"
+	"errors"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"syscall"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/storage"
 )
+
+// The scenarios of Damage in which a disk's fault passes: while the replicas run, or after one start.
 
 // diskErrors makes the disks of running replicas fail, fill up or hang for a while. The
 // engine may stop or wait. After a restart on the same directories the group must have
@@ -98,4 +108,118 @@ func (d *damageRun) reopenStopped() {
 			d.reopen(n)
 		}
 	}
+}
+
+// unreadable is the kind of damage in which every read of a file fails.
+const unreadable = "unreadable"
+
+// passingFaults kills a group in the middle of its writes. At the next start, a file is missing or cannot be read. The
+// group may wait, but must not continue without an acknowledged command, and must serve when the fault has passed.
+func (r *damageRunner) passingFaults(t *testing.T) {
+	if supports := r.s.Driver.SupportsFS; supports == nil || !supports(r.s.Options) {
+		t.Skip("this engine does not keep its files on Config.FS")
+	}
+	for _, sc := range []scenario{
+		{name: "One", voters: 1, run: passOnAll},
+		{name: "AllOfThree", voters: 3, run: passOnAll},
+		{name: "WithALaggingVoter", voters: 3, lagging: true, run: passWithLagging},
+	} {
+		t.Run(sc.name, func(t *testing.T) {
+			x := newSpecimen(t, r.s, specimenKind{id: 0xda, voters: sc.voters, lagging: sc.lagging, isBusy: true})
+			if t.Failed() {
+				return
+			}
+			for _, name := range x.now[0].names() {
+				if !r.all && !bytes.Contains(x.now[0].files[name].data, x.newest) {
+					continue
+				}
+				for _, w := range []damage{{kind: unreadable, file: name}, {kind: deleted, file: name}} {
+					t.Run(w.String(), func(t *testing.T) {
+						if why := r.excused(passing, w); why != "" {
+							t.Skip(why)
+						}
+						t.Parallel()
+						r.run(t, sc, x, w)
+					})
+				}
+			}
+		})
+	}
+}
+
+// passOnAll: no replica has a good copy while the fault lasts.
+func passOnAll(d *damageRun) {
+	var ends []func()
+	for _, n := range d.nodes {
+		ends = append(ends, d.beginFault(n))
+	}
+	d.start(d.nodes...)
+	d.check(mayHalt)
+	for i, n := range d.nodes {
+		d.stop(n)
+		ends[i]()
+	}
+	d.start(d.nodes...)
+	d.check(mustServe)
+}
+
+// passWithLagging: of the two replicas that run, only the one with the fault has the last acknowledged writes.
+func passWithLagging(d *damageRun) {
+	d.beginFault(d.nodes[0])
+	d.start(d.nodes[0], d.nodes[2])
+	d.check(mayWait)
+	d.start(d.nodes[1])
+	d.check(mustServe)
+}
+
+// beginFault applies this run's fault to a stopped replica. The result ends it: a deleted file is put back, unless the
+// engine has created another.
+func (d *damageRun) beginFault(n *member) (end func()) {
+	d.t.Helper()
+	files := d.of.now[slices.Index(d.nodes, n)]
+	file := files.counterpart(d.damage.file, d.of.now[0])
+	if file == "" {
+		return func() {}
+	}
+	name := filepath.Join(n.dir, file)
+	d.damaged[n] = d.damage.String()
+	if d.damage.kind == unreadable {
+		n.fs = unreadableFS{storage.OS, name}
+		return func() { n.fs = nil }
+	}
+	if err := os.Remove(name); err != nil {
+		d.t.Fatal(err)
+	}
+	return func() {
+		if _, err := os.Stat(name); !errors.Is(err, fs.ErrNotExist) {
+			return
+		}
+		f := files.files[file]
+		if err := errors.Join(os.WriteFile(name, f.data, 0o600), os.Truncate(name, f.size)); err != nil && !errors.Is(err, fs.ErrNotExist) { // its directory may be gone
+			d.t.Fatal(err)
+		}
+	}
+}
+
+// unreadableFS fails all reads of the file with one name.
+type unreadableFS struct {
+	storage.FS
+	name string
+}
+
+func (u unreadableFS) OpenFile(name string, flag int) (storage.File, error) {
+	f, err := u.FS.OpenFile(name, flag)
+	if err != nil || name != u.name {
+		return f, err
+	}
+	return unreadableFile{f, name}, nil
+}
+
+type unreadableFile struct {
+	storage.File
+	name string
+}
+
+func (f unreadableFile) ReadAt([]byte, int64) (int, error) {
+	return 0, &fs.PathError{Op: "read", Path: f.name, Err: syscall.EIO}
 }

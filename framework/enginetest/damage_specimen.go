@@ -27,24 +27,31 @@ type specimen struct {
 // could not distinguish damage to the last data from an interrupted write.
 const quiet = time.Second
 
+// specimenKind describes a specimen.
+type specimenKind struct {
+	id      byte // of the group
+	voters  int
+	lagging bool // the replica with the highest index lacks the writes after the restart
+	isBusy  bool // the kill follows the last write at once, and the log has grown into further files
+}
+
 // newSpecimen creates a group's files: two snapshots, entries above and below them, and
-// writes from before and after a restart. If the parameter "lagging" is true, the replica with
-// the highest index lacks the writes after the restart.
-func newSpecimen(t *testing.T, s Start, id byte, voters int, lagging bool) (x *specimen) {
+// writes from before and after a restart.
+func newSpecimen(t *testing.T, s Start, k specimenKind) (x *specimen) {
 	t.Helper()
 	inBubble(t, func(t *testing.T) {
-		b := &engineGroup{t: t, s: s, network: newNetwork(s), group: engine.GroupIdentity{ID: engine.UUID{id}, Name: "damaged"}, record: newRecord(t)}
+		b := &engineGroup{t: t, s: s, network: newNetwork(s), group: engine.GroupIdentity{ID: engine.UUID{k.id}, Name: "damaged"}, record: newRecord(t)}
 		var first []engine.Member
-		for i := range voters {
+		for i := range k.voters {
 			first = append(first, engine.Member{ID: nodeID(i)})
 		}
-		for range voters {
+		for range k.voters {
 			b.add(first).start()
 		}
 		x = &specimen{group: b.group, record: b.record}
 		b.settle(append(times(7, 60), 5000, 20_000)...)
 		b.snapshotAll()
-		x.early = b.settle(times(int(id)%5+4, 90)...)
+		x.early = b.settle(times(int(k.id)%5+4, 90)...)
 		b.snapshotAll()
 		b.settle(times(6, 110)...)
 		for _, n := range b.nodes {
@@ -53,15 +60,20 @@ func newSpecimen(t *testing.T, s Start, id byte, voters int, lagging bool) (x *s
 			n.first = nil // like a Node, which gives the engine the first members only at the first start
 		}
 		running := b.nodes
-		if lagging {
-			running = running[:voters-1]
+		if k.lagging {
+			running = running[:k.voters-1]
 		}
 		for _, n := range running {
 			n.start()
 		}
 		b.settle(times(3, 70)...)
+		if k.isBusy {
+			b.settle(times(30, 20_000)...)
+		}
 		x.newest = b.settle(100)
-		time.Sleep(quiet)
+		if !k.isBusy {
+			time.Sleep(quiet)
+		}
 		synctest.Wait()
 		for _, n := range b.nodes {
 			x.now = append(x.now, b.image(n))

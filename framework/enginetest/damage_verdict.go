@@ -124,7 +124,7 @@ func (d *damageRun) problem(n *member) string {
 // EOF" explains nothing.
 var causes = []string{
 	"damage", "corrupt", "checksum", "rotten", "gone", "lost", "lack", "missing", "wiped", "old", "another", "not hold", "holds no", "no copy",
-	"no such file", "cannot be read", "cut short", "empty", "anew", "made for", "belongs",
+	"no such file", "cannot be read", "cut short", "empty", "anew", "made for", "belongs", "input/output error", "cannot read",
 }
 
 // mustExplain fails unless the replica is damaged and its message names the cause.

@@ -23,13 +23,20 @@ func damage() []world.Kind {
 
 const diskWiped = "a disk is replaced by an empty one"
 
-func damageCounters() []string { return []string{world.Flipped, world.Unreadable, diskWiped} }
+func damageCounters() []string {
+	return []string{world.Flipped, world.Unreadable, diskWiped, readFails, fileIsAway}
+}
 
 // badDisk returns the one computer of a run whose data may be destroyed, or nil if there is none.
 func badDisk(w *world.World) *world.Computer {
+	return badDiskUnless(w, func(replicas int) bool { return replicas < 3 })
+}
+
+// badDiskUnless is badDisk for a fault that groups of some sizes need not survive.
+func badDiskUnless(w *world.World, isTooFew func(replicas int) bool) *world.Computer {
 	s := w.Plan.Setup
 	c := w.Computers[plan.Rand(w.Plan.Seed, "bad disk").IntN(s.Nodes)]
-	if s.Nodes < 3 || slices.ContainsFunc(s.Groups, func(g plan.Group) bool { return g.Replicas < 3 }) || !w.Spend("the disk of "+c.Name) {
+	if isTooFew(s.Nodes) || slices.ContainsFunc(s.Groups, func(g plan.Group) bool { return isTooFew(g.Replicas) }) || !w.Spend("the disk of "+c.Name) {
 		return nil
 	}
 	return c

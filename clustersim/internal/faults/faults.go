@@ -11,7 +11,7 @@ import (
 
 // Kinds returns the faults of one run.
 func Kinds() []world.Kind {
-	return slices.Concat(crashes(), disks(), damage(), links(), halfWorking(), clocks(), switches(), plugins())
+	return slices.Concat(crashes(), disks(), damage(), hiddenEnds(), links(), halfWorking(), clocks(), switches(), plugins())
 }
 
 // Passing returns the faults of processes and links. They lose nothing that was synced, and leave nothing behind when

@@ -40,7 +40,8 @@ type Restriction struct {
 var restrictions = []Restriction{
 	{"FixedMembers", engine.Features.HasFixedMembers, []string{
 		// After these, a replica has to be replaced.
-		"rot", "shared log lost", "empty disk", "lose a node for good", "terminate servers", operator.CloneKind, operator.ImageKind, "outgrown disk",
+		"rot", "shared log lost", "read errors for one start", "log file away for one start",
+		"empty disk", "lose a node for good", "terminate servers", operator.CloneKind, operator.ImageKind, "outgrown disk",
 		"lost quorum", "lost quorum that returns", "lost quorum whose names are reused", "lost quorum after a switch",
 		// These wait for moves.
 		operator.SiteKind, operator.UnfitKind, operator.ZoneKind,
