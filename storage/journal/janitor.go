@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
 
@@ -18,7 +19,13 @@ import (
 // retryRoom is the delay before a failed attempt to prepare a segment is repeated.
 const retryRoom = time.Second
 
+// preparePatience is how long new segments may fail for another reason than a full disk, before the journal fails.
+// A lack of file descriptors may pass sooner than the replica could restart.
+const preparePatience = 5 * time.Second
+
 var errMayNotGrow = errors.New("the rest of the disk is kept in reserve")
+
+func lacksRoom(err error) bool { return storage.IsFull(err) || errors.Is(err, errMayNotGrow) }
 
 func (j *Journal) janitor() {
 	retry, unused := time.NewTimer(math.MaxInt64), time.NewTimer(math.MaxInt64)
@@ -26,6 +33,7 @@ func (j *Journal) janitor() {
 	defer unused.Stop()
 	fill := filler{timer: time.NewTimer(math.MaxInt64)}
 	defer fill.timer.Stop()
+	var failingSince time.Time // zero if the last attempt has prepared a segment, or found the disk full
 	for {
 		select {
 		case <-j.janitorWake:
@@ -46,7 +54,18 @@ func (j *Journal) janitor() {
 			j.fail(err)
 			return
 		}
-		if !j.prepare() {
+		err := j.prepare()
+		switch {
+		case err == nil || lacksRoom(err):
+			failingSince = time.Time{}
+		case failingSince.IsZero():
+			failingSince = time.Now()
+			j.c.Logger.Warn("journal: cannot create a file of the log; trying again", "dir", j.c.Dir, "err", err)
+		case time.Since(failingSince) >= preparePatience:
+			j.fail(fmt.Errorf("create a file of the log: %w", err))
+			return
+		}
+		if err != nil {
 			retry.Reset(retryRoom)
 		}
 		if j.c.Short != nil && j.c.Short() {
@@ -61,10 +80,10 @@ func (j *Journal) janitor() {
 	}
 }
 
-// prepare creates segments until enough are ready. It returns false if a segment cannot be created.
-func (j *Journal) prepare() bool {
+// prepare creates segments until enough are ready. It returns why a segment cannot be created.
+func (j *Journal) prepare() error {
 	if j.c.Memory {
-		return true
+		return nil
 	}
 	for {
 		j.mu.Lock()
@@ -90,7 +109,7 @@ func (j *Journal) prepare() bool {
 			if large && !j.large.Swap(true) {
 				j.c.Reserved()
 			}
-			return true
+			return nil
 		}
 		if old.name == "" {
 			size = j.c.fitDisk(size, j.c.sizeAfter(0, write, large))
@@ -100,6 +119,9 @@ func (j *Journal) prepare() bool {
 		if old.name != "" || j.c.MayGrow == nil || j.c.MayGrow(int64(kept), int64(size)) {
 			g, err = j.c.makeSegment(base, size, old.name)
 		}
+		if err != nil && !lacksRoom(err) {
+			return err
+		}
 		if err != nil && (j.limitOldFiles(0) || j.makeRoomIfFull(err)) {
 			continue // there may be room now
 		}
@@ -108,7 +130,7 @@ func (j *Journal) prepare() bool {
 			// The writer may be waiting for this segment. Wake it, because it must stop waiting
 			// if the journal is closing.
 			notify.Poke(j.prepared)
-			return false
+			return err
 		}
 		j.mu.Lock()
 		j.ready = append(j.ready, g)

@@ -1,7 +1,9 @@
 package journal_test
 
 import (
+	"errors"
 	"slices"
+	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -66,4 +68,31 @@ func TestEmptyUnfinishedFileIsNotReused(t *testing.T) {
 			t.Errorf("found %v", got)
 		}
 	})
+}
+
+func TestSegmentThatCannotBeCreatedIsNoFullDisk(t *testing.T) {
+	for _, lasts := range []time.Duration{2 * time.Second, time.Minute} {
+		synctest.Test(t, func(t *testing.T) {
+			o, fs := formatted(t)
+			o.open()
+			defer o.j.Close()
+			synctest.Wait()
+			fs.Hook(func(op memfs.Op) error {
+				if op.Kind == memfs.Open {
+					return syscall.EMFILE
+				}
+				return nil
+			})
+			o.store(newChain().run(3, 8<<10)...)
+			time.Sleep(lasts)
+			isFull := o.j.Stats().Full
+			fs.Hook(nil)
+			time.Sleep(time.Minute)
+			o.mu.Lock()
+			defer o.mu.Unlock()
+			if isFull || errors.Is(o.failed, syscall.EMFILE) != (lasts == time.Minute) {
+				t.Errorf("after %s without descriptors: full: %t, failure: %v", lasts, isFull, o.failed)
+			}
+		})
+	}
 }
