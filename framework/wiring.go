@@ -229,7 +229,7 @@ func (n *Node) peerServer(serving context.Context) *inbound.Server {
 func (n *Node) loops() []func(context.Context) {
 	loops := []func(context.Context){
 		n.rollCall.Run, n.gossip.Follow, n.probation.Run, n.links.Run,
-		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.FreeSpace, n.suspender.Run,
+		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.FreeSpace, n.replicas.CheckFiles, n.suspender.Run,
 		n.catalogue.Follow, n.catalogue.ConfirmStored, n.levels.Follow,
 		n.builds.SyncFiles, n.builds.DiscardOld, n.builds.ShortenLogs,
 		n.placer.Run, n.monitor.Run,

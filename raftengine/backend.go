@@ -179,3 +179,34 @@ func (e *replica) logWrites() (bytes, syncs uint64, known bool) {
 	}
 	return 0, 0, false
 }
+
+// filesOf returns the engine.FileChecker of a store that has been opened.
+func (s *logSource) filesOf(b backend) engine.FileChecker {
+	switch s.kind {
+	case storeJournal:
+		return b.(*journallog.Log)
+	case storeWAL:
+		return votesFile{s.dir, filepath.Join(oldstore.WALDir, oldstore.WALMetaFile)}
+	case storeBolt:
+		return votesFile{s.dir, oldstore.BoltFile}
+	}
+	return votesFile{}
+}
+
+// votesFile is the file in which an older store keeps its votes; zero for a store in memory. These stores do not show
+// their open files, so only this one's existence is checked.
+type votesFile struct {
+	dir  directory
+	name string
+}
+
+// CheckFiles implements engine.FileChecker.
+func (f votesFile) CheckFiles() error {
+	if f.name == "" {
+		return nil
+	}
+	if _, err := f.dir.fs.Stat(f.dir.at(f.name)); storage.IsMissing(err) {
+		return storage.Gone(f.dir.at(f.name))
+	}
+	return nil
+}

@@ -33,6 +33,7 @@ import (
 // (repair.go) or belong to raft.
 type replica struct {
 	*enginekit.Lifecycle
+	engine.FileChecker
 	*enginekit.Inbox
 	set      settings
 	id       raft.ServerID
@@ -196,6 +197,7 @@ func (e *replica) openStorage(c *engine.Config, s testHooks) error {
 	if e.disk, err = from.open(); err != nil {
 		return err
 	}
+	e.FileChecker = from.filesOf(e.disk)
 	back := e.disk
 	if e.set.stock {
 		back = withRaftsCache(back)

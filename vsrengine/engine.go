@@ -28,6 +28,7 @@ type replica struct {
 	*enginekit.Lifecycle
 	*enginekit.Inbox
 	*enginekit.Reads
+	engine.FileChecker
 	conf        engine.Config
 	set         settings
 	id          vsr.ID
@@ -233,7 +234,7 @@ func (e *replica) open(s seams) error {
 	if err != nil {
 		return err
 	}
-	e.journal, e.boot = j, found.Boot
+	e.journal, e.FileChecker, e.boot = j, j, found.Boot
 	found.State.Incarnation = drawNonce()
 	e.incarnation = found.State.Incarnation
 	err = e.startCore(s, &found.State)

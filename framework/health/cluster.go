@@ -161,6 +161,7 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 		found = append(found, deployProblems(n.Name, a.Info.Deploy)...)
 		found = append(found, certificateProblems(n.Name, a.certificate())...)
 		found = append(found, copyProblems(n.Name, &a.Info)...)
+		found = append(found, dataDirProblems(n.Name, &a.Info)...)
 	}
 	if lines := a.Info.DroppedLogLines; a.Reached && lines > 0 {
 		add("log-drops", "has dropped %d log lines, because the program that reads its standard error hangs, is too slow or has ended: restart that program, or log less", lines)

@@ -183,7 +183,8 @@ func NeededBy(gs *service.GroupStatus) (nodes []engine.NodeID) {
 	}
 	for i := range gs.Replicas {
 		r := &gs.Replicas[i]
-		if isVoter(r) && answers(r) && h.Survives == 0 && (r.Condition.Works() || storingWithout(gs, r.Node) < quorum(h.Voters)) {
+		isInQuorum := isVoter(r) && answers(r) && h.Survives == 0 && (r.Condition.Works() || storingWithout(gs, r.Node) < quorum(h.Voters))
+		if isInQuorum || hasLastCopy(gs, r) {
 			nodes = append(nodes, r.Node)
 		}
 	}

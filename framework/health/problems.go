@@ -62,6 +62,7 @@ func groupProblems(s *catalogue.State, g *catalogue.Group, gs *service.GroupStat
 	e.checkArchive(leader)
 	e.checkLoaded(leader)
 	e.checkQuorum()
+	e.checkLastCopy()
 	e.checkRoom(leader.NoRoom)
 	e.checkReloads(reports)
 	e.checkVoters()
@@ -162,6 +163,10 @@ func (e *examination) spare(insteadOf engine.NodeID) engine.NodeID {
 }
 
 func (e *examination) checkReplica(r *service.ReplicaStatus) {
+	if hasLostFiles(r) {
+		e.addFilesGone(r)
+		return
+	}
 	switch c := r.Condition; c {
 	case service.Stopped:
 		e.addRemedy(e.add(service.Warning, nameOf(c), r.Name, "replica %s has stopped: %s", r.Name, r.Err), r)

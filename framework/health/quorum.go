@@ -142,7 +142,7 @@ func (e *examination) addInstead(isSymptom func(service.Problem) bool, name, for
 // causeOf returns the problem that says why a replica does not work, or nil.
 func (e *examination) causeOf(r *service.ReplicaStatus) *service.Problem {
 	for i := range e.found {
-		if p := &e.found[i]; p.Node == r.Name && slices.Contains([]string{nameOf(r.Condition), "gone", "not-placed", "quarantined", pastRewritten, "stands-aside"}, p.Name) {
+		if p := &e.found[i]; p.Node == r.Name && slices.Contains([]string{nameOf(r.Condition), "gone", "not-placed", "quarantined", pastRewritten, "stands-aside", filesGone}, p.Name) {
 			return p
 		}
 	}

@@ -83,6 +83,8 @@ func (c *consensus) logBytes(after, through engine.Position) int64 {
 	return c.log.LogBytes(after, through)
 }
 
+func (c *consensus) checkFiles() error { return c.log.CheckFiles() }
+
 // volatile reports whether the present engine has the durability "memory".
 func (c *consensus) volatile() bool { return c.log.InMemory() }
 

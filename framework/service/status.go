@@ -350,6 +350,8 @@ type NodeInfo struct {
 	DroppedLogLines int `json:"dropped_log_lines,omitempty"`
 	// SharedLogErr says why the node's replicas cannot share their syncs, if that is due to a failure.
 	SharedLogErr string `json:"shared_log_error,omitempty"`
+	// DataDirErr says why the node cannot write to its data directory, unless the disk is only full.
+	DataDirErr string `json:"data_dir_error,omitempty"`
 	// Secrets is nil if the node has not reported them.
 	Secrets *NodeSecrets `json:"secrets,omitempty"`
 	// Files is zero if the node has not reported a limit.

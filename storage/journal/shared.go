@@ -140,7 +140,7 @@ func (s *sharing) idleAfter() time.Duration {
 
 // detachIfUnused is called when the timer "unused" fires. A loss of the shared log then no longer affects this journal.
 func (s *sharing) detachIfUnused() error {
-	if left := detachAfter - time.Since(s.lastWrite); left > 0 {
+	if left := detachAfter - time.Since(s.lastWrite); left > 0 && !s.writer.IsLogGone() {
 		s.unused.Reset(left)
 		return nil
 	}

@@ -75,6 +75,7 @@ type Log struct {
 	checkpointedAt      uint64 // the end when the last checkpoint began
 	next                *frame
 	failure             error // why the log takes no writes
+	isGone              bool  // see CheckFiles; the failure is permanent
 	isClosed            bool
 	erasers             int      // the calls of Erase in progress
 	erasure             *erasure // what they have asked of writeFrames, until it is done
@@ -273,7 +274,7 @@ func (l *Log) Close() (err error) {
 	l.mu.Unlock()
 	close(l.quit)
 	l.background.Wait()
-	if hasSession && l.applyBacklog() && l.isEmpty() {
+	if hasSession && l.applyBacklog() && l.isEmpty() && l.files.hasOwnHead() {
 		err = l.files.remove()
 	}
 	return errors.Join(err, l.files.close(), l.files.unlock())

@@ -96,7 +96,7 @@ func (l *Log) updateHead(stored head, isRetry bool) (head, error) {
 	l.mu.Lock()
 	h := stored
 	h.start, h.durable, h.dropped = min(l.oldestNeeded(), l.durable), l.durable, l.dropped
-	isRepaired := isRetry && l.oldestNeeded() == noPosition
+	isRepaired := isRetry && !l.isGone && l.oldestNeeded() == noPosition
 	if isRepaired {
 		h.start, h.durable = l.end, l.end // past the frame that has failed
 	}
@@ -110,7 +110,7 @@ func (l *Log) updateHead(stored head, isRetry bool) (head, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.start = h.start
-	if isRepaired {
+	if isRepaired && !l.isGone {
 		l.durable, l.failure = l.end, nil
 		l.cfg.Logger.Info("the shared log is in use again")
 	}

@@ -193,6 +193,9 @@ func (r *replica) Status() engine.Status {
 // Features implements engine.Engine.
 func (r *replica) Features() engine.Features { return features }
 
+// CheckFiles implements engine.FileChecker.
+func (r *replica) CheckFiles() error { return r.store.CheckFiles() }
+
 // Change implements engine.Engine.
 func (r *replica) Change(context.Context, engine.Change, uint64) error {
 	return cmp.Or(r.CheckRunning(), features.CheckChange())

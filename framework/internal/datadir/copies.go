@@ -17,7 +17,7 @@ func (d *Dir) writeWithCopy(path string, v any) error {
 		if info, err := d.fs.Lstat(p); err == nil && info.IsDir() {
 			_ = d.fs.Remove(p) // remove an empty directory that is in the file's place; if it is not empty, the write fails
 		}
-		if err := storage.WriteJSON(d.fs, p, v); err != nil {
+		if err := writeJSON(d, p, v); err != nil {
 			return err
 		}
 	}

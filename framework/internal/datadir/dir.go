@@ -41,6 +41,7 @@ type Dir struct {
 	// Volatile: the node was given no directory, and this one is in memory. Its replicas get none,
 	// because an engine or a machine may open a directory with package os. It never changes.
 	Volatile bool
+	Presence Presence
 
 	fs   storage.FS
 	path string
@@ -116,6 +117,7 @@ func (d *Dir) Lock() error {
 		return fmt.Errorf("lock the data directory %s: %w", d.path, err)
 	}
 	d.held = held
+	d.Presence.watch(d)
 	if d.exists(d.join(trialsDir)) {
 		_ = d.fs.RemoveAll(d.join(trialsDir)) // or else the next start does
 	}
@@ -174,6 +176,9 @@ func (d *Dir) checkWritable() error {
 // whatever the umask. Plugin processes, which may run as other users, reach their data through
 // this directory.
 func (d *Dir) mkdirTraversable(dir string) error {
+	if err := d.Presence.Check(); err != nil {
+		return err
+	}
 	if err := storage.MkdirAll(d.fs, dir, 0o711); err != nil {
 		return err
 	}

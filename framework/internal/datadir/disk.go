@@ -67,14 +67,18 @@ func addSizes(b *health.Files, fsys storage.FS, dir string) {
 	})
 }
 
-// WriteProbe makes one small write durable, and ignores errors.
-func (d *Dir) WriteProbe() {
+// WriteProbe makes one small write durable.
+func (d *Dir) WriteProbe() error {
+	if err := d.Presence.Check(); err != nil {
+		return err
+	}
 	f, err := d.fs.OpenFile(d.join(probeFile), os.O_RDWR|os.O_CREATE)
 	if err != nil {
-		return
+		return err
 	}
 	defer f.Close()
-	if _, err := f.WriteAt([]byte("\n"), 0); err == nil {
-		_ = f.Sync()
+	if _, err := f.WriteAt([]byte("\n"), 0); err != nil {
+		return err
 	}
+	return f.Sync()
 }

@@ -30,6 +30,7 @@
 //   - node.json, lineage.json and group.json are indispensable, so each has a copy beside it that is never older,
 //     and that is used when the file is damaged (copies.go);
 //   - a replica that has run never starts empty, because it no longer knows how it has voted;
+//   - once the directory is deleted, replaced or unmounted, no record is written to its path (gone.go);
 //   - only a recovery takes a record's eras back, and they go on describing the data beside it (eras.go);
 //   - a recovery changes no file of a replica, and a crash leaves the old one or the new one.
 //

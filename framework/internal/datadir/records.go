@@ -208,7 +208,7 @@ func (d *Dir) StoreView(v *view.View) error {
 	if err != nil {
 		return fmt.Errorf("encode the catalogue: %w", err)
 	}
-	return storage.WriteJSON(d.fs, d.join(catalogueFile), viewRecord{Format: dirFormat, Incarnation: v.Incarnation, Hosted: true, State: b})
+	return writeJSON(d, d.join(catalogueFile), viewRecord{Format: dirFormat, Incarnation: v.Incarnation, Hosted: true, State: b})
 }
 
 // RereadGroup is ReadGroup for a record that must exist.

@@ -129,7 +129,7 @@ type Contradiction struct {
 
 // WriteContradiction stores a contradiction durably.
 func (d *Dir) WriteContradiction(id engine.UUID, c Contradiction) error {
-	return storage.WriteJSON(d.fs, filepath.Join(d.GroupPath(id), contradictedFile), c)
+	return writeJSON(d, filepath.Join(d.GroupPath(id), contradictedFile), c)
 }
 
 // ReadContradiction returns fs.ErrNotExist if the replica has none.

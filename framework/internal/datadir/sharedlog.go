@@ -26,8 +26,9 @@ type SharedLogConfig struct {
 // NewSharedLog returns the shared log of a directory. Open it while the directory is locked, and before any replica.
 func NewSharedLog(d *Dir, c SharedLogConfig) *sharedlog.Log {
 	conf := sharedlog.Config{
-		FS: d.fs, Dir: d.path, Allowed: c.Allowed, Logger: d.log,
-		Apply: func(b *sharedlog.Backlog) error { return backlog{b, d, c.Engines}.applyToAll() },
+		FS: d.fs, Dir: d.path, Logger: d.log,
+		Allowed: func() bool { return d.Presence.Check() == nil && (c.Allowed == nil || c.Allowed()) },
+		Apply:   func(b *sharedlog.Backlog) error { return backlog{b, d, c.Engines}.applyToAll() },
 		Free: func() (uint64, bool) {
 			free, _, known := d.Space(c.DiskFaults)
 			return free, known

@@ -23,7 +23,7 @@ func (d *Dir) ReadTakeOver() (r takeover.Record, err error) {
 
 // WriteTakeOver implements takeover.Store.
 func (d *Dir) WriteTakeOver(r takeover.Record) error {
-	return storage.WriteJSON(d.fs, d.join(takeOverFile), r)
+	return writeJSON(d, d.join(takeOverFile), r)
 }
 
 // RecoverClosed is Recover for the node that has the directory. The replica must be closed, and nothing else may change

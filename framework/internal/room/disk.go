@@ -9,14 +9,16 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/flow/stall"
+	"github.com/diarchy/diarchy/storage"
 )
 
-// probe finds out whether the disk is slow or hangs. It makes small writes of its own: those of the logs
+// probe finds out whether the disk is slow, hangs or fails. It makes small writes of its own: those of the logs
 // take longer under load, and an idle group makes none.
 type probe struct {
 	mu     sync.Mutex
 	began  time.Time // of the write in progress; zero between two
 	writes stall.Meter
+	err    error // of the last write
 }
 
 const (
@@ -48,20 +50,31 @@ func AwaitDisk(ctx context.Context, f func()) bool {
 	return true
 }
 
-// writeProbe ignores errors: the replicas report a disk that refuses writes.
 func (r *Watch) writeProbe() {
 	p := &r.probe
 	p.mu.Lock()
 	p.began = time.Now()
 	p.mu.Unlock()
+	var err error
 	if f := r.cfg.DiskFaults; f != nil {
-		_ = f.Sync()
+		err = f.Sync()
 	}
-	r.cfg.Dir.WriteProbe()
+	err = cmp.Or(err, r.cfg.Dir.WriteProbe())
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.writes.Observe(time.Since(p.began))
-	p.began = time.Time{}
+	p.began, p.err = time.Time{}, err
+}
+
+// DiskErr returns why the data directory takes no writes, or nil. A full disk is no error, but a shortage.
+func (r *Watch) DiskErr() error {
+	p := &r.probe
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if storage.IsFull(p.err) {
+		return r.cfg.Dir.Presence.Gone()
+	}
+	return cmp.Or(r.cfg.Dir.Presence.Gone(), p.err)
 }
 
 // DiskStatus implements GroupConfig.Disk.

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/storage"
 )
 
 // A replica stops when its storage fails: the disk is full, a write is refused,
@@ -23,7 +24,7 @@ import (
 // node restarts: a replica that has lost votes or entries it had confirmed
 // (engine.Status.Forgot), and a replica whose start panicked, because parts of it may
 // still run. A contradicted replica stays closed even then, and so does one in a clone of the
-// data directory: see contradiction.go and package lineage.
+// data directory: see contradiction.go and package lineage. One whose files are gone is not even closed: see files.go.
 const (
 	reopenMax        = 30 * time.Second // the longest pause
 	reopenResetAfter = time.Minute      // if a replica has run this long before it fails, the pauses begin with the shortest again
@@ -41,7 +42,7 @@ func (r *Replica) run(ctx context.Context, tried func()) {
 			what = "replica has stopped"
 			r.cfg.Changed.Raise()
 			opened := time.Now()
-			if err = r.awaitFailure(g); err == nil {
+			if err = r.awaitFailure(g); err == nil || r.holdIfFilesGone(g) {
 				r.close(g)
 				r.storeContradiction(g.EngineStatus().Err) // the engine may have stopped in the last moment
 				return
@@ -67,7 +68,7 @@ func (r *Replica) run(ctx context.Context, tried func()) {
 
 // needsOperator reports whether a failure keeps a replica closed until it is replaced or recovered.
 func needsOperator(failure error) bool {
-	return engine.IsContradicted(failure) || errors.Is(failure, lineage.ErrReplicaClosed)
+	return engine.IsContradicted(failure) || errors.Is(failure, lineage.ErrReplicaClosed) || errors.Is(failure, storage.ErrGone)
 }
 
 // awaitFailure waits until the engine has failed and the replica can be opened again (CanReopen),
@@ -109,6 +110,8 @@ func (r *Replica) awaitFailure(g *replica.Group) error {
 		case <-again:
 		case <-refused:
 			return lineage.ErrReplicaClosed
+		case <-r.goneFound:
+			return r.FilesGone()
 		case <-r.logGate.restart:
 			if r.logGate.afterRestart.Load() != 0 && g.EngineStatus().Err == nil {
 				return errRestartForSnapshot

@@ -43,6 +43,10 @@ type Replica struct {
 	recovery recoveryRequest
 	helm     *helm.Helm
 
+	gone      atomic.Pointer[error] // set once, if the replica's files are gone (files.go)
+	goneFound chan struct{}         // buffers one signal of that
+	lastCheck lastCheck
+
 	mu         sync.Mutex
 	record     datadir.Record
 	group      *replica.Group
@@ -64,7 +68,7 @@ func (sup *Supervisor) newReplica(record datadir.Record) *Replica {
 	r := &Replica{
 		shared: sup.shared, GroupID: record.Group.ID, record: record, done: make(chan struct{}),
 		erasChanged: make(chan struct{}, 1), logGate: logGate{restart: make(chan struct{}, 1)},
-		recovery: recoveryRequest{signal: make(chan struct{}, 1)},
+		recovery: recoveryRequest{signal: make(chan struct{}, 1)}, goneFound: make(chan struct{}, 1),
 	}
 	r.lifetime, r.endLifetime = context.WithCancel(context.Background())
 	r.helm = helm.New(sup.cfg.Helm, r.GroupID, r)
@@ -125,6 +129,9 @@ func (r *Replica) open(ctx context.Context) (*replica.Group, error) {
 }
 
 func (r *Replica) tryOpen(ctx context.Context) (*replica.Group, error) {
+	if err := r.FilesGone(); err != nil {
+		return nil, err
+	}
 	if _, err := r.cfg.Lineage.MayOpen(r.GroupID); err != nil {
 		return nil, err
 	}
@@ -191,8 +198,10 @@ func (r *Replica) writeRecord(record datadir.Record) error {
 		}
 		return nil
 	}
-	if err := r.cfg.Dir.WriteGroup(record); err != nil {
-		return err
+	if r.FilesGone() == nil { // an operator may want to put the directory back
+		if err := r.cfg.Dir.WriteGroup(record); err != nil {
+			return err
+		}
 	}
 	r.mu.Lock()
 	r.record = record

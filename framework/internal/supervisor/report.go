@@ -1,6 +1,7 @@
 package supervisor
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"time"
@@ -25,7 +26,7 @@ func (r *Replica) Failure() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.group != nil {
-		return r.group.EngineStatus().Err
+		return cmp.Or(r.FilesGone(), r.group.EngineStatus().Err)
 	}
 	return r.err
 }
@@ -69,6 +70,9 @@ func (r *Replica) reportOf(g *replica.Group) health.Report {
 	}
 	if r.CanReopen(&es) {
 		rep.Status.Retry = &service.Retry{Tries: tries}
+	}
+	if err := r.FilesGone(); err != nil {
+		rep.Status.Err, rep.Status.Retry = err.Error(), nil
 	}
 	return rep
 }

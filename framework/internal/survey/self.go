@@ -69,6 +69,9 @@ func (sv *Surveyor) Self() service.NodeInfo {
 	if err := sv.cfg.SharedLog.Stats().Err; err != nil {
 		info.SharedLogErr = err.Error()
 	}
+	if err := sv.cfg.Room.DiskErr(); err != nil {
+		info.DataDirErr = err.Error()
+	}
 	if sv.cfg.Secrets != nil {
 		info.Secrets = sv.cfg.Secrets()
 	}

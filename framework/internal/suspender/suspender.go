@@ -122,12 +122,13 @@ func (a *Suspender) Run(ctx context.Context) {
 }
 
 // classify brings the field "notes" up to date, and returns the replicas with and without a machine. It leaves
-// out the system group, which is small, and which the operator needs to end a shortage.
+// out the system group, which is small, and which the operator needs to end a shortage, and replicas whose state may be
+// only in memory.
 func (a *Suspender) classify(short bool) (executing, standing []*follower) {
 	notes := map[engine.UUID]*history{}
 	for _, h := range a.cfg.Replicas.All().ByID {
 		g := h.Live()
-		if g == nil || h.Info().System {
+		if g == nil || h.Info().System || h.FilesGone() != nil {
 			continue
 		}
 		r := &follower{h, a.cfg, g, cmp.Or(a.histories[h.GroupID], new(history))}

@@ -401,3 +401,6 @@ func decodeValues(b []byte) (map[string][]byte, error) {
 	}
 	return values, nil
 }
+
+// CheckFiles is engine.FileChecker.CheckFiles.
+func (l *Log) CheckFiles() error { return l.j.CheckFiles() }

@@ -21,6 +21,8 @@ import (
 const (
 	WALDir   = "wal"
 	BoltFile = "raft.db"
+	// WALMetaFile is in WALDir, and has raft-wal's votes.
+	WALMetaFile = "wal-meta.db"
 )
 
 // unfinished ends the name of a file that is not complete yet.

@@ -2,6 +2,9 @@
 package faultfs
 
 import (
+	"errors"
+	"io/fs"
+
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/internal/optional"
 )
@@ -101,4 +104,12 @@ func (f *faultyFile) Sync() error {
 		return err
 	}
 	return f.File.Sync()
+}
+
+// Stat is for storage.CheckName.
+func (f *faultyFile) Stat() (fs.FileInfo, error) {
+	if s, ok := f.File.(interface{ Stat() (fs.FileInfo, error) }); ok {
+		return s.Stat()
+	}
+	return nil, errors.ErrUnsupported
 }

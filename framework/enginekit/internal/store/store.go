@@ -210,6 +210,9 @@ func (s *Store) Write(r *node.Record) (ticket uint64) {
 // IsDurable reports whether a write has ended.
 func (s *Store) IsDurable(ticket uint64) bool { return s.durable.Load() >= ticket }
 
+// CheckFiles is engine.FileChecker.CheckFiles.
+func (s *Store) CheckFiles() error { return s.j.CheckFiles() }
+
 // IsFull reports whether the log cannot grow, because the disk is full or Config.MayGrow says so.
 func (s *Store) IsFull() bool { return s.isFull.Load() }
 

@@ -10,6 +10,7 @@ import (
 	"io"
 	"io/fs"
 	"maps"
+	"os"
 	"path/filepath"
 	"slices"
 	"strings"
@@ -76,10 +77,31 @@ func (s *Store) Temp(kind Kind) (*File, error) {
 		dir, prefix = filepath.Dir(s.dir), keptTemp
 	}
 	stream, err := storage.CreateTemp(s.fs, dir, prefix)
+	if kind == Backup && storage.IsMissing(err) {
+		stream, err = s.tempElsewhere()
+	}
 	if err != nil {
 		return nil, err
 	}
 	return &File{budget: s.budget, kind: kind, fs: s.fs, stream: stream}, nil
+}
+
+// tempElsewhere is for the backup of a replica whose directory is gone, which may save the last copy of the state. It prefers
+// the nearest directory that is left, because that is likely on the same disk. The file has no name, so nothing stays behind.
+func (s *Store) tempElsewhere() (stream *storage.Stream, err error) {
+	for dir := s.dir; dir != filepath.Dir(dir); {
+		dir = filepath.Dir(dir)
+		if stream, err = storage.CreateTemp(s.fs, dir, stagingTemp); !storage.IsMissing(err) {
+			break
+		}
+	}
+	if stream == nil {
+		stream, err = storage.CreateTemp(s.fs, os.TempDir(), "diarchy-")
+	}
+	if err == nil {
+		_ = s.fs.Remove(stream.Name()) // or else File.Remove does
+	}
+	return stream, err
 }
 
 // Open opens a payload without checking it.

@@ -32,6 +32,9 @@ type Lock struct{ f *os.File }
 // executes its program.
 func (l *Lock) Close() error { return errors.Join(release(l.f), l.f.Close()) }
 
+// Stat describes the locked file, even if it has lost its name.
+func (l *Lock) Stat() (os.FileInfo, error) { return l.f.Stat() }
+
 // Take locks the file, and creates it if needed. The text "holder" describes the new holder to
 // people. Take writes it into the file, as one line. If the lock is already held, Take returns
 // a *HeldError.
