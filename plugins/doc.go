@@ -20,6 +20,6 @@
 // starts, too.
 //
 // Read spec.go and host.go first. process.go controls one process, child.go starts and
-// ends it through the operating system, and stage.go checks and copies programs.
+// ends it through the operating system, and stage.go checks and copies programs, into a directory of places.go.
 // attach.go connects to a process that runs under a debugger. plugins/fsmpb describes the protocol.
 package plugins

@@ -31,8 +31,11 @@ func (h *Host) Start(ctx context.Context, s Spec, group string, write func(io.Wr
 	if err != nil {
 		return nil, err
 	}
-	if sum, lacks := filehash.SHA256(program.path); lacks != nil || sum != program.sha256 {
-		err = h.writeCopy(program, write)
+	if program.path = h.findCopy(program.sha256); program.path == "" {
+		err = h.places.use(s, 0, func(dir string) error {
+			program.path = filepath.Join(dir, givenName(program.sha256))
+			return writeCopy(dir, program, write)
+		})
 	}
 	if err == nil && s.User != "" {
 		err = makeReadable(filepath.Dir(program.path))
@@ -51,7 +54,20 @@ func (h *Host) Start(ctx context.Context, s Spec, group string, write func(io.Wr
 	return &instance{Client: p.machine, process: p}, nil
 }
 
-// holdCopy returns the place of a program's copy, which stays until releaseCopy.
+// givenName is the path of a program's copy within a run directory.
+func givenName(sum string) string { return filepath.Join(givenPrefix+url.PathEscape(sum), "program") }
+
+// findCopy returns the path of an intact copy, or "".
+func (h *Host) findCopy(want string) string {
+	for _, path := range h.places.paths(givenName(want)) {
+		if sum, err := filehash.SHA256(path); err == nil && sum == want {
+			return path
+		}
+	}
+	return ""
+}
+
+// holdCopy makes a program's copies stay until releaseCopy. The result has no path yet.
 func (h *Host) holdCopy(s Spec) (staged, error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -62,24 +78,26 @@ func (h *Host) holdCopy(s Spec) (staged, error) {
 		return staged{}, err
 	}
 	sum := strings.ToLower(s.SHA256)
-	path := filepath.Join(h.dir.path, givenPrefix+url.PathEscape(sum), "program")
-	h.given[path]++
-	return staged{path: path, sha256: sum, given: true}, nil
+	h.given[sum]++
+	return staged{sha256: sum, given: true}, nil
 }
 
 func (h *Host) releaseCopy(program staged) {
 	time.AfterFunc(h.linger, func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		if h.given[program.path]--; h.given[program.path] == 0 && !h.closed {
-			delete(h.given, program.path)
-			_ = os.RemoveAll(filepath.Dir(program.path)) // or else Close does
+		if h.given[program.sha256]--; h.given[program.sha256] > 0 {
+			return
+		}
+		delete(h.given, program.sha256)
+		for _, path := range h.places.paths(givenName(program.sha256)) {
+			_ = os.RemoveAll(filepath.Dir(path)) // or else Close does
 		}
 	})
 }
 
-func (h *Host) writeCopy(program staged, write func(io.Writer) error) error {
-	fresh, err := os.MkdirTemp(h.dir.path, "new")
+func writeCopy(dir string, program staged, write func(io.Writer) error) error {
+	fresh, err := os.MkdirTemp(dir, "new")
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,8 @@ import (
 // Options configure a Host.
 type Options struct {
 	// RunDir is the directory for copies of programs and for sockets. The host creates
-	// it if there are plugins, and removes what earlier hosts left in it.
+	// it if there are plugins, and removes what earlier hosts left in it. While
+	// its disk is full, the host uses the system's temporary directory.
 	RunDir string
 	// Specs lists the plugins that this node may run.
 	Specs []Spec
@@ -46,7 +47,7 @@ const startTimeout = 30 * time.Second
 type Host struct {
 	options Options
 	log     *slog.Logger
-	dir     *runDir // nil while no plugin is configured
+	places  *places
 	linger  time.Duration
 	oom     oom.Killer
 	starts  *startQueue
@@ -56,7 +57,7 @@ type Host struct {
 	mu      sync.Mutex
 	index   index             // replaced as a whole, never modified
 	staged  map[string]staged // by Spec.ID
-	given   map[string]int    // how many hold each copy of Start, by its path
+	given   map[string]int    // how many hold each copy of Start, by its checksum
 	running map[*process]struct{}
 	started int
 	closed  bool
@@ -73,8 +74,10 @@ func New(o Options) (*Host, error) {
 	o.StartTimeout = cmp.Or(o.StartTimeout, startTimeout)
 	h := &Host{options: o, log: o.Logger, index: x, staged: map[string]staged{}, given: map[string]int{}, linger: copyLinger, running: map[*process]struct{}{}}
 	h.starts = newStartQueue(min(runtime.GOMAXPROCS(0), runtime.NumCPU()), o.StartTimeout)
+	h.places = newPlaces(o.RunDir, h.log)
+	h.places.removeAbandoned()
 	if err := h.admit(x.specs); err != nil {
-		return nil, errors.Join(err, h.dir.close())
+		return nil, errors.Join(err, h.places.close())
 	}
 	return h, nil
 }
@@ -103,18 +106,9 @@ func Check(o Options) error {
 
 // admit creates the run directory when the first plugin is configured. If a plugin has its
 // own account (Spec.User), admit lets this account enter the directory.
-func (h *Host) admit(specs []Spec) (err error) {
-	if len(specs) == 0 {
-		removeAbandoned(h.options.RunDir)
-		return nil
-	}
-	if h.dir == nil {
-		if h.dir, err = openRunDir(h.options.RunDir); err != nil {
-			return err
-		}
-	}
+func (h *Host) admit(specs []Spec) error {
 	for _, s := range specs {
-		if err := h.dir.admit(s); err != nil {
+		if err := h.places.use(s, 0, func(string) error { return nil }); err != nil {
 			return err
 		}
 	}
@@ -187,7 +181,11 @@ func (h *Host) program(s Spec) (staged, error) {
 			return have, nil
 		}
 	}
-	made, err := stage(s, h.dir.path)
+	var made staged
+	err := h.places.use(s, 0, func(dir string) (err error) {
+		made, err = stage(s, dir)
+		return err
+	})
 	if err != nil {
 		return staged{}, err
 	}
@@ -226,8 +224,12 @@ func (h *Host) prepare(s Spec, group string, program staged) (*process, error) {
 		return nil, errHostClosed
 	}
 	name := "s" + strconv.Itoa(h.started)
-	dir := filepath.Join(h.dir.path, name)
-	if err := os.Mkdir(dir, 0o700); err != nil {
+	var dir string
+	err = h.places.use(s, roomForProcess(program), func(in string) error {
+		dir = filepath.Join(in, name)
+		return os.Mkdir(dir, 0o700)
+	})
+	if err != nil {
 		return nil, err
 	}
 	if account != nil {
@@ -239,10 +241,20 @@ func (h *Host) prepare(s Spec, group string, program staged) (*process, error) {
 	p := newProcess(h, s, group, program, dir)
 	p.child.account = account
 	if s.Limits.MemoryBytes != 0 {
-		p.child.memory = h.memoryGroup(p.log, filepath.Base(h.dir.path)+name, s.Limits.MemoryBytes)
+		p.child.memory = h.memoryGroup(p.log, filepath.Base(filepath.Dir(dir))+name, s.Limits.MemoryBytes)
 	}
 	h.running[p] = struct{}{}
 	return p, nil
+}
+
+// roomForProcess estimates the disk space for a process's directory. A program in Python may unpack its packages there.
+func roomForProcess(program staged) uint64 {
+	const sockets, unpackedPerByte = 1 << 20, 4
+	info, err := os.Stat(program.path)
+	if err != nil {
+		return sockets
+	}
+	return sockets + unpackedPerByte*uint64(info.Size())
 }
 
 // memoryGroup creates a control group for a process. If that fails, it logs a warning and
@@ -362,7 +374,7 @@ func (h *Host) Close() error {
 		all.Go(func() { p.stop(false) })
 	}
 	all.Wait()
-	if err := h.dir.close(); err != nil {
+	if err := h.places.close(); err != nil {
 		return fmt.Errorf("plugin host: %w", err)
 	}
 	return nil

@@ -88,6 +88,7 @@ func makeRunDir(path string) (*runDir, error) {
 	}
 	lock, err := os.OpenFile(filepath.Join(path, lockName), os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
+		_ = os.Remove(path) // without a lock file, no later host would
 		return nil, fmt.Errorf("run directory: %w", err)
 	}
 	d := &runDir{path: path, lock: lock}
@@ -177,7 +178,7 @@ func (d *runDir) lockExists() bool {
 
 // removeAbandoned removes the directories of killed hosts: their lock is free. It ignores
 // directories without a lock file, because a host may be creating the lock file at this moment.
-func removeAbandoned(base string) {
+func removeAbandoned(base string) (found bool) {
 	for _, name := range glob.In(base, "p[0-9]*/"+lockName) {
 		lock, err := os.OpenFile(name, os.O_RDWR, 0)
 		if err != nil {
@@ -189,7 +190,9 @@ func removeAbandoned(base string) {
 		}
 		abandoned := runDir{path: filepath.Dir(name), lock: lock}
 		_ = abandoned.close()
+		found = true
 	}
+	return found
 }
 
 // close removes the directory. d may be nil.
