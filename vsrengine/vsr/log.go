@@ -33,6 +33,19 @@ func (l *oplog) find(op Op) *slot {
 	return l.at(op)
 }
 
+// countFitting returns how many ops, from the given one downwards, stay within both limits. Ops outside the log have no size.
+func (l *oplog) countFitting(newest, opsMax Op, bytesMax int) (ops Op) {
+	for ; ops < min(opsMax, newest); ops++ {
+		if s := l.find(newest - ops); s != nil {
+			bytesMax -= int(s.Size)
+		}
+		if bytesMax < 0 {
+			break
+		}
+	}
+	return ops
+}
+
 // extend raises the head and adds empty slots.
 func (l *oplog) extend(head Op) {
 	if need := uint64(head - l.first + 1); need > uint64(len(l.ring)) {

@@ -467,13 +467,18 @@ func (r *Replica) applyCommitted() {
 	}
 }
 
+// The bodies of the newest applied ops stay in memory for backups that are a little behind, within both limits.
+const (
+	keptBodiesMax    = 64
+	keptBodyBytesMax = 16 << 20
+)
+
 // freeBodies drops the bodies of old ops from memory; the journal still has them.
 func (r *Replica) freeBodies() {
-	const kept = 64
 	if r.cfg.Memory {
 		return
 	}
-	for r.bodiesFreed+kept < r.applied {
+	for kept := r.log.countFitting(r.applied, keptBodiesMax, keptBodyBytesMax); r.bodiesFreed+kept < r.applied; {
 		s := r.log.find(r.bodiesFreed + 1)
 		if s != nil && s.present && s.ticket > r.durable {
 			return

@@ -266,3 +266,32 @@ func TestWhichBodiesLeaveMemory(t *testing.T) {
 		}
 	}
 }
+
+func TestBodiesInMemoryAreBoundedInBytes(t *testing.T) {
+	for size, want := range map[uint32]int{1: 64, 1 << 20: 16, 8 << 20: 2, 8<<20 + 1: 1, 31 << 20: 0} {
+		r := newLoggedReplica(t, 2, 70)
+		r.applied = 70
+		for op := Op(2); op <= 70; op++ {
+			r.log.at(op).Size = size
+		}
+		r.freeBodies()
+		kept := 0
+		for op := Op(2); op <= 70; op++ {
+			if r.log.at(op).Body != nil {
+				kept++
+			}
+		}
+		if kept != want {
+			t.Errorf("%d bodies of %d bytes stay, want %d", kept, size, want)
+		}
+	}
+}
+
+func TestArenaKeepsNoLargeBody(t *testing.T) {
+	for size, want := range map[int]int{256 << 10: 1, 256<<10 + 1: 0} {
+		var r Replica
+		if got := r.entry(Entry{Body: make([]byte, size)}); len(got[0].Body) != size || len(r.arena) != want {
+			t.Errorf("after a body of %d bytes, the arena has %d entries", size, len(r.arena))
+		}
+	}
+}

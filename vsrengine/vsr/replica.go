@@ -349,10 +349,14 @@ func (r *Replica) nonce() Nonce {
 func (r *Replica) drop(n Note) { r.notes[n]++ }
 
 // entry copies an entry to the arena and returns it as a slice that a message may point
-// to.
+// to. The arena keeps the bodies of its entries in memory, so a large entry gets its own slice.
 func (r *Replica) entry(e Entry) []Entry {
+	const arenaEntries = 64
+	if len(e.Body) > keptBodyBytesMax/arenaEntries {
+		return []Entry{e}
+	}
 	if len(r.arena) == cap(r.arena) {
-		r.arena = make([]Entry, 0, 64)
+		r.arena = make([]Entry, 0, arenaEntries)
 	}
 	n := len(r.arena)
 	r.arena = append(r.arena, e)
