@@ -165,13 +165,7 @@ func (s *Server) readBody(w http.ResponseWriter, r *request) ([]byte, error) {
 	metered := &meteredBody{ReadCloser: r.Body, ctx: ctx, tab: tabOf(ctx), out: r.out, limit: most, group: r.group}
 	metered.meterWhole(r.Request, func(n int) int { return n })
 	body := http.MaxBytesReader(w, metered, int64(most))
-	var b []byte
-	if n := r.ContentLength; n >= 0 && n <= 64<<10 {
-		b = make([]byte, n)
-		_, err = io.ReadFull(body, b)
-	} else {
-		b, err = io.ReadAll(body)
-	}
+	b, err := readAnnounced(body, r.ContentLength)
 	var tooLong *http.MaxBytesError
 	switch {
 	case err == nil:
@@ -185,6 +179,23 @@ func (s *Server) readBody(w http.ResponseWriter, r *request) ([]byte, error) {
 		return nil, engine.ErrDeadline.Because("the request body did not arrive in time; nothing was done")
 	}
 	return nil, engine.ErrInvalid.Because("the request body is incomplete: %s; nothing was done", err)
+}
+
+// readAnnounced reads so many bytes, or all if that is negative. It believes a large number once an eighth of the bytes
+// has arrived. io.ReadAll would leave more garbage than the body is long.
+func readAnnounced(r io.Reader, n int64) (b []byte, err error) {
+	if n < 0 {
+		return io.ReadAll(r)
+	}
+	var head []byte
+	if n > 64<<10 {
+		if head, err = readAnnounced(r, n/8); err != nil {
+			return nil, err
+		}
+	}
+	b = make([]byte, n)
+	_, err = io.ReadFull(r, b[copy(b, head):])
+	return b, err
 }
 
 // number parses ?name=N.

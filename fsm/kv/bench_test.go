@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"io"
+	"runtime"
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
@@ -110,5 +111,26 @@ func BenchmarkSnapshot(b *testing.B) {
 		}
 		b.SetBytes(n)
 		s.Release()
+	}
+}
+
+// A snapshot makes no copy of a large value.
+func TestSnapshotAllocations(t *testing.T) {
+	const size = 8 << 20
+	m := New()
+	if err := m.Apply(t.Context(), fsm.Batch{Entries: []fsm.Entry{{Index: 1, Data: Put("k", nil, 0)}}}, make([]fsm.Result, 1)); err != nil {
+		t.Fatal(err)
+	}
+	s, err := m.Snapshot(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	s.(*snapshot).trees[0].ReplaceOrInsert(newItem([]byte("k"), make([]byte, size), 1, 0, 0))
+	var before, after runtime.MemStats
+	runtime.ReadMemStats(&before)
+	n, err := s.WriteTo(io.Discard)
+	runtime.ReadMemStats(&after)
+	if allocated := after.TotalAlloc - before.TotalAlloc; err != nil || n < size || allocated > size/2 {
+		t.Errorf("%d bytes are written, and %d allocated: %v", n, allocated, err)
 	}
 }

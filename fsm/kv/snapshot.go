@@ -56,7 +56,9 @@ func (s *snapshot) WriteTo(w io.Writer) (int64, error) {
 	for _, tree := range s.trees {
 		write(binary.AppendUvarint(scratch[:0], uint64(tree.Len())))
 		tree.Ascend(func(it *item) bool {
-			scratch = appendItem(scratch[:0], it, it.value)
+			write(binary.AppendUvarint(appendBytes(scratch[:0], it.key), uint64(len(it.value))))
+			write(it.value) // as in appendItem, but without a copy
+			scratch = binary.AppendVarint(binary.AppendUvarint(scratch[:0], it.revision), it.expires)
 			if s.version == snapshotWithOwners {
 				scratch = binary.AppendUvarint(scratch, uint64(it.owner))
 			}

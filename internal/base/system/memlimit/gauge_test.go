@@ -84,3 +84,19 @@ func TestRuntimeFollowsTheLimit(t *testing.T) {
 		}
 	}
 }
+
+func TestGarbageLeavesAddressSpaceForLargeObjects(t *testing.T) {
+	defer debug.SetMemoryLimit(debug.SetMemoryLimit(1 << 62))
+	own(t, "")
+	for _, c := range []struct{ limit, held, want int64 }{
+		{500, 0, 308},
+		{200, 0, 100},
+		{500, 320, 356}, // some garbage is always allowed
+		{2000, 0, 1699},
+	} {
+		steer([]Limit{{Name: "ulimit -d", Bytes: c.limit * mib}}, usage{held: c.held * mib}, 0)
+		if got := debug.SetMemoryLimit(-1) / mib; got < c.want || got > c.want+1 {
+			t.Errorf("%+v: the runtime's limit is %d MiB", c, got)
+		}
+	}
+}

@@ -72,7 +72,7 @@ func OwnProcess() {
 // The node's garbage must leave so many bytes for a plugin's snapshot, and enough of the reserve that no plugin is killed.
 func steer(limits []Limit, u usage, snapshots int64) {
 	beside := share(limits, u, func(limit int64) int64 { return snapshots + LeastReserve(limit)/8*5 })
-	if n := min(lowest(limits)/100*85, beside) &^ (1<<20 - 1); steers.Load() && n > 0 && n != debug.SetMemoryLimit(-1) {
+	if n := min(lowest(limits)/100*85, beside, belowAddressLimits(limits, u)) &^ (1<<20 - 1); steers.Load() && n > 0 && n != debug.SetMemoryLimit(-1) {
 		debug.SetMemoryLimit(n)
 	}
 }
@@ -86,7 +86,22 @@ func share(limits []Limit, u usage, keptFree func(limit int64) int64) int64 {
 			least = min(least, l.Bytes-l.Others-keptFree(l.Bytes))
 		}
 	}
-	return max(least, u.held+u.unused+u.held/16+16<<20)
+	return max(least, u.withSomeGarbage())
+}
+
+func (u usage) withSomeGarbage() int64 { return u.held + u.unused + u.held/16 + 16<<20 }
+
+// belowAddressLimits returns a limit for the runtime under those that count address space. The runtime never gives that
+// back, and a large object does not fit into the gaps that others have left. So more must stay free than of real memory.
+func belowAddressLimits(limits []Limit, u usage) int64 {
+	const keptFree = 192 << 20 // six of the largest commands
+	least := int64(math.MaxInt64)
+	for _, l := range limits {
+		if !l.IsShared {
+			least = min(least, l.Bytes-min(keptFree, l.Bytes/2))
+		}
+	}
+	return max(least, u.withSomeGarbage())
 }
 
 // binding returns the limits that can cause a shortage. GOMEMLIMIT is soft: a program with a node
