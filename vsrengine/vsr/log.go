@@ -33,6 +33,12 @@ func (l *oplog) find(op Op) *slot {
 	return l.at(op)
 }
 
+// The bodies of the newest applied ops stay in memory for backups that are a little behind, within both limits.
+const (
+	keptBodiesMax    = 64
+	keptBodyBytesMax = 16 << 20
+)
+
 // countFitting returns how many ops, from the given one downwards, stay within both limits. Ops outside the log have no size.
 func (l *oplog) countFitting(newest, opsMax Op, bytesMax int) (ops Op) {
 	for ; ops < min(opsMax, newest); ops++ {

@@ -467,12 +467,6 @@ func (r *Replica) applyCommitted() {
 	}
 }
 
-// The bodies of the newest applied ops stay in memory for backups that are a little behind, within both limits.
-const (
-	keptBodiesMax    = 64
-	keptBodyBytesMax = 16 << 20
-)
-
 // freeBodies drops the bodies of old ops from memory; the journal still has them.
 func (r *Replica) freeBodies() {
 	if r.cfg.Memory {
