@@ -393,6 +393,7 @@ func (e *examination) checkDigests(leader *Report) {
 		return
 	}
 	var disputed []string
+	results := map[uint64]bool{}
 	for i := range d.Standings {
 		s := &d.Standings[i]
 		name := e.state.NameOf(s.Node)
@@ -403,13 +404,18 @@ func (e *examination) checkDigests(leader *Report) {
 			e.add(service.Critical, "quarantined", name, "replica %s is quarantined: %s", name, s).Command = e.command("rebuild", name)
 		case s.Disputed != 0:
 			disputed = append(disputed, name+s.AgreedUntil())
+			results[s.Digest] = true
 		case s.Silent != 0 && len(e.Membership.Members) > 1 && Of(e.GroupStatus, s.Node).Condition.Works() && !willBeCompared(Of(e.GroupStatus, s.Node).Digests, d):
 			e.add(service.Warning, "not-compared", name, "the results of replica %s have not been compared with the others' since command %d", name, s.Silent)
 		}
 	}
-	if len(disputed) > 0 {
-		e.add(service.Critical, "disputed", "", "the state machines of %s compute different results, and no majority agrees on one: none is quarantined; see 'diarchy group rebuild'%s",
-			strings.Join(disputed, ", "), service.DriftHint).Command = "diarchy group rebuild --help"
+	impact := "none is quarantined"
+	if !e.System && d.VotersDisagree(e.Membership) {
+		impact = "the group takes no commands"
+	}
+	if len(results) > 1 { // otherwise the replicas that differed are quarantined, or have left
+		e.add(service.Critical, "disputed", "", "the state machines of %s compute different results, and no majority agrees on one: %s; see 'diarchy group rebuild'%s",
+			strings.Join(disputed, ", "), impact, service.DriftHint).Command = "diarchy group rebuild --help"
 	}
 }
 

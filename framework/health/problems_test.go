@@ -28,10 +28,10 @@ func retried(tries int) edit {
 	return ofC(func(s *service.ReplicaStatus) { s.Retry = &service.Retry{Tries: tries} })
 }
 
-func standing(st service.Standing) edit {
+func standing(st ...service.Standing) edit {
 	return func(_ *catalogue.State, rs Reports) {
 		r := rs["a"]
-		r.Status.Digests = &service.DigestReport{Standings: []service.Standing{st}}
+		r.Status.Digests = &service.DigestReport{Standings: st}
 		rs["a"] = r
 	}
 }
@@ -181,7 +181,8 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 		{"Lff", 4, func(s *catalogue.State, rs Reports) { moving(s, rs); s.Groups[0].Replicas = 3 }, "moving", status},
 		{"Lff", 3, standing(service.Standing{Node: "c", Differs: 5}), "quarantined", "rebuild g n3"},
 		{"Lff", 3, standing(service.Standing{Node: "d", Differs: 5}), "", ""},
-		{"Lff", 3, standing(service.Standing{Node: "c", Disputed: 5}), "disputed", "rebuild --help"},
+		{"Lff", 3, standing(service.Standing{Node: "b", Disputed: 5, Digest: 1}, service.Standing{Node: "c", Disputed: 5, Digest: 2}), "disputed", "rebuild --help"},
+		{"Lff", 3, standing(service.Standing{Node: "b", Disputed: 5, Digest: 1}, service.Standing{Node: "c", Disputed: 5, Digest: 2, Differs: 5}), "quarantined", "rebuild g n3"},
 		{"Lff", 3, standing(service.Standing{Node: "a", Silent: 85}), "not-compared", status},
 		{"L", 1, standing(service.Standing{Node: "a", Silent: 85}), "", ""}, // the only replica needs no comparison
 	} {

@@ -344,6 +344,8 @@ func (a *applier) answer(s *step, resultsKnown bool) (service.Receipt, error) {
 	switch {
 	case a.isDistrusted():
 		return service.Receipt{}, errQuarantined
+	case checkVotersAgree(a.shared) != nil: // the command was proposed before this replica knew
+		return service.Receipt{}, errDisputed
 	case s.verdict == sessions.Duplicate && s.key != nil:
 		return a.answerRepeat(s)
 	case s.verdict == sessions.Duplicate:

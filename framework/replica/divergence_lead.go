@@ -19,7 +19,7 @@ import (
 // and rebuilds the replicas that a check has quarantined.
 
 // firstReportWithin is how long a new leader waits for a voter whose status it lacks. That voter's digest may decide between
-// two others, and a dispute lasts until the next command. It is less than quietAfter, so a round follows soon.
+// two others, and a dispute stops the group. It is less than quietAfter, so a round follows soon.
 const firstReportWithin = 2 * time.Second
 
 // compareReplicas proposes a comparison if one is due.
@@ -32,7 +32,21 @@ func (l *leader) compareReplicas(ctx context.Context, s *engine.Status) {
 		if c := l.nextComparison(s); c != nil {
 			l.timers.comparedAt = time.Now()
 			l.propose(ctx, c.Encode())
+		} else {
+			l.settleDispute(ctx, s)
 		}
+	}
+}
+
+// settleDispute quarantines a replica if a voter that has returned makes a majority against it.
+func (l *leader) settleDispute(ctx context.Context, s *engine.Status) {
+	own := l.compared.Load()
+	if !own.VotersDisagree(s.Membership) || l.cfg.PeerState == nil {
+		return
+	}
+	if id := digests.Outvoted(own, l.collectDigests(s.Membership, own)); id != "" {
+		l.log.Error("quarantining a replica: its results differ from the majority's", "replica", l.cfg.NameOf(id))
+		l.propose(ctx, append([]byte{byte(codec.ControlQuarantine)}, id...))
 	}
 }
 

@@ -293,13 +293,18 @@ func (r *rig) snapshot() {
 // restore takes a backup, executes some commands, and then restores the backup.
 func (all trio) restore(t *testing.T) {
 	t.Helper()
+	all.restoreAfter(t, 3)
+}
+
+func (all trio) restoreAfter(t *testing.T, commands int) {
+	t.Helper()
 	ctx, cancel := waitContext()
 	defer cancel()
 	var archive bytes.Buffer
 	if _, err := all[0].g.Backup(ctx, &archive); err != nil {
 		t.Fatal(err)
 	}
-	all.execute(t, 3)
+	all.execute(t, commands)
 	var hash [32]byte
 	for _, r := range all {
 		var err error

@@ -148,7 +148,7 @@ func (p *proposer) checkCommand(ctx context.Context, c *service.Command) error {
 	if p.isDistrusted() {
 		return p.whyQuarantined()
 	}
-	if err := cmp.Or(p.checkRenumbered(), p.checkLoaded()); err != nil {
+	if err := cmp.Or(p.checkRenumbered(), p.checkLoaded(), checkVotersAgree(p.shared)); err != nil {
 		return err
 	}
 	if size := codec.CommandBytes(c); size > p.cfg.Limits.CommandBytes {

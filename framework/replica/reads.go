@@ -293,6 +293,11 @@ type heldAnswer struct {
 // newQuestion acquires the machine, which has executed at least the commands up to the question's token.
 func (b *readBatch) newQuestion() (*question, error) {
 	a, age := b.g.a, leaderAge(b.g.consensus.status())
+	if b.reads[0].Consistency == service.Linearizable {
+		if err := checkVotersAgree(a.shared); err != nil {
+			return nil, err
+		}
+	}
 	for {
 		_, number, now, history := a.progress.Get()
 		m, err := a.handle.Acquire()

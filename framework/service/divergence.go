@@ -88,6 +88,31 @@ func (d *DigestReport) Disputed() (n int) {
 	return n
 }
 
+// VotersDisagree reports whether the results of voters differ, and no majority of them has the same. The group then
+// refuses commands and linearizable reads, because its responses would depend on which voter leads.
+func (d *DigestReport) VotersDisagree(members engine.Membership) bool {
+	if d.Disputed() == 0 {
+		return false
+	}
+	holders := map[uint64]int{}
+	voters, most, rebuilt := 0, 0, 0
+	for _, m := range members.Members {
+		if m.Suffrage != engine.Voter || d.Quarantined(m.ID) {
+			continue
+		}
+		voters++
+		switch s := d.Standing(m.ID); {
+		case s == nil:
+		case s.Disputed != 0:
+			holders[s.Digest]++
+			most = max(most, holders[s.Digest])
+		case s.Agreed >= d.Judged: // it has the state that an operator has chosen, or has agreed with a majority since
+			rebuilt++
+		}
+	}
+	return len(holders) > 1 && 2*(most+rebuilt) <= voters
+}
+
 // DigestAt returns this replica's digest after the command with this number.
 func (d *DigestReport) DigestAt(number uint64) (digest uint64, ok bool) {
 	for _, p := range d.Points {

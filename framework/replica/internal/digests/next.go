@@ -63,6 +63,38 @@ func Next(own *service.DigestReport, members []Member, number uint64) *Compariso
 	return c
 }
 
+// Outvoted returns a disputed replica against which a majority has formed since the last comparison, or "". A group
+// whose voters disagree executes no commands, so no later comparison would count a voter that has returned.
+func Outvoted(own *service.DigestReport, members []Member) engine.NodeID {
+	d, c := State{DigestReport: *own}, Comparison{Number: own.Judged}
+	for _, m := range members {
+		if m.Report != nil && m.Report.Epoch != own.Epoch {
+			m.Report = nil
+		}
+		c.members = append(c.members, m.digestAt(own.Judged))
+	}
+	right, decided, _ := d.majority(&c)
+	if !decided || d.holdersOf(right, &c) < 2 {
+		return ""
+	}
+	for _, s := range own.Standings {
+		if s.Disputed != 0 && s.Differs == 0 && s.Digest != right {
+			return s.Node
+		}
+	}
+	return ""
+}
+
+// holdersOf counts the members that have a digest in a comparison, and whose digests count.
+func (d *State) holdersOf(digest uint64, c *Comparison) (n int) {
+	for _, m := range c.members {
+		if m.word == digestKnown && m.digest == digest && !d.ignores(m.node, c.Number) {
+			n++
+		}
+	}
+	return n
+}
+
 // choosePoint chooses the newest point for which every running replica has reported a
 // digest. After pointsBeforeForced points without all digests, the digests of a
 // majority are enough.
@@ -86,13 +118,7 @@ func (c *Comparison) choosePoint(own *service.DigestReport, members []Member) {
 func (c *Comparison) withholdLoneVote(own *service.DigestReport) {
 	d := State{DigestReport: *own}
 	right, decided, differ := d.majority(c)
-	holders := 0
-	for _, m := range c.members {
-		if m.word == digestKnown && m.digest == right && !d.ignores(m.node, c.Number) {
-			holders++
-		}
-	}
-	if decided && differ && holders == 1 {
+	if decided && differ && d.holdersOf(right, c) == 1 {
 		for i := range c.members {
 			c.members[i].voter = false
 		}
