@@ -27,3 +27,16 @@ func TestDivergenceIsChecked_long(t *testing.T) {
 		})
 	}
 }
+
+func TestDisputeIsChecked_long(t *testing.T) {
+	disputing := func(engine string, steps ...plan.Step) plan.Plan {
+		p := smallPlan(engine, append(steps, plan.Step{Kind: "no two machines agree"})...)
+		p.Length = time.Second
+		return p
+	}
+	for _, engine := range []string{"raft", "vsr"} {
+		t.Run(engine, func(t *testing.T) { expect(t, "", disputing(engine)) })
+	}
+	blind := plan.Step{Kind: "digests miss the difference", At: plan.BeforeStart}
+	expect(t, operator.DisputeStops, disputing("vsr", blind), planted.Divergences()...)
+}

@@ -91,7 +91,8 @@ type Ledger struct {
 	groups     map[string]*group
 	names      []string
 	untraced   []*Machine
-	garbling   [2]string                // a node and a group, see Garble
+	garbling   garbling
+	disputed   string                   // see HasGarbledSeveral
 	builds     map[[2]string]*installed // by node and group
 	spoiled    *Spoiling                // nil while all snapshots work
 

@@ -24,7 +24,11 @@ import (
 const (
 	DivergenceFound  = "a replica that diverges is quarantined"
 	DivergenceHidden = "nobody is told what a quarantined machine has said"
+	DisputeStops     = "a group whose voters disagree acknowledges nothing"
+	DisputeEnds      = "a group serves again when its voters are rebuilt"
 
+	disputeKind     = "no two machines agree"
+	DisputeTried    = "a dispute is ended by rebuilds"
 	divergeKind     = "a machine diverges"
 	DivergenceTried = "a replica that has diverged is rebuilt"
 )
@@ -35,17 +39,17 @@ const (
 	probeTime = time.Second
 )
 
-// DivergeKinds returns the step that Diverge looks for. It does nothing among the faults.
+// DivergeKinds returns the steps that Diverge looks for. They do nothing among the faults.
 func DivergeKinds() []world.Kind {
-	return []world.Kind{task(divergeKind, 4, 1, 0, 0, func(context.Context, *rand.Rand) {})}
+	nothing := func(context.Context, *rand.Rand) {}
+	return []world.Kind{task(divergeKind, 4, 1, 0, 0, nothing), task(disputeKind, 8, 1, 0, 0, nothing)}
 }
 
 // Diverge takes the plan's step of that kind, in a cluster that has come back. One replica's machine gives wrong events
 // and a wrong later answer. The group quarantines it, its node may crash, and the operator follows the advice.
 // Among the faults, the other replicas would often have no majority to tell which machine is right.
 func (o *Operator) Diverge() {
-	steps := o.w.Plan.Steps
-	i := slices.IndexFunc(steps, func(s plan.Step) bool { return s.Kind == divergeKind })
+	steps, i := o.w.Plan.Steps, o.stepOf(divergeKind, disputeKind)
 	if i < 0 {
 		return
 	}
@@ -63,7 +67,11 @@ func (o *Operator) Diverge() {
 	if d.on == nil {
 		return
 	}
-	if own, _ := d.on.Replica(d.group); own.Level >= level.Callers { // below that level, outputs are not compared
+	switch own, _ := d.on.Replica(d.group); {
+	case own.Level < level.Callers: // outputs are not compared
+	case steps[i].Kind == disputeKind:
+		d.dispute(r, cl, s)
+	default:
 		d.run(r, cl, s.GetInfo())
 	}
 }
@@ -81,7 +89,7 @@ type divergence struct {
 func (d *divergence) run(r *rand.Rand, cl *client.Client, info *pb.GroupInfo) {
 	d.w.Say("fault", "the machine of %s diverges on %s", d.group, d.on.Name)
 	d.w.Rebuild(d.group)
-	end, stop := d.w.Steps.Begin(), d.w.Ledger.Garble(d.on.Name, d.group)
+	end, stop := d.w.Steps.Begin(), d.w.Ledger.Garble(d.group, d.on.Name)
 	if err := d.provoke(r); err != nil {
 		d.w.Say("fault", "its commands have failed: %v", err)
 	}
@@ -102,6 +110,50 @@ func (d *divergence) run(r *rand.Rand, cl *client.Client, info *pb.GroupInfo) {
 		d.probe()
 		d.w.Count(DivergenceTried)
 	}
+}
+
+// dispute makes all followers diverge, each in its own way. The group stops, until the operator has rebuilt them.
+func (d *divergence) dispute(r *rand.Rand, cl *client.Client, s *pb.GroupStatusResponse) {
+	var followers []string
+	for _, replica := range s.GetReplicas() {
+		if replica != leaderOf(s) {
+			followers = append(followers, replica.GetName())
+		}
+	}
+	d.w.Say("fault", "the machines of %s diverge on %v", d.group, followers)
+	d.w.Rebuild(d.group)
+	end, stop := d.w.Steps.Begin(), d.w.Ledger.Garble(d.group, followers...)
+	err := d.provoke(r)
+	isStopped := len(d.w.Ledger.Executions(kv.Lock(ledger.GarbledKey, nil))) > 0 && d.awaitStop(cl, s.GetInfo())
+	d.w.Say("fault", "its commands have ended with %v; the group has stopped: %t", err, isStopped)
+	stop()
+	for _, name := range followers {
+		_ = d.finish(context.Background(), r, d.rebuild(d.group, name))
+	}
+	if err := write(context.Background(), cl, s.GetInfo(), quarantinedWithin); err != nil {
+		d.w.Fail(DisputeEnds, "%s refuses a command: %v", d.group, err)
+	}
+	end()
+	if d.Mend(); isStopped {
+		d.w.Count(DisputeTried)
+	}
+}
+
+// awaitStop writes until the group refuses that. It must then refuse a read too.
+func (d *divergence) awaitStop(cl *client.Client, info *pb.GroupInfo) bool {
+	isHalted := func(err error) bool { return client.CodeOf(err) == pb.CodeMachineHalted }
+	for began := time.Now(); !isHalted(write(context.Background(), cl, info, pause)); time.Sleep(250 * time.Millisecond) {
+		if time.Since(began) > quarantinedWithin {
+			d.w.Fail(DisputeStops, "%s takes commands %v after its machines have diverged", d.group, quarantinedWithin)
+			return false
+		}
+	}
+	ctx, cancel := context.WithTimeout(context.Background(), commandTime)
+	defer cancel()
+	if _, err := cl.Group(d.group).Query(ctx, kv.GetQuery(ledger.GarbledKey), client.ReadOptions{}); err == nil {
+		d.w.Fail(DisputeStops, "%s refuses commands, and answers a linearizable read", d.group)
+	}
+	return true
 }
 
 // provoke lets a session wait for a lock and get it, which makes events and a later answer.

@@ -41,6 +41,7 @@ func (c *Computer) Judge(text string) {
 	case strings.Contains(text, "replica quarantined") && groupOf(text) == HeirloomGroup: // the states differ, before the operator has compared them
 		w.Fail(TakeoverLosesNothing, "%s says: %s", c.Name, text)
 	case strings.Contains(text, "is halted before") && groupOf(text) == BrittleGroup: // the operator judges that
+	case strings.Contains(text, "machines differ") && w.Ledger.HasGarbledSeveral(groupOf(text)):
 	case strings.Contains(text, "past has changed") && w.isRebuilt(groupOf(text)):
 	case strings.Contains(text, "/replica is gone") && (w.Ledger.Expected(groupOf(text), ledger.Destroy) || c.WasShort.Load()):
 		// It was destroyed, or has moved and was deleted. A full disk had no room for the catalogue that says so.
