@@ -123,11 +123,6 @@ func accessAddCommand(stdio) *cobra.Command {
 		if err != nil {
 			return err
 		}
-		for flag, value := range map[string]string{"certificate": certificate, "save": file} {
-			if value == "" && cmd.Flags().Changed(flag) { // the command would print a token
-				return usagef("--%s is empty", flag)
-			}
-		}
 		if len(rules) == 0 {
 			return usagef("'%s' needs at least one of --read, --write, --admin, --command, --query and --consume", cmd.CommandPath())
 		}

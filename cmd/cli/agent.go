@@ -81,6 +81,9 @@ func settingFlags(cmd *cobra.Command) {
 		} else {
 			cmd.Flags().String(s.Name, "", s.Help)
 		}
+		if s.Name != "data-dir" {
+			allowEmpty(cmd, s.Name) // it overrides a file's setting, and the configuration's checks judge it
+		}
 	}
 }
 

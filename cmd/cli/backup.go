@@ -409,9 +409,7 @@ func (way restoreWay) open(cmd *cobra.Command, args []string, keys []backup.Iden
 	}
 	closeFile = func() {}
 	continuous, files := true, false
-	if until, _ := cmd.Flags().GetString("until"); until == "" && cmd.Flags().Changed("until") { // as from a variable that is not set
-		return nil, nil, usagef("--until is empty: expected a time, a number, or latest")
-	} else if until == "" && !way.both && cmd.Flags().Changed("line") {
+	if until, _ := cmd.Flags().GetString("until"); until == "" && !way.both && cmd.Flags().Changed("line") {
 		return nil, nil, usagef("--line needs --until")
 	} else if until == "" {
 		continuous, files = hasArchive(cmd.Context(), p)

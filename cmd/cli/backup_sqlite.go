@@ -90,8 +90,6 @@ type sqliteExport struct {
 // loader returns the method that the flags ask for.
 func (x *sqliteExport) loader(cmd *cobra.Command) (func(context.Context, *cobra.Command, string) error, error) {
 	switch until, _ := cmd.Flags().GetString("until"); {
-	case until == "" && cmd.Flags().Changed("until"): // as from a variable that is not set
-		return nil, usagef("--until is empty: expected a time, a number, or latest")
 	case until == "" && (x.anyVersion || cmd.Flags().Changed("line")):
 		return nil, usagef("--line and --any-version need --until")
 	case until == "":

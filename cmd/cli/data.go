@@ -92,6 +92,7 @@ func queryCommand(io stdio) *cobra.Command {
 // readFlags adds the flags of a command that reads.
 func readFlags(cmd *cobra.Command, consistency *string) {
 	cmd.Flags().String("zone", "", "read from a replica in this zone, if the group has one there that answers")
+	allowEmpty(cmd, "zone")
 	cmd.Flags().StringVar(consistency, "consistency", "linearizable", "consistency of the read: linearizable, leader or stale")
 	complete(cmd, "consistency", "linearizable", "leader", "stale")
 }

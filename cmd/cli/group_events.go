@@ -35,6 +35,7 @@ func groupEventsCommand() *cobra.Command {
 	}
 	cmd.Flags().BoolVar(&o.Prefix, "prefix", false, "follow all topics that begin with TOPIC")
 	cmd.Flags().StringVar(&o.After, "after", "", "begin after this `POSITION`, or after the command with this number")
+	allowEmpty(cmd, "after")
 	return cmd
 }
 

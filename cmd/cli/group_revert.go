@@ -37,9 +37,6 @@ func groupRevertCommand() *cobra.Command {
 		Example: "  diarchy group revert orders\n  diarchy group revert orders --from plugin:orders@2 --confirm orders",
 		Args:    exactly("GROUP"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if from == "" && cmd.Flags().Changed("from") {
-				return usagef("--from is empty: expected the build to leave")
-			}
 			if from != "" && !strings.Contains(from, ":") {
 				from = machineOfBuild(from)
 			}

@@ -13,6 +13,7 @@ const idempotencyFlagName = "idempotency-key"
 
 func idempotencyFlag(cmd *cobra.Command) *cobra.Command {
 	cmd.Flags().String(idempotencyFlagName, "", "execute the command once, however often it is repeated with this key")
+	allowEmpty(cmd, idempotencyFlagName) // the client refuses it, with the code "invalid"
 	return cmd
 }
 

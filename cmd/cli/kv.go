@@ -261,6 +261,7 @@ func kvListCommand() *cobra.Command {
 	readFlags(cmd, &level)
 	cmd.Flags().IntVar(&limit, "limit", kv.DefaultListItems, "maximum number of keys")
 	cmd.Flags().StringVar(&after, "after", "", "list only keys after this one")
+	allowEmpty(cmd, "after")
 	cmd.Flags().BoolVar(&keysOnly, "keys", false, "print keys without their values")
 	return cmd
 }

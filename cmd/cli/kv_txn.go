@@ -121,6 +121,7 @@ func kvWatchCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&o.From, "from", "", "continue after this position; 'now' skips the existing keys")
+	allowEmpty(cmd, "from")
 	cmd.Flags().BoolVar(&o.KeysOnly, "keys", false, "print keys without their values")
 	return cmd
 }

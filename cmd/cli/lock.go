@@ -84,6 +84,7 @@ func lockCommand(io stdio) *cobra.Command {
 	cmd.Flags().DurationVar(&r.wait, "wait", 0, "wait for the lock at most this long; 0 does not wait (default: no limit)")
 	cmd.Flags().DurationVar(&r.timeout, "session-timeout", client.DefaultLockTimeout, "the lock passes on when the group has not heard from its holder for this long")
 	cmd.Flags().StringVar(&r.value, "value", "", "the key's value while the lock is held (default: host name and process id)")
+	allowEmpty(cmd, "value")
 	return targetFlags(cmd)
 }
 

@@ -73,6 +73,7 @@ func pluginReplayCommand() *cobra.Command {
 	fs := cmd.Flags()
 	fs.String("until", "", "stop after the command with this number, or at this time (2026-01-31T12:00:00Z)")
 	fs.StringArrayVar(&f.queries, "query", nil, "ask this where the replay stops; may be repeated")
+	allowEmpty(cmd, "query")
 	fs.BoolVar(&f.trace, "trace", false, "print every step, not only the last ones")
 	fs.BoolVar(&f.skipInvariant, "skip-invariant", false, "do not check the invariant: that is faster, and goes past a step that breaks it")
 	fs.StringVar(&f.against, "against", "", "run this other version beside PROGRAM, and stop at the first result that differs")

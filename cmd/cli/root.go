@@ -192,7 +192,7 @@ func section(cmd *cobra.Command, title string, children ...*cobra.Command) {
 	cmd.AddCommand(children...)
 }
 
-// wrap checks --output for every command, and marks the errors that commands return as
+// wrap checks --output and empty flags for every command, and marks the errors that commands return as
 // failures.
 func wrap(cmd *cobra.Command) {
 	for _, c := range cmd.Commands() {
@@ -207,6 +207,9 @@ func wrap(cmd *cobra.Command) {
 		if o, err := cmd.Flags().GetString("output"); err == nil && o != "table" && o != "json" {
 			return usagef("--output %q: expected table or json", o)
 		}
+		if err := checkEmptyFlags(cmd); err != nil {
+			return err
+		}
 		if err := expandDirectories(cmd); err != nil {
 			return err
 		}
@@ -215,6 +218,34 @@ func wrap(cmd *cobra.Command) {
 		}
 		return nil
 	}
+}
+
+// A script passes an empty value if one of its variables is not set. The flag's default would then select another
+// cluster, group or file than the script means. So every flag needs a value, unless it has this annotation.
+const annotationMayBeEmpty = "diarchy-may-be-empty"
+
+// allowEmpty marks a flag whose empty value has a meaning, and selects no target.
+func allowEmpty(cmd *cobra.Command, flag string) {
+	_ = cmd.Flags().SetAnnotation(flag, annotationMayBeEmpty, nil) // the caller has just added the flag
+}
+
+// checkEmptyFlags returns a usage error for the first flag that was given without a value.
+func checkEmptyFlags(cmd *cobra.Command) (err error) {
+	cmd.Flags().Visit(func(f *pflag.Flag) {
+		_, isAllowed := f.Annotations[annotationMayBeEmpty]
+		if err == nil && !isAllowed && hasEmptyValue(f) {
+			err = usagef("--%s is empty: give it a value, or leave the flag out; nothing was done", f.Name)
+		}
+	})
+	return err
+}
+
+func hasEmptyValue(f *pflag.Flag) bool {
+	values := []string{f.Value.String()}
+	if list, ok := f.Value.(pflag.SliceValue); ok {
+		values = list.GetSlice()
+	}
+	return len(values) == 0 || slices.ContainsFunc(values, func(v string) bool { return strings.TrimSpace(v) == "" })
 }
 
 // expandDirectories keeps a flag such as --data-dir=~/d from making a directory named ~.
