@@ -50,7 +50,7 @@ func (s *Server) keyOfCall(ctx context.Context, call *callInfo, field string) (s
 		return key, err
 	case key.Name == "":
 		return s.keyFromPB(call.sender, field)
-	case field != "" && field != key.Name:
+	case field != "" && field != key.Name && field != key.Unquoted().Name:
 		return key, engine.ErrInvalid.Because("the header %s and the field idempotency_key differ: send only one of them; nothing was done", headerKey)
 	}
 	return key, nil

@@ -5,6 +5,7 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -37,7 +38,41 @@ func (p *proposer) checkKey(k service.IdempotencyKey) error {
 		"group %q has no room for another idempotency key of this caller: retry when older keys have expired, or raise the limit with 'diarchy group limits %s --keys N'", group, group)))
 }
 
-// knowsKey reports whether a command with this key would not be executed.
+// unquoteKeys returns the commands with the keys that the log is to have. It leaves the caller's slice unchanged.
+func (p *proposer) unquoteKeys(cs []service.Command, refused map[int]error) []service.Command {
+	isCopy := false
+	for i := range cs {
+		key := cs[i].Key
+		if key.Unquoted() == key {
+			continue
+		}
+		if p.level.Load() < level.QuotedKeys && p.allRead(level.QuotedKeys) {
+			// The entry that raises the level may be in the log already. Keys with quotes must all come before it,
+			// so that they are in the table when keyInLog begins to look for them.
+			p.leaderLoop.wake()
+			refused[i] = cmp.Or(refused[i], p.consensus.mustLead(), error(errRaisingLevel))
+			continue
+		}
+		if !isCopy {
+			cs, isCopy = slices.Clone(cs), true
+		}
+		cs[i].Key = p.keyInLog(key)
+	}
+	return cs
+}
+
+var errRaisingLevel = engine.ErrBusy.Because("the group is about to raise its feature level, which an idempotency key in quotes has to wait for: retry")
+
+// keyInLog removes a key's quotes, unless its first command may have had them: below level.QuotedKeys, they are part of the key.
+func (p *proposer) keyInLog(k service.IdempotencyKey) service.IdempotencyKey {
+	plain := k.Unquoted()
+	if plain == k || p.level.Load() < level.QuotedKeys || p.knowsKey(k) {
+		return k
+	}
+	return plain
+}
+
+// knowsKey reports whether a command with this key in the log would not be executed.
 func (s *shared) knowsKey(k service.IdempotencyKey) bool {
 	_, found := s.keys.Load().Find(codec.IDOf(k))
 	return found

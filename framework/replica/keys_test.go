@@ -62,6 +62,40 @@ func TestKeysAreReplicatedState(t *testing.T) {
 	r.expectResult(later, num(6), false)
 }
 
+func TestQuotesAreNoPartOfAKey(t *testing.T) {
+	var cluster atomic.Int32
+	cluster.Store(level.QuotedKeys - 1)
+	r := newRig(t, func(r *rig) { r.cfg.ClusterLevel = func() int { return int(cluster.Load()) } })
+	early := keyed(`"early"`, num(1))
+	r.expectResult(early, num(1), false)
+	r.expectResult(keyed("early", num(1)), num(2), false) // as a leader of the previous release decides
+
+	cluster.Store(level.QuotedKeys)
+	r.must(r.g.proposer.followLevel(t.Context()))
+	r.expectResult(keyed(`"a"`, num(1)), num(3), false)
+	r.expectResult(keyed(`b"\`, num(1)), num(4), false)
+	for _, change := range []func(){r.snapshot, r.restart} {
+		change()
+		r.expectResult(early, num(1), true)
+		r.expectResult(keyed("a", num(1)), num(3), true)
+		r.expectResult(keyed(`"a"`, num(1)), num(3), true)
+		r.expectResult(keyed(`"b\"\\"`, num(1)), num(4), true)
+	}
+}
+
+func TestQuotedKeyWaitsWhileTheLevelRises(t *testing.T) {
+	r := newRig(t, func(r *rig) { r.cfg.CreatedLevel = level.QuotedKeys - 1 })
+	cfg := r.cfg
+	cfg.ClusterLevel = func() int { return level.QuotedKeys }
+	// A proposer of its own, so that the replica's leader does not raise the level.
+	p := &proposer{member: &member{shared: &shared{cfg: &cfg}, consensus: r.g.proposer.consensus}, leaderLoop: &r.g.leaderLoop}
+	refused := map[int]error{}
+	p.unquoteKeys([]service.Command{keyed("a", nil), keyed(`"a"`, nil)}, refused)
+	if refused[0] != nil || !errors.Is(refused[1], engine.ErrBusy) {
+		t.Errorf("refused: %v", refused)
+	}
+}
+
 func (r *rig) expectReused(key string, number uint64, fate string) {
 	r.t.Helper()
 	_, err := r.g.Propose(r.t.Context(), keyed(key, []byte("other bytes")))

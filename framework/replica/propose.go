@@ -102,6 +102,7 @@ func (p *proposer) submitAfter(ctx context.Context, waited time.Duration, kind e
 	}
 	if kind == engine.KindCommand {
 		w.Failures = p.metrics
+		cs = p.unquoteKeys(cs, refused)
 		p.checkCommands(ctx, cs, refused)
 	}
 	batch := p.enqueue(w, kind, cs, refused)

@@ -175,8 +175,8 @@ func (p *proposer) askMachine(ctx context.Context, r restriction, cs []service.C
 	defer cancel()
 	for i := range cs {
 		switch {
-		case p.knowsKey(cs[i].Key): // a repeat gets its first result
-		case r.passesRelays && cs[i].Key.RelaysEvent():
+		case p.knowsKey(p.keyInLog(cs[i].Key)): // a repeat gets its first result
+		case r.passesRelays && cs[i].Key.Unquoted().RelaysEvent():
 		case marks && m.FreesRoom(ctx, cs[i].Data):
 		case ctx.Err() != nil:
 			refused[i] = engine.ErrBusy.Because("the machine has not said in time whether the command frees room, and %s", r.why)

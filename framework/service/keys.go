@@ -2,6 +2,7 @@ package service
 
 import (
 	"context"
+	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
 )
@@ -19,7 +20,7 @@ const KeysWarnPercent = 80
 // A repeat gets the first result, with Receipt.Duplicate. Another command with the same key gets ErrKeyReused,
 // whose Index is the number of the first.
 type IdempotencyKey struct {
-	// Name is empty for a command without a key.
+	// Name is empty for a command without a key. Double quotes around it are no part of the key.
 	Name string
 	// Owner is who sends the command. Each owner has its own keys, also the owner 0.
 	Owner Owner
@@ -32,6 +33,17 @@ func (k IdempotencyKey) Validate() error {
 	}
 	return nil
 }
+
+// Unquoted returns the key without the double quotes around its name, which the IETF's draft of the HTTP header asks for.
+// As there, \" and \\ within them are one character each. It returns any other key as it is.
+func (k IdempotencyKey) Unquoted() IdempotencyKey {
+	if n := len(k.Name); n > 2 && k.Name[0] == '"' && k.Name[n-1] == '"' {
+		k.Name = keyEscapes.Replace(k.Name[1 : n-1])
+	}
+	return k
+}
+
+var keyEscapes = strings.NewReplacer(`\"`, `"`, `\\`, `\`)
 
 // Keys is for services that honor Command.Key. Others must not get one. framework.Node implements it.
 type Keys interface {

@@ -155,6 +155,9 @@ const (
 	ResultLifetime = 9
 	// Purges: a group can begin an era with unchanged settings, and a log entry begins a purge.
 	Purges = 9
+
+	// QuotedKeys: every leader removes the quotes around an idempotency key.
+	QuotedKeys = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins
