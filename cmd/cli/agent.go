@@ -58,7 +58,7 @@ func agentCommand(io stdio) *cobra.Command {
 		RunE:    func(cmd *cobra.Command, _ []string) error { return runAgent(cmd, io, f) },
 	}
 	cmd.Flags().StringArrayVarP(&f.files, "config-file", "c", nil, "configuration file or directory; may be repeated")
-	cmd.Flags().BoolVar(&f.dev, "dev", false, "run a single node without a configuration, with temporary data")
+	cmd.Flags().BoolVar(&f.dev, "dev", false, "run a single node without a configuration; its data is temporary without --data-dir or DIARCHY_DATA_DIR")
 	cmd.Flags().BoolVar(&f.forceNew, "force-new", false, "forget an unfinished attempt to form a new cluster")
 	cmd.Flags().BoolVar(&f.parentPipe, "parent-pipe", false, "stop when standard input closes")
 	cmd.Flags().BoolVar(&f.parentFaults, "parent-faults", false, "read faults to inject from standard input, for tests and comparisons")

@@ -10,11 +10,10 @@ import (
 )
 
 // devNodeHome sets the flags for 'agent --dev', which runs a cluster of one node. The node's data
-// goes into a subdirectory of --data-dir or, without that flag, of a temporary directory. Other
-// flags that the user has set stay as they are.
+// goes into a subdirectory of --data-dir or DIARCHY_DATA_DIR or, without these, of a temporary
+// directory. Other flags that the user has set stay as they are.
 func devNodeHome(cmd *cobra.Command) (*dev.Home, error) {
-	dir, _ := cmd.Flags().GetString("data-dir")
-	home, err := dev.OpenHome(dir)
+	home, err := dev.OpenHome(setting(cmd, "data-dir", "DIARCHY_DATA_DIR"))
 	if err != nil {
 		return nil, err
 	}

@@ -12,6 +12,7 @@ COPY --from=diarchy /usr/bin/diarchy /usr/bin/diarchy
 COPY --from=diarchy /usr/share/doc/diarchy /usr/share/doc/diarchy
 USER 65532:65532
 ENV DIARCHY_DATA_DIR=/var/lib/diarchy
+VOLUME /var/lib/diarchy
 EXPOSE 7946/tcp 7946/udp 7950/tcp 7960/tcp
 ENTRYPOINT ["/usr/bin/diarchy"]
 CMD ["agent", "--dev"]

@@ -40,6 +40,7 @@ func (t *target) writeImage() error {
 	config := &v1.ConfigFile{OS: t.os, Architecture: t.arch, Created: v1.Time{Time: t.time}, Config: v1.Config{
 		Entrypoint: []string{"/usr/bin/diarchy"}, Cmd: []string{"agent", "--dev"}, User: "65532:65532",
 		Env:          []string{"DIARCHY_DATA_DIR=/var/lib/diarchy"},
+		Volumes:      map[string]struct{}{"/var/lib/diarchy": {}},
 		ExposedPorts: map[string]struct{}{"7946/tcp": {}, "7946/udp": {}, "7950/tcp": {}, "7960/tcp": {}},
 		Labels: map[string]string{
 			"org.opencontainers.image.title": "diarchy", "org.opencontainers.image.version": t.version, "org.opencontainers.image.licenses": "MPL-2.0",
