@@ -133,6 +133,7 @@ var (
 	ErrResultGone     = &Error{Code: pb.CodeResultGone, Happened: Yes}
 	ErrCompacted      = &Error{Code: pb.CodeCompacted}
 	ErrOtherHistory   = &Error{Code: pb.CodeOtherHistory}
+	ErrOtherCluster   = &Error{Code: pb.CodeOtherCluster}
 	ErrUnsupported    = &Error{Code: pb.CodeUnsupported}
 	ErrConflict       = &Error{Code: pb.CodeConflict}
 	ErrRefused        = &Error{Code: pb.CodeRefused, Happened: Yes}
@@ -155,8 +156,6 @@ var (
 var (
 	errClosed  = &Error{Code: pb.CodeClosed, Message: "the client has been closed"}
 	errDropped = &Error{Code: pb.CodeUnavailable, Message: "the client dropped this node from its list"}
-
-	errFormerCluster = &Error{Code: pb.CodeUnavailable, Message: "the client dropped this node, because its configured addresses lead to another cluster now"}
 )
 
 // HappenedOf tells whether the request that failed with err took effect. It returns Maybe for

@@ -10,11 +10,11 @@ import (
 	"github.com/diarchy/diarchy/internal/protocol/origin"
 )
 
-// An address that the client has learned may belong to another cluster by now. So every request to
-// such an address names the client's cluster, and nodes of other clusters refuse it. Only the nodes
-// at Config.Addresses say which cluster that is. They may name a new one, as after a restore.
+// Any address may lead to another cluster by now: it was reassigned, or its node has lost its data and formed an
+// empty cluster. So a client stays with the first cluster that a node at Config.Addresses names. Every request
+// names that cluster, and nodes of other clusters refuse it.
 
-// ClusterID returns the id of the cluster at [Config.Addresses], as a node there has last named it. It sends no request.
+// ClusterID returns the id of the client's cluster: the first that a node at [Config.Addresses] has named. It sends no request.
 // It returns "" before [Client.Connect] or the first command, and if the node has no cluster yet or runs an early release.
 func (c *Client) ClusterID() string {
 	c.mu.Lock()
@@ -34,7 +34,7 @@ func (n *node) introduce(h http.Header) (incarnation string) {
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if !n.configured && c.cluster != "" {
+	if c.cluster != "" && (c.cluster != pb.NoCluster || !n.configured) {
 		h.Set(pb.ClusterHeader, c.cluster)
 	}
 	if incarnation = c.incarnation(); incarnation != "" {
@@ -57,7 +57,10 @@ func (n *node) Do(r *http.Request) (*http.Response, error) {
 		res.Body.Close()
 		return nil, noRoute(n.addr)
 	}
-	n.noteCluster(res.Header.Get(pb.ClusterHeader))
+	if e := n.noteCluster(res.Header.Get(pb.ClusterHeader)); e != nil {
+		res.Body.Close()
+		return nil, e
+	}
 	if !n.c.noteIncarnation(asked, res.Header.Get(pb.IncarnationHeader)) {
 		res.Body.Close()
 		return nil, errFailover
@@ -65,44 +68,39 @@ func (n *node) Do(r *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-// noteCluster takes the id that the node has named in an answer; "" if it has named none.
-func (n *node) noteCluster(id string) {
+// noteCluster takes the id that the node has named in an answer; "" if it has named none. It returns an error for
+// another cluster, whose node can have accepted a request that was sent before the client knew its own.
+func (n *node) noteCluster(id string) *Error {
 	if !n.configured || id == "" {
-		return
+		return nil
 	}
-	n.forming.Store(id == pb.NoCluster)
 	c := n.c
 	c.mu.Lock()
-	was := c.cluster
-	known := was != "" && was != pb.NoCluster
-	if id == was || id == pb.NoCluster && known || c.nodes[n.addr] != n { // a dropped node has no say
-		c.mu.Unlock()
-		return
+	defer c.mu.Unlock()
+	switch {
+	case id == c.cluster:
+	case c.cluster == "" || c.cluster == pb.NoCluster:
+		c.cluster, c.discoveredAt = id, time.Time{}
+	default:
+		return &Error{Code: pb.CodeOtherCluster, Message: "the node at " + n.addr + " does not belong to cluster " + c.cluster +
+			": give the client the addresses of one cluster, and restart it"}
 	}
-	c.cluster, c.discoveredAt = id, time.Time{}
-	if known {
-		c.learned = nil
-		c.latest.Store(nil)
-		c.keys.confirmed.Store(false)
-		for addr := range c.nodes { // their open streams lead into the former cluster
-			if addr != n.addr {
-				c.dropLocked(addr, errFormerCluster)
-			}
-		}
-	}
-	c.mu.Unlock()
-	if known {
-		c.cfg.Logger.Warn("a configured address leads to another cluster now; the client goes on with that one", "addr", n.addr, "cluster", id, "former", was)
-	}
+	n.forming.Store(id == pb.NoCluster)
+	return nil
 }
 
 // awaitCluster asks a node that had no cluster when the stream was opened, until it has one.
-func (n *node) awaitCluster(ctx context.Context) {
+func (s *stream) awaitCluster(ctx context.Context) {
+	n := s.n
 	for k := 0; n.forming.Load(); k++ {
 		if !notify.SleepWhile(ctx, n.c.ctx, backoff(n.c.cfg.PauseMin, n.c.cfg.PauseMax, k)) {
 			return
 		}
 		n.speaksGRPC(ctx) // the answer passes noteCluster
+		if n.forming.Load() && n.c.ClusterID() != "" {
+			s.retired.Store(true) // another node has named the cluster, and so will the next stream
+			return
+		}
 	}
 	n.c.discoverNodes(n)
 }

@@ -3,8 +3,9 @@ package client_test
 import (
 	"bytes"
 	"context"
+	"errors"
 	"net"
-	"slices"
+	"strings"
 	"sync/atomic"
 	"testing"
 	"time"
@@ -15,7 +16,6 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/server"
-	"github.com/diarchy/diarchy/server/servertest"
 )
 
 // inCluster is a node whose cluster's id begins with a given byte; 0 for no cluster.
@@ -82,35 +82,53 @@ func TestLearnedAddressInAnotherCluster(t *testing.T) {
 	}
 }
 
-func TestClientFollowsItsConfiguredAddressIntoANewCluster(t *testing.T) {
-	t.Run("the leader's address is learned", func(t *testing.T) { followIntoANewCluster(t, 1) })
-	t.Run("the leader's address is configured", func(t *testing.T) { followIntoANewCluster(t, 2) })
-}
-
-func followIntoANewCluster(t *testing.T, configured int) {
+func TestClientStaysWithItsCluster(t *testing.T) {
 	inBubble(t, 2, func(t *testing.T, old *cluster) {
-		fresh, _ := old.another(2, 1, "")
-		old.Lead(1)
-		fresh.Lead(1)
+		fresh, _ := old.another(1, 1, "")
+		old.Lead(0)
 		var moved atomic.Bool
-		c := old.client(func(cfg *client.Config) {
-			cfg.Addresses = cfg.Addresses[:configured]
-			cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
-				if i := slices.Index(old.addrs()[:configured], addr); moved.Load() && i >= 0 {
-					addr = fresh.addrs()[i]
+		connect := func() *client.Group {
+			return old.group(func(cfg *client.Config) {
+				onlyFirst(cfg)
+				cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					if moved.Load() && addr == old.addrs()[0] {
+						addr = fresh.addrs()[0]
+					}
+					return old.dial(ctx, network, addr)
 				}
-				return old.dial(ctx, network, addr)
-			}
-		})
-		g := c.Group(servertest.GroupName)
+			})
+		}
+		g := connect()
 		mustWrite(t, g)
 		moved.Store(true)
-		old.ports[0].relay.cut()
-		eventually.True(t, "the client connects again", func() bool { return c.Connect(t.Context()) == nil && fresh.ports[0].relay.streams() > 0 })
-		mustWrite(t, g) // the old leader still runs
-		eventually.True(t, "the client knows the new leader", func() bool { mustWrite(t, g); return fresh.ports[1].relay.streams() > 0 })
-		if old.Number() != 1 {
-			t.Errorf("the old cluster has %d commands", old.Number())
+		old.ports[0].stop()
+		old.ports[1].stop()
+		time.Sleep(time.Second) // in the bubble: the client notices
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		_, err := g.Propose(ctx, kv.Put("k", nil, 0))
+		if !errors.Is(err, client.ErrOtherCluster) || !strings.Contains(err.Error(), "restart this client") || fresh.Number() != 0 {
+			t.Errorf("%v, and the new cluster has %d commands", err, fresh.Number())
+		}
+		mustWrite(t, connect())
+	})
+}
+
+func TestConfiguredAddressesInTwoClusters(t *testing.T) {
+	inBubble(t, 1, func(t *testing.T, first *cluster) {
+		one, _ := first.another(1, 1, "")
+		other, _ := first.another(1, 2, "")
+		g := one.group(func(cfg *client.Config) { cfg.Addresses = append(cfg.Addresses, other.addrs()...) })
+		mustWrite(t, g)
+		if one.Number() == 0 {
+			one, other = other, one
+		}
+		one.ports[0].stop()
+		time.Sleep(time.Second) // in the bubble: the client notices
+		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
+		defer cancel()
+		if _, err := g.Propose(ctx, kv.Put("k", nil, 0)); !errors.Is(err, client.ErrOtherCluster) || other.Number() != 0 {
+			t.Errorf("%v, and the other cluster has %d commands", err, other.Number())
 		}
 	})
 }

@@ -14,6 +14,9 @@ import (
 
 // try is the state of one call and its retries.
 type try struct {
+	// foundOtherCluster: "last" is from another cluster at a configured address. That tells more than that other nodes are away.
+	foundOtherCluster bool
+
 	g       *Group   // nil for calls that concern no group
 	session *Session // nil unless the call is a command in a session
 	// toLeader: only the leader can answer. Other nodes are told not to forward the request,
@@ -128,8 +131,9 @@ func (t *try) succeeded(c *Client, n *node, noForward bool) {
 // Otherwise it returns the error for the caller.
 func (t *try) afterFailure(ctx context.Context, c *Client, n *node, e *Error) *Error {
 	t.tries++
-	if t.last == nil || t.uninformative(t.last) || !t.uninformative(e) {
+	if t.last == nil || !t.uninformative(e) || t.uninformative(t.last) && !t.foundOtherCluster {
 		t.last = e
+		t.foundOtherCluster = e.Code == pb.CodeOtherCluster && n != nil && n.configured
 	}
 	if redirect := e.Code == pb.CodeNotLeader && e.Leader != ""; !redirect && !t.uninformative(e) && !isUnanswered(e) {
 		t.obstacle = e
@@ -371,7 +375,7 @@ func (g *Group) callStream(ctx context.Context, t *try, r request) (answer, *Err
 		}
 		var ans answer
 		s, e := n.stream(ctx, !g.c.hasOthers())
-		if e == nil && r.key != "" { // for each attempt, because a new stream may lead to another cluster
+		if e == nil && r.key != "" {
 			e = g.c.keys.require(ctx, g.c)
 		}
 		if e == nil {

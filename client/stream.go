@@ -91,13 +91,17 @@ func openStream(ctx context.Context, n *node) (*stream, *Error) {
 		cancel()
 		return nil, e
 	}
-	n.noteCluster(path.cluster)
+	if e := n.noteCluster(path.cluster); e != nil {
+		cancel()
+		path.transport.Close()
+		return nil, e
+	}
 	n.c.noteIncarnation(asked, path.incarnation)
 	s.incarnation = cmp.Or(path.incarnation, asked)
 	s.start(path.transport, path.buffered)
 	s.wg.Go(s.watch)
 	if path.cluster == pb.NoCluster {
-		s.wg.Go(func() { n.awaitCluster(life) })
+		s.wg.Go(func() { s.awaitCluster(life) })
 	}
 	return s, nil
 }

@@ -30,7 +30,8 @@ func (s *Server) checkCluster(r *http.Request) error {
 		return s.checkIncarnation(r)
 	}
 	return &engine.Error{Code: pb.CodeOtherCluster,
-		Message: "the node at " + quote(r.Host) + " does not belong to cluster " + quote(want) + ": use another node, and check client.advertise of the node that was meant"}
+		Message: "the node at " + quote(r.Host) + " does not belong to cluster " + quote(want) + ": " +
+			"it has lost its data, or its address was reassigned or is wrong in a node's client.advertise; if you have replaced the cluster on purpose, restart this client"}
 }
 
 // incarnation returns this node's value of pb.IncarnationHeader. Call it after an answer is made, because a failover

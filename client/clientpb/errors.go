@@ -220,7 +220,7 @@ var Table = []Row{
 	{CodeNotReady, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
 		"The node is not ready; the message says what it waits for."},
 	{CodeOtherCluster, no, connect.CodeUnavailable, http.StatusMisdirectedRequest, 1, Elsewhere,
-		"The node does not belong to the cluster that the request names in `Diarchy-Cluster`. Its address was given to another cluster, or a node's `client.advertise` is wrong."},
+		"The node does not belong to the cluster that the request names in `Diarchy-Cluster`. It has lost its data, its address was given to another cluster, or a node's `client.advertise` is wrong. If you have replaced the cluster on purpose, restart the client."},
 	{CodeSuperseded, no, connect.CodeUnavailable, http.StatusMisdirectedRequest, 1, Elsewhere,
 		"The client has seen a failover or recovery that this node has not. If you have kept the old site on purpose, stop the other one and restart the client."},
 

@@ -152,13 +152,19 @@ func otherCluster(t *testing.T, c *cluster) {
 	equal(t, mark.Unsafe+"the key", c.value(t, "home"), "ours")
 	eventually.True(t, "the client has tried the leader's address", c.relays[leader].used)
 
-	// A configured address is trusted, as after a restore into a new cluster.
+	// The configured address leads there too, as if the nodes had restarted without their data.
 	for _, r := range c.relays {
 		r.lead(theirs.Nodes[0].ClientAddr())
 	}
-	equal(t, "the key in the new cluster", d.do(request{Op: "get", Key: "home"}).Value, "")
-	d.do(request{Op: "put", Key: "home", Value: "moved"})
-	equal(t, "the key in the new cluster", theirs.value(t, "home"), "moved")
+	eventually.True(t, "the error says what to do", func() bool {
+		a := d.begin(request{Op: "get", Key: "home", Timeout: 1})()
+		equal(t, mark.Unsafe+"the other cluster has answered", a.Code == "", false)
+		return a.Code == "other_cluster" && strings.Contains(a.Message, "restart this client")
+	})
+	d.fails(request{Op: "put", Key: "home", Value: "moved", Timeout: 0.3}, "", "no")
+	equal(t, mark.Unsafe+"the key in the other cluster", theirs.value(t, "home"), "")
+	c.connect(t, follower).do(request{Op: "put", Key: "home", Value: "moved"})
+	equal(t, "the key of a new client", theirs.value(t, "home"), "moved")
 }
 
 func security(t *testing.T, c *cluster) {

@@ -99,8 +99,6 @@ func oldSite(t *testing.T, c *cluster) {
 
 			old.incarnation.Store(1) // its link is back
 			d.do(atSite("get", 0))
-			old.relay.lead(startSite(t, 2).port) // a restore into a new cluster
-			d.do(atSite("get", 0))
 		})
 	}
 }

@@ -22,9 +22,9 @@ const SILENCE_MS = 30_000; // without a request or a renewal of the node list
 const REPORT_EVERY_MS = 60_000;
 
 /**
- * A learned address may belong to another cluster by now, so requests to it name the client's cluster.
- * Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
- * All requests name its latest incarnation, so that the old site of a failover refuses them.
+ * Any address may lead to another cluster by now, so all requests name the client's cluster.
+ * That is the first one that a configured address has named, for the client's whole life.
+ * They also name its latest incarnation, so that the old site of a failover refuses them.
  *
  * Behind a load balancer, learned addresses may be unreachable. A request waits for an unproven one only after
  * it has failed elsewhere. If that fails too, all unproven ones count as down, and are tested in the background.
@@ -218,11 +218,11 @@ export class Cluster {
     this.#isRefreshing = false;
   }
 
-  /** Returns whether the node has answered. It never makes the client change its cluster. */
+  /** Returns whether the node has answered. */
   async #refreshAt(address: string): Promise<boolean> {
     const existing = this.#links.get(address);
     if (existing?.isWorking) return this.#adopt(existing, await this.#listNodes(existing));
-    const link = this.#newLink(address, true);
+    const link = this.#newLink(address);
     link.onIncarnation = () => this.#noteIncarnation(link);
     const hasAnswered = this.#adopt(link, await this.#listNodes(link));
     link.fail(new DiarchyError(`the connection to ${address} was closed`, "unavailable"));
@@ -243,14 +243,14 @@ export class Cluster {
   #link(address: string): Link {
     let link = this.#links.get(address);
     if (!link || link.isSpent) {
-      this.#links.set(address, (link = this.#newLink(address, !this.#configured.includes(address))));
+      this.#links.set(address, (link = this.#newLink(address)));
       void this.#run(link);
     }
     return link;
   }
 
-  #newLink(address: string, namesCluster: boolean): Link {
-    const headers = this.#id && namesCluster ? { ...this.#headers, [CLUSTER_HEADER]: this.#id } : this.#headers;
+  #newLink(address: string): Link {
+    const headers = this.#id ? { ...this.#headers, [CLUSTER_HEADER]: this.#id } : this.#headers;
     const link = new Link(address, this.#credentials?.current(), headers);
     link.knowsCluster = !!this.#id;
     if (this.#incarnation) link.require(this.#incarnation);
@@ -306,15 +306,11 @@ export class Cluster {
   #noteId(address: string, named: string): void {
     if (named === NO_CLUSTER)
       throw new DiarchyError(`the node at ${address} has not formed or joined a cluster yet`, "not_ready");
-    if (!named || named === this.#id || !this.#configured.includes(address)) return;
-    if (this.#id) {
-      const warning = `${address} leads to cluster ${named} now, not to ${this.#id}; the client goes on with that one`;
-      process.emitWarning(warning, "DiarchyWarning");
-    }
-    this.#id = named;
-    this.features.clear();
-    this.#incarnation = "";
-    while (this.#learned.length > 0) this.#forget(this.#learned[0]!);
+    if (!this.#id && this.#configured.includes(address)) this.#id = named;
+    if (!this.#id || !named || named === this.#id) return;
+    // The link was opened before the client knew its cluster.
+    const advice = "give the client the addresses of one cluster, and restart it";
+    throw new DiarchyError(`the node at ${address} does not belong to cluster ${this.#id}: ${advice}`, "other_cluster");
   }
 }
 

@@ -21,6 +21,7 @@ export const AFTER_PAUSE = new Set(["busy", "rate_limited", "session_order", "se
 export const BRIEFLY = new Set(["no_room", "too_many_keys"]);
 
 export const OUTLASTED = new Set(["group_down", "machine_halted", ...BRIEFLY]); // these end a program's request, but not a session
+const AT_GREETING = new Set(["other_cluster", "superseded"]); // a node has said these, although they are no NodeError
 const UNREACHED = new Set(["other_cluster", "superseded", "unavailable"]);
 const UNREACHED_MAX = 20; // attempts in a row, before a watch is reported
 const BRIEFLY_FOR_MS = 2000;
@@ -34,8 +35,7 @@ const COLLIDED =
 
 /** What a node has said tells more than that another is away. A deadline tells more only than a redirect. */
 export function tellsMore(error: DiarchyError, earlier: DiarchyError): boolean {
-  // A node has said "superseded" to the greeting.
-  if (!(error instanceof NodeError)) return error.code === "superseded" && !(earlier instanceof NodeError);
+  if (!(error instanceof NodeError)) return AT_GREETING.has(error.code) && !(earlier instanceof NodeError);
   if (error.code === "deadline") return isRedirect(earlier);
   return !(isRedirect(error) && earlier instanceof NodeError && earlier.code === "deadline");
 }

@@ -103,7 +103,7 @@ export class Session implements AsyncDisposable {
     try {
       const first = this.route.address === "";
       if (!this.#opened) await this.open(limit);
-      if (key) await requireKeys(this.route, limit); // only now, because opening may have led to another cluster
+      if (key) await requireKeys(this.route, limit);
       const receipt = await this.#send(data, key, limit, first);
       const call = receipt.token;
       const answer = receipt.error === LATER ? await this.#calls.answer(call, waitMs, limit.signal) : receipt;

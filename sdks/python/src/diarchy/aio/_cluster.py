@@ -35,10 +35,10 @@ _log = logging.getLogger("diarchy")
 
 
 class Cluster:
-    """A learned address may belong to another cluster by now, so requests to it name the client's cluster.
+    """Any address may lead to another cluster by now, so all requests name the client's cluster.
 
-    Only the configured addresses say which cluster that is. They may name a new one, as after a restore.
-    All requests name its latest incarnation, so that the old site of a failover refuses them.
+    That is the first one that a configured address has named, for the client's whole life.
+    They also name its latest incarnation, so that the old site of a failover refuses them.
 
     Behind a load balancer, learned addresses may be unreachable. A request waits for an unproven one only after
     it has failed elsewhere. If that fails too, all unproven ones count as down, and are tested in the background.
@@ -223,9 +223,9 @@ class Cluster:
         self._refreshing = False
 
     async def _refresh_at(self, address: str) -> bool:
-        """Returns whether the node has answered. It never makes the client change its cluster."""
+        """Returns whether the node has answered."""
         working = next((link for link in self._working() if link.address == address), None)
-        link = working or self._new_link(address, names_cluster=True)
+        link = working or self._new_link(address)
         link.on_incarnation = self._note_incarnation
         try:
             listing = await self._list_nodes(link)
@@ -270,12 +270,12 @@ class Cluster:
     def _link(self, address: str) -> Link:
         link = self._links.get(address)
         if link is None or link.spent:
-            link = self._links[address] = self._new_link(address, names_cluster=address not in self._configured)
+            link = self._links[address] = self._new_link(address)
             self.spawn(self._run(link))
         return link
 
-    def _new_link(self, address: str, *, names_cluster: bool) -> Link:
-        named = [(CLUSTER_HEADER, self._id)] if self._id and names_cluster else []
+    def _new_link(self, address: str) -> Link:
+        named = [(CLUSTER_HEADER, self._id)] if self._id else []
         link = Link(address, self._credentials and self._credentials.current(), self._headers + named, self._connect_timeout)
         link.knows_cluster = bool(self._id)
         if self._incarnation:
@@ -324,13 +324,11 @@ class Cluster:
     def _note_id(self, address: str, named: str) -> None:
         if named == _NO_CLUSTER:
             raise Error(f"the node at {address} has not formed or joined a cluster yet", "not_ready")
-        if named and named != self._id and address in self._configured:
-            if self._id:
-                _log.warning("%s leads to cluster %s now, not to %s; the client goes on with that one", address, named, self._id)
-            self._id, self._incarnation = named, ""
-            self.features.clear()
-            while self._learned:
-                self._forget(self._learned[0])
+        if not self._id and address in self._configured:
+            self._id = named
+        elif self._id and named and named != self._id:  # the link was opened before the client knew its cluster
+            advice = "give the client the addresses of one cluster, and restart it"
+            raise Error(f"the node at {address} does not belong to cluster {self._id}: {advice}", "other_cluster")
 
     def _note_incarnation(self, source: Link) -> None:
         """After a failover, ends all links that may have a call to the old site. Behind a proxy, even the source may."""

@@ -22,6 +22,7 @@ AFTER_PAUSE = {"busy", "rate_limited", "session_order", "session_window"}
 BRIEFLY = {"no_room", "too_many_keys"}
 OUTLASTED = {"group_down", "machine_halted", *BRIEFLY}  # these end a program's request, but not a session
 
+_AT_GREETING = {"other_cluster", "superseded"}  # a node has said these, although they are no NodeError
 _UNREACHED = {"other_cluster", "superseded", "unavailable"}
 _UNREACHED_MAX = 20  # attempts in a row, before a watch is reported
 _BRIEFLY_FOR = 2.0
@@ -41,7 +42,7 @@ _COLLIDED = (
 def tells_more(error: Error, earlier: Error) -> bool:
     """What a node has said tells more than that another is away. A deadline tells more only than a redirect."""
     if not isinstance(error, NodeError):
-        return error.code == "superseded" and not isinstance(earlier, NodeError)  # a node has said it to the greeting
+        return error.code in _AT_GREETING and not isinstance(earlier, NodeError)
     if error.code == "deadline":
         return _is_redirect(earlier)
     return not (_is_redirect(error) and isinstance(earlier, NodeError) and earlier.code == "deadline")

@@ -270,7 +270,7 @@ class Session:
         if not self._opened:
             await self._open(attempts.left)
             attempts.begin_after_opening()
-        if key:  # only now, because opening may have led to another cluster
+        if key:
             await require_keys(self._route, attempts.left)
         places = self._window.places
         if places.locked():
