@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 	"os"
+	"slices"
 
 	"github.com/spf13/cobra"
 
@@ -41,7 +42,7 @@ func proposeCommand(io stdio) *cobra.Command {
 				}
 				r, err := sendCommand(ctx, cmd, t.Group(args[0]), data)
 				if err != nil {
-					return err
+					return withByteOrderMark(err, data)
 				}
 				return printResult(cmd, r, text)
 			})
@@ -78,7 +79,7 @@ func queryCommand(io stdio) *cobra.Command {
 				}
 				a, err := t.Group(args[0]).Query(ctx, data, readOptions(consistency))
 				if err != nil {
-					return err
+					return withByteOrderMark(err, data)
 				}
 				return printAnswer(cmd, a, text)
 			})
@@ -87,6 +88,16 @@ func queryCommand(io stdio) *cobra.Command {
 	cmd.Flags().BoolVar(&raw, "raw", false, "send and print raw bytes, also for the key-value state machine")
 	readFlags(cmd, &level)
 	return targetFlags(cmd)
+}
+
+// withByteOrderMark names the likely cause if a state machine has rejected bytes that begin with an editor's invisible mark.
+// The CLI does not remove it, because the bytes may be binary.
+func withByteOrderMark(err error, data []byte) error {
+	isMark := func(mark string) bool { return bytes.HasPrefix(data, []byte(mark)) }
+	if !errors.Is(err, client.ErrRefused) || !slices.ContainsFunc([]string{"\ufeff", "\xff\xfe", "\xfe\xff"}, isMark) {
+		return err
+	}
+	return fmt.Errorf("%w; the input begins with a byte order mark: save it as UTF-8 without one", err)
 }
 
 // readFlags adds the flags of a command that reads.

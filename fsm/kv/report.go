@@ -251,6 +251,8 @@ func (j *operationJSON) command() (command []byte, why string) {
 	writes := j.Op == "put" || j.Op == "append"
 	var value []byte
 	switch {
+	case !slices.Contains([]string{"put", "delete", "append", "add", "get"}, j.Op):
+		return nil, "expected put, delete, append, add or get"
 	case !writes && (j.Value != nil || j.Text != nil):
 		return nil, "it takes no value"
 	case writes && (j.Value != nil) == (j.Text != nil):
@@ -279,8 +281,6 @@ func (j *operationJSON) command() (command []byte, why string) {
 		return Delete(j.key()), ""
 	case "add":
 		return Add(j.key(), *j.By), ""
-	case "get":
-		return GetQuery(j.key()), ""
 	}
-	return nil, "expected put, delete, append, add or get"
+	return GetQuery(j.key()), ""
 }

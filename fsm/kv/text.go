@@ -5,6 +5,8 @@ import (
 	"strconv"
 	"strings"
 	"time"
+	"unicode"
+	"unicode/utf8"
 )
 
 // CommandUsage describes the text form of commands, for ParseCommand. A word that
@@ -27,6 +29,9 @@ list [PREFIX] [after=KEY] [limit=N] [keys]`
 // ParseCommand encodes a command given as text (see CommandUsage). Its errors wrap
 // ErrInvalid and say what was expected.
 func ParseCommand(text string) ([]byte, error) {
+	if err := checkUTF8(text); err != nil {
+		return nil, err
+	}
 	p := newParser(text)
 	var b []byte
 	if p.peek() == "txn" {
@@ -74,6 +79,9 @@ func ParseTxn(text string) (Txn, error) {
 // ParseQuery encodes a query given as text (see QueryUsage). Its errors wrap ErrInvalid
 // and say what was expected.
 func ParseQuery(text string) ([]byte, error) {
+	if err := checkUTF8(text); err != nil {
+		return nil, err
+	}
 	p := newParser(text)
 	var b []byte
 	switch verb := p.word("get or list"); verb {
@@ -143,6 +151,8 @@ func (p *parser) scan(text string) {
 			p.fail("the text has more than %d words: a transaction has at most %d elements in each of its lists", tokensMax, MaxTxnParts)
 		case text[0] == '"':
 			text = text[p.scanQuoted(text):]
+		case beginsWithOtherQuote(text):
+			p.fail(`only straight double quotes enclose a word, as in "hello"; if the quote is part of the word, put them around it: %.40s`, text)
 		default:
 			n := strings.IndexAny(text, " \t\r\n;")
 			if n < 0 {
@@ -155,6 +165,12 @@ func (p *parser) scan(text string) {
 	}
 }
 
+// beginsWithOtherQuote finds the quotes of a shell or a word processor, which would otherwise be stored with the word.
+func beginsWithOtherQuote(text string) bool {
+	first, _ := utf8.DecodeRuneInString(text)
+	return unicode.Is(unicode.Quotation_Mark, first) && first != '"'
+}
+
 // scanQuoted appends the quoted word at the beginning of a text, and returns its length there.
 func (p *parser) scanQuoted(text string) int {
 	quoted, err := strconv.QuotedPrefix(text)
@@ -164,7 +180,6 @@ func (p *parser) scanQuoted(text string) int {
 	}
 	word, _ := strconv.Unquote(quoted) // QuotedPrefix has checked it
 	p.tokens = append(p.tokens, token{text: word, quoted: true, line: p.line})
-	p.check(checkUTF8(quoted))
 	return len(quoted)
 }
 
