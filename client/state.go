@@ -17,7 +17,13 @@ func (g *Group) State(ctx context.Context, path string, from int64, limit int32)
 // Select runs a statement that only reads on the leader of a machine on SQLite, for people to look at. It returns at
 // most "limit" rows; 0 is the default limit. The statement ends with ctx, or after a minute.
 //
-// No quorum confirms that leader, and few statements run at once. A program should send a query instead.
+// It is linearizable. Few statements run at once. A program should send a query instead.
 func (g *Group) Select(ctx context.Context, statement string, limit int32) (*pb.SelectResponse, error) {
 	return read(ctx, g.c, &pb.SelectRequest{Group: g.name, Statement: statement, Limit: limit}, pb.DiarchyClient.Select)
+}
+
+// SelectFromLeader is Select with the consistency [FromLeader]: it may miss the newest commands, and works in a halted group.
+func (g *Group) SelectFromLeader(ctx context.Context, statement string, limit int32) (*pb.SelectResponse, error) {
+	r := &pb.SelectRequest{Group: g.name, Statement: statement, Limit: limit, Consistency: pb.Consistency_CONSISTENCY_LEADER}
+	return read(ctx, g.c, r, pb.DiarchyClient.Select)
 }

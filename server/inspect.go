@@ -59,11 +59,12 @@ func (s *Server) selection(ctx context.Context, group string, q service.SelectQu
 }
 
 func (s *Server) getSelect(w http.ResponseWriter, r *request) error {
-	limit, _, err := r.number("limit")
-	if err != nil {
+	limit, _, badLimit := r.number("limit")
+	level, badLevel := service.ParseConsistency(r.query.Get("consistency"))
+	if err := cmp.Or(badLimit, badLevel); err != nil {
 		return err
 	}
-	q := service.SelectQuery{Statement: r.query.Get("sql"), Limit: int(min(limit, service.SelectLimitMax+1))}
+	q := service.SelectQuery{Statement: r.query.Get("sql"), Limit: int(min(limit, service.SelectLimitMax+1)), Consistency: level}
 	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return s.selection(ctx, r.group, q) })
 }
 
@@ -115,7 +116,11 @@ func (p *rpc) ReadState(ctx context.Context, m *pb.ReadStateRequest) (*pb.ReadSt
 }
 
 func (p *rpc) Select(ctx context.Context, m *pb.SelectRequest) (*pb.SelectResponse, error) {
-	found, err := p.s.selection(ctx, m.Group, service.SelectQuery{Statement: m.Statement, Limit: int(m.Limit)})
+	level, isKnown := levels[m.Consistency]
+	if !isKnown {
+		return nil, toConnect(engine.ErrInvalid.Because("unknown consistency %s", m.Consistency))
+	}
+	found, err := p.s.selection(ctx, m.Group, service.SelectQuery{Statement: m.Statement, Limit: int(m.Limit), Consistency: level})
 	return &pb.SelectResponse{
 		Number: found.Number, Columns: each(found.Columns, service.ValidText), More: found.More,
 		Rows: each(found.Rows, func(row json.RawMessage) string { return service.ValidText(string(row)) }),

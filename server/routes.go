@@ -73,7 +73,7 @@ func (s *Server) routeTable() []route {
 		{"GET", "/v1/groups/{group}", need{reader, groupStatus}, "local", s.getGroup},
 		{"GET", "/v1/groups/{group}/checksum", need{reader, groupData}, "", s.getChecksum},
 		{"GET", statePath, need{reader, groupData}, "path from limit timeout", s.getState},
-		{"GET", selectPath, need{reader, groupData}, "sql limit timeout", s.getSelect},
+		{"GET", selectPath, need{reader, groupData}, "sql limit consistency timeout", s.getSelect},
 		{"GET", activityPath, need{reader, groupData}, "brief output after timeout", s.getActivity},
 		{"GET", tailPath, need{reader, groupData}, "from", s.getTail},
 		{"GET", eventsPath, need{reader, topicData}, "topic prefix after", s.getGroupEvents},

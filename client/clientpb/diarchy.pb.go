@@ -9035,7 +9035,9 @@ type SelectRequest struct {
 	Group     string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	Statement string                 `protobuf:"bytes,2,opt,name=statement,proto3" json:"statement,omitempty"`
 	// The most rows to return: 1,000 unless given, at most 100,000.
-	Limit         int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	Limit int32 `protobuf:"varint,3,opt,name=limit,proto3" json:"limit,omitempty"`
+	// The leader always answers, so CONSISTENCY_STALE is the same as CONSISTENCY_LEADER.
+	Consistency   Consistency `protobuf:"varint,4,opt,name=consistency,proto3,enum=diarchy.v1.Consistency" json:"consistency,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9089,6 +9091,13 @@ func (x *SelectRequest) GetLimit() int32 {
 		return x.Limit
 	}
 	return 0
+}
+
+func (x *SelectRequest) GetConsistency() Consistency {
+	if x != nil {
+		return x.Consistency
+	}
+	return Consistency_CONSISTENCY_LINEARIZABLE
 }
 
 type SelectResponse struct {
@@ -12719,11 +12728,12 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04from\x18\x02 \x01(\x03R\x04from\x12\x14\n" +
 	"\x05shown\x18\x03 \x01(\x03R\x05shown\x12\x12\n" +
 	"\x04size\x18\x04 \x01(\x03R\x04size\x12\x19\n" +
-	"\bat_least\x18\x05 \x01(\bR\aatLeast\"Y\n" +
+	"\bat_least\x18\x05 \x01(\bR\aatLeast\"\x94\x01\n" +
 	"\rSelectRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x1c\n" +
 	"\tstatement\x18\x02 \x01(\tR\tstatement\x12\x14\n" +
-	"\x05limit\x18\x03 \x01(\x05R\x05limit\"j\n" +
+	"\x05limit\x18\x03 \x01(\x05R\x05limit\x129\n" +
+	"\vconsistency\x18\x04 \x01(\x0e2\x17.diarchy.v1.ConsistencyR\vconsistency\"j\n" +
 	"\x0eSelectResponse\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x18\n" +
 	"\acolumns\x18\x02 \x03(\tR\acolumns\x12\x12\n" +
@@ -13300,169 +13310,170 @@ var file_diarchy_proto_depIdxs = []int32{
 	128, // 60: diarchy.v1.SnapshotReport.export:type_name -> diarchy.v1.ExportReport
 	134, // 61: diarchy.v1.ReadStateResponse.cuts:type_name -> diarchy.v1.StateCut
 	137, // 62: diarchy.v1.ReadStateResponse.waiting:type_name -> diarchy.v1.WaitingCall
-	127, // 63: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
-	142, // 64: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
-	146, // 65: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
-	145, // 66: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
-	156, // 67: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
-	155, // 68: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
-	155, // 69: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
-	142, // 70: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
-	50,  // 71: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
-	165, // 72: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
-	166, // 73: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
-	166, // 74: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
-	173, // 75: diarchy.v1.ListConsumersResponse.consumers:type_name -> diarchy.v1.Consumer
-	181, // 76: diarchy.v1.FetchEventsResponse.events:type_name -> diarchy.v1.ConsumedEvent
-	7,   // 77: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
-	9,   // 78: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
-	13,  // 79: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
-	17,  // 80: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
-	19,  // 81: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
-	21,  // 82: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
-	23,  // 83: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
-	25,  // 84: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
-	27,  // 85: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
-	30,  // 86: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
-	174, // 87: diarchy.v1.Diarchy.ListConsumers:input_type -> diarchy.v1.ListConsumersRequest
-	177, // 88: diarchy.v1.Diarchy.CreateConsumer:input_type -> diarchy.v1.CreateConsumerRequest
-	178, // 89: diarchy.v1.Diarchy.DeleteConsumer:input_type -> diarchy.v1.DeleteConsumerRequest
-	179, // 90: diarchy.v1.Diarchy.FetchEvents:input_type -> diarchy.v1.FetchEventsRequest
-	182, // 91: diarchy.v1.Diarchy.AckEvents:input_type -> diarchy.v1.AckEventsRequest
-	183, // 92: diarchy.v1.Diarchy.SkipEvents:input_type -> diarchy.v1.SkipEventsRequest
-	184, // 93: diarchy.v1.Diarchy.ReleaseConsumer:input_type -> diarchy.v1.ReleaseConsumerRequest
-	185, // 94: diarchy.v1.Diarchy.ResumeConsumer:input_type -> diarchy.v1.ResumeConsumerRequest
-	33,  // 95: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
-	36,  // 96: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
-	51,  // 97: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
-	53,  // 98: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
-	58,  // 99: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
-	59,  // 100: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
-	61,  // 101: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
-	63,  // 102: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
-	101, // 103: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
-	103, // 104: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
-	105, // 105: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
-	105, // 106: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
-	111, // 107: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
-	113, // 108: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
-	115, // 109: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
-	121, // 110: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
-	117, // 111: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
-	119, // 112: diarchy.v1.Diarchy.Purge:input_type -> diarchy.v1.PurgeRequest
-	124, // 113: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
-	126, // 114: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
-	130, // 115: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
-	132, // 116: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
-	135, // 117: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
-	138, // 118: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
-	139, // 119: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
-	141, // 120: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
-	143, // 121: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
-	147, // 122: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
-	149, // 123: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
-	151, // 124: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
-	153, // 125: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
-	157, // 126: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
-	159, // 127: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
-	161, // 128: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
-	163, // 129: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
-	65,  // 130: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
-	68,  // 131: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
-	99,  // 132: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
-	95,  // 133: diarchy.v1.Diarchy.ReserveTermination:input_type -> diarchy.v1.ReserveTerminationRequest
-	97,  // 134: diarchy.v1.Diarchy.ReleaseTermination:input_type -> diarchy.v1.ReleaseTerminationRequest
-	70,  // 135: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
-	74,  // 136: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
-	76,  // 137: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
-	78,  // 138: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
-	80,  // 139: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
-	82,  // 140: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
-	84,  // 141: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
-	87,  // 142: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
-	89,  // 143: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
-	91,  // 144: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
-	93,  // 145: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
-	167, // 146: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
-	169, // 147: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
-	171, // 148: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
-	8,   // 149: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
-	10,  // 150: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
-	16,  // 151: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
-	18,  // 152: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
-	20,  // 153: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
-	22,  // 154: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
-	24,  // 155: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
-	26,  // 156: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
-	29,  // 157: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
-	31,  // 158: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
-	175, // 159: diarchy.v1.Diarchy.ListConsumers:output_type -> diarchy.v1.ListConsumersResponse
-	176, // 160: diarchy.v1.Diarchy.CreateConsumer:output_type -> diarchy.v1.ConsumerChanged
-	176, // 161: diarchy.v1.Diarchy.DeleteConsumer:output_type -> diarchy.v1.ConsumerChanged
-	180, // 162: diarchy.v1.Diarchy.FetchEvents:output_type -> diarchy.v1.FetchEventsResponse
-	176, // 163: diarchy.v1.Diarchy.AckEvents:output_type -> diarchy.v1.ConsumerChanged
-	176, // 164: diarchy.v1.Diarchy.SkipEvents:output_type -> diarchy.v1.ConsumerChanged
-	176, // 165: diarchy.v1.Diarchy.ReleaseConsumer:output_type -> diarchy.v1.ConsumerChanged
-	176, // 166: diarchy.v1.Diarchy.ResumeConsumer:output_type -> diarchy.v1.ConsumerChanged
-	35,  // 167: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
-	37,  // 168: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
-	52,  // 169: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
-	54,  // 170: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
-	60,  // 171: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
-	60,  // 172: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
-	62,  // 173: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
-	64,  // 174: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
-	102, // 175: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
-	104, // 176: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
-	106, // 177: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
-	106, // 178: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
-	112, // 179: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
-	114, // 180: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
-	116, // 181: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
-	122, // 182: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
-	118, // 183: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
-	120, // 184: diarchy.v1.Diarchy.Purge:output_type -> diarchy.v1.PurgeResponse
-	125, // 185: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
-	127, // 186: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
-	131, // 187: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
-	133, // 188: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
-	136, // 189: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
-	140, // 190: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
-	140, // 191: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
-	127, // 192: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
-	144, // 193: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
-	148, // 194: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
-	150, // 195: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
-	152, // 196: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
-	154, // 197: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
-	158, // 198: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
-	160, // 199: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
-	162, // 200: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
-	164, // 201: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
-	66,  // 202: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
-	69,  // 203: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
-	100, // 204: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
-	96,  // 205: diarchy.v1.Diarchy.ReserveTermination:output_type -> diarchy.v1.ReserveTerminationResponse
-	98,  // 206: diarchy.v1.Diarchy.ReleaseTermination:output_type -> diarchy.v1.ReleaseTerminationResponse
-	71,  // 207: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
-	75,  // 208: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
-	77,  // 209: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
-	79,  // 210: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
-	81,  // 211: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
-	83,  // 212: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
-	85,  // 213: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
-	88,  // 214: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
-	90,  // 215: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
-	92,  // 216: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
-	94,  // 217: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
-	168, // 218: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
-	170, // 219: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
-	172, // 220: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
-	149, // [149:221] is the sub-list for method output_type
-	77,  // [77:149] is the sub-list for method input_type
-	77,  // [77:77] is the sub-list for extension type_name
-	77,  // [77:77] is the sub-list for extension extendee
-	0,   // [0:77] is the sub-list for field type_name
+	1,   // 63: diarchy.v1.SelectRequest.consistency:type_name -> diarchy.v1.Consistency
+	127, // 64: diarchy.v1.SaveSnapshotResponse.report:type_name -> diarchy.v1.SnapshotReport
+	142, // 65: diarchy.v1.ListNodesResponse.nodes:type_name -> diarchy.v1.NodeInfo
+	146, // 66: diarchy.v1.PoolMember.certificate:type_name -> diarchy.v1.Certificate
+	145, // 67: diarchy.v1.MembersResponse.members:type_name -> diarchy.v1.PoolMember
+	156, // 68: diarchy.v1.Plugin.processes:type_name -> diarchy.v1.PluginProcess
+	155, // 69: diarchy.v1.ListPluginsResponse.plugins:type_name -> diarchy.v1.Plugin
+	155, // 70: diarchy.v1.PluginInfoResponse.plugin:type_name -> diarchy.v1.Plugin
+	142, // 71: diarchy.v1.StatusResponse.node:type_name -> diarchy.v1.NodeInfo
+	50,  // 72: diarchy.v1.StatusResponse.replicas:type_name -> diarchy.v1.ReplicaStatus
+	165, // 73: diarchy.v1.Access.rules:type_name -> diarchy.v1.AccessRule
+	166, // 74: diarchy.v1.ListAccessResponse.access:type_name -> diarchy.v1.Access
+	166, // 75: diarchy.v1.SetAccessRequest.access:type_name -> diarchy.v1.Access
+	173, // 76: diarchy.v1.ListConsumersResponse.consumers:type_name -> diarchy.v1.Consumer
+	181, // 77: diarchy.v1.FetchEventsResponse.events:type_name -> diarchy.v1.ConsumedEvent
+	7,   // 78: diarchy.v1.Diarchy.Propose:input_type -> diarchy.v1.ProposeRequest
+	9,   // 79: diarchy.v1.Diarchy.Query:input_type -> diarchy.v1.QueryRequest
+	13,  // 80: diarchy.v1.Diarchy.Stream:input_type -> diarchy.v1.StreamRequest
+	17,  // 81: diarchy.v1.Diarchy.OpenSession:input_type -> diarchy.v1.OpenSessionRequest
+	19,  // 82: diarchy.v1.Diarchy.CloseSession:input_type -> diarchy.v1.CloseSessionRequest
+	21,  // 83: diarchy.v1.Diarchy.KeepAlive:input_type -> diarchy.v1.KeepAliveRequest
+	23,  // 84: diarchy.v1.Diarchy.AwaitCalls:input_type -> diarchy.v1.AwaitCallsRequest
+	25,  // 85: diarchy.v1.Diarchy.GiveUp:input_type -> diarchy.v1.GiveUpRequest
+	27,  // 86: diarchy.v1.Diarchy.Events:input_type -> diarchy.v1.EventsRequest
+	30,  // 87: diarchy.v1.Diarchy.WatchKeys:input_type -> diarchy.v1.WatchKeysRequest
+	174, // 88: diarchy.v1.Diarchy.ListConsumers:input_type -> diarchy.v1.ListConsumersRequest
+	177, // 89: diarchy.v1.Diarchy.CreateConsumer:input_type -> diarchy.v1.CreateConsumerRequest
+	178, // 90: diarchy.v1.Diarchy.DeleteConsumer:input_type -> diarchy.v1.DeleteConsumerRequest
+	179, // 91: diarchy.v1.Diarchy.FetchEvents:input_type -> diarchy.v1.FetchEventsRequest
+	182, // 92: diarchy.v1.Diarchy.AckEvents:input_type -> diarchy.v1.AckEventsRequest
+	183, // 93: diarchy.v1.Diarchy.SkipEvents:input_type -> diarchy.v1.SkipEventsRequest
+	184, // 94: diarchy.v1.Diarchy.ReleaseConsumer:input_type -> diarchy.v1.ReleaseConsumerRequest
+	185, // 95: diarchy.v1.Diarchy.ResumeConsumer:input_type -> diarchy.v1.ResumeConsumerRequest
+	33,  // 96: diarchy.v1.Diarchy.Tail:input_type -> diarchy.v1.TailRequest
+	36,  // 97: diarchy.v1.Diarchy.WaitIndex:input_type -> diarchy.v1.WaitIndexRequest
+	51,  // 98: diarchy.v1.Diarchy.ListGroups:input_type -> diarchy.v1.ListGroupsRequest
+	53,  // 99: diarchy.v1.Diarchy.GroupStatus:input_type -> diarchy.v1.GroupStatusRequest
+	58,  // 100: diarchy.v1.Diarchy.CreateGroup:input_type -> diarchy.v1.CreateGroupRequest
+	59,  // 101: diarchy.v1.Diarchy.CreateGroupFrom:input_type -> diarchy.v1.CreateGroupFromRequest
+	61,  // 102: diarchy.v1.Diarchy.DestroyGroup:input_type -> diarchy.v1.DestroyGroupRequest
+	63,  // 103: diarchy.v1.Diarchy.ChangeMembership:input_type -> diarchy.v1.ChangeMembershipRequest
+	101, // 104: diarchy.v1.Diarchy.Replace:input_type -> diarchy.v1.ReplaceRequest
+	103, // 105: diarchy.v1.Diarchy.Transfer:input_type -> diarchy.v1.TransferRequest
+	105, // 106: diarchy.v1.Diarchy.Upgrade:input_type -> diarchy.v1.UpgradeRequest
+	105, // 107: diarchy.v1.Diarchy.TryUpgrade:input_type -> diarchy.v1.UpgradeRequest
+	111, // 108: diarchy.v1.Diarchy.Revert:input_type -> diarchy.v1.RevertRequest
+	113, // 109: diarchy.v1.Diarchy.Rebuild:input_type -> diarchy.v1.RebuildRequest
+	115, // 110: diarchy.v1.Diarchy.Accept:input_type -> diarchy.v1.AcceptRequest
+	121, // 111: diarchy.v1.Diarchy.CheckStates:input_type -> diarchy.v1.CheckStatesRequest
+	117, // 112: diarchy.v1.Diarchy.Shrink:input_type -> diarchy.v1.ShrinkRequest
+	119, // 113: diarchy.v1.Diarchy.Purge:input_type -> diarchy.v1.PurgeRequest
+	124, // 114: diarchy.v1.Diarchy.Resolve:input_type -> diarchy.v1.ResolveRequest
+	126, // 115: diarchy.v1.Diarchy.TakeSnapshot:input_type -> diarchy.v1.TakeSnapshotRequest
+	130, // 116: diarchy.v1.Diarchy.Checksum:input_type -> diarchy.v1.ChecksumRequest
+	132, // 117: diarchy.v1.Diarchy.ReadState:input_type -> diarchy.v1.ReadStateRequest
+	135, // 118: diarchy.v1.Diarchy.Select:input_type -> diarchy.v1.SelectRequest
+	138, // 119: diarchy.v1.Diarchy.SaveSnapshot:input_type -> diarchy.v1.SaveSnapshotRequest
+	139, // 120: diarchy.v1.Diarchy.Export:input_type -> diarchy.v1.ExportRequest
+	141, // 121: diarchy.v1.Diarchy.RestoreSnapshot:input_type -> diarchy.v1.RestoreSnapshotRequest
+	143, // 122: diarchy.v1.Diarchy.ListNodes:input_type -> diarchy.v1.ListNodesRequest
+	147, // 123: diarchy.v1.Diarchy.Members:input_type -> diarchy.v1.MembersRequest
+	149, // 124: diarchy.v1.Diarchy.Join:input_type -> diarchy.v1.JoinRequest
+	151, // 125: diarchy.v1.Diarchy.Leave:input_type -> diarchy.v1.LeaveRequest
+	153, // 126: diarchy.v1.Diarchy.ForceLeave:input_type -> diarchy.v1.ForceLeaveRequest
+	157, // 127: diarchy.v1.Diarchy.ListPlugins:input_type -> diarchy.v1.ListPluginsRequest
+	159, // 128: diarchy.v1.Diarchy.PluginInfo:input_type -> diarchy.v1.PluginInfoRequest
+	161, // 129: diarchy.v1.Diarchy.Status:input_type -> diarchy.v1.StatusRequest
+	163, // 130: diarchy.v1.Diarchy.Version:input_type -> diarchy.v1.VersionRequest
+	65,  // 131: diarchy.v1.Diarchy.ReleaseStatus:input_type -> diarchy.v1.ReleaseStatusRequest
+	68,  // 132: diarchy.v1.Diarchy.FinishUpgrade:input_type -> diarchy.v1.FinishUpgradeRequest
+	99,  // 133: diarchy.v1.Diarchy.DrainNode:input_type -> diarchy.v1.DrainNodeRequest
+	95,  // 134: diarchy.v1.Diarchy.ReserveTermination:input_type -> diarchy.v1.ReserveTerminationRequest
+	97,  // 135: diarchy.v1.Diarchy.ReleaseTermination:input_type -> diarchy.v1.ReleaseTerminationRequest
+	70,  // 136: diarchy.v1.Diarchy.Rebalance:input_type -> diarchy.v1.RebalanceRequest
+	74,  // 137: diarchy.v1.Diarchy.SetAutoMoves:input_type -> diarchy.v1.SetAutoMovesRequest
+	76,  // 138: diarchy.v1.Diarchy.SetTied:input_type -> diarchy.v1.SetTiedRequest
+	78,  // 139: diarchy.v1.Diarchy.PlaceLeader:input_type -> diarchy.v1.PlaceLeaderRequest
+	80,  // 140: diarchy.v1.Diarchy.SetLeaderZones:input_type -> diarchy.v1.SetLeaderZonesRequest
+	82,  // 141: diarchy.v1.Diarchy.SetStandby:input_type -> diarchy.v1.SetStandbyRequest
+	84,  // 142: diarchy.v1.Diarchy.TakeOver:input_type -> diarchy.v1.TakeOverRequest
+	87,  // 143: diarchy.v1.Diarchy.SetQuota:input_type -> diarchy.v1.SetQuotaRequest
+	89,  // 144: diarchy.v1.Diarchy.SetLimits:input_type -> diarchy.v1.SetLimitsRequest
+	91,  // 145: diarchy.v1.Diarchy.SetOnCrash:input_type -> diarchy.v1.SetOnCrashRequest
+	93,  // 146: diarchy.v1.Diarchy.SwitchEngine:input_type -> diarchy.v1.SwitchEngineRequest
+	167, // 147: diarchy.v1.Diarchy.ListAccess:input_type -> diarchy.v1.ListAccessRequest
+	169, // 148: diarchy.v1.Diarchy.SetAccess:input_type -> diarchy.v1.SetAccessRequest
+	171, // 149: diarchy.v1.Diarchy.RemoveAccess:input_type -> diarchy.v1.RemoveAccessRequest
+	8,   // 150: diarchy.v1.Diarchy.Propose:output_type -> diarchy.v1.ProposeResponse
+	10,  // 151: diarchy.v1.Diarchy.Query:output_type -> diarchy.v1.QueryResponse
+	16,  // 152: diarchy.v1.Diarchy.Stream:output_type -> diarchy.v1.StreamResponse
+	18,  // 153: diarchy.v1.Diarchy.OpenSession:output_type -> diarchy.v1.OpenSessionResponse
+	20,  // 154: diarchy.v1.Diarchy.CloseSession:output_type -> diarchy.v1.CloseSessionResponse
+	22,  // 155: diarchy.v1.Diarchy.KeepAlive:output_type -> diarchy.v1.KeepAliveResponse
+	24,  // 156: diarchy.v1.Diarchy.AwaitCalls:output_type -> diarchy.v1.AwaitCallsResponse
+	26,  // 157: diarchy.v1.Diarchy.GiveUp:output_type -> diarchy.v1.CallEnd
+	29,  // 158: diarchy.v1.Diarchy.Events:output_type -> diarchy.v1.EventsResponse
+	31,  // 159: diarchy.v1.Diarchy.WatchKeys:output_type -> diarchy.v1.WatchKeysResponse
+	175, // 160: diarchy.v1.Diarchy.ListConsumers:output_type -> diarchy.v1.ListConsumersResponse
+	176, // 161: diarchy.v1.Diarchy.CreateConsumer:output_type -> diarchy.v1.ConsumerChanged
+	176, // 162: diarchy.v1.Diarchy.DeleteConsumer:output_type -> diarchy.v1.ConsumerChanged
+	180, // 163: diarchy.v1.Diarchy.FetchEvents:output_type -> diarchy.v1.FetchEventsResponse
+	176, // 164: diarchy.v1.Diarchy.AckEvents:output_type -> diarchy.v1.ConsumerChanged
+	176, // 165: diarchy.v1.Diarchy.SkipEvents:output_type -> diarchy.v1.ConsumerChanged
+	176, // 166: diarchy.v1.Diarchy.ReleaseConsumer:output_type -> diarchy.v1.ConsumerChanged
+	176, // 167: diarchy.v1.Diarchy.ResumeConsumer:output_type -> diarchy.v1.ConsumerChanged
+	35,  // 168: diarchy.v1.Diarchy.Tail:output_type -> diarchy.v1.TailResponse
+	37,  // 169: diarchy.v1.Diarchy.WaitIndex:output_type -> diarchy.v1.WaitIndexResponse
+	52,  // 170: diarchy.v1.Diarchy.ListGroups:output_type -> diarchy.v1.ListGroupsResponse
+	54,  // 171: diarchy.v1.Diarchy.GroupStatus:output_type -> diarchy.v1.GroupStatusResponse
+	60,  // 172: diarchy.v1.Diarchy.CreateGroup:output_type -> diarchy.v1.CreateGroupResponse
+	60,  // 173: diarchy.v1.Diarchy.CreateGroupFrom:output_type -> diarchy.v1.CreateGroupResponse
+	62,  // 174: diarchy.v1.Diarchy.DestroyGroup:output_type -> diarchy.v1.DestroyGroupResponse
+	64,  // 175: diarchy.v1.Diarchy.ChangeMembership:output_type -> diarchy.v1.ChangeMembershipResponse
+	102, // 176: diarchy.v1.Diarchy.Replace:output_type -> diarchy.v1.ReplaceResponse
+	104, // 177: diarchy.v1.Diarchy.Transfer:output_type -> diarchy.v1.TransferResponse
+	106, // 178: diarchy.v1.Diarchy.Upgrade:output_type -> diarchy.v1.UpgradeResponse
+	106, // 179: diarchy.v1.Diarchy.TryUpgrade:output_type -> diarchy.v1.UpgradeResponse
+	112, // 180: diarchy.v1.Diarchy.Revert:output_type -> diarchy.v1.RevertResponse
+	114, // 181: diarchy.v1.Diarchy.Rebuild:output_type -> diarchy.v1.RebuildResponse
+	116, // 182: diarchy.v1.Diarchy.Accept:output_type -> diarchy.v1.AcceptResponse
+	122, // 183: diarchy.v1.Diarchy.CheckStates:output_type -> diarchy.v1.CheckStatesResponse
+	118, // 184: diarchy.v1.Diarchy.Shrink:output_type -> diarchy.v1.ShrinkResponse
+	120, // 185: diarchy.v1.Diarchy.Purge:output_type -> diarchy.v1.PurgeResponse
+	125, // 186: diarchy.v1.Diarchy.Resolve:output_type -> diarchy.v1.ResolveResponse
+	127, // 187: diarchy.v1.Diarchy.TakeSnapshot:output_type -> diarchy.v1.SnapshotReport
+	131, // 188: diarchy.v1.Diarchy.Checksum:output_type -> diarchy.v1.ChecksumResponse
+	133, // 189: diarchy.v1.Diarchy.ReadState:output_type -> diarchy.v1.ReadStateResponse
+	136, // 190: diarchy.v1.Diarchy.Select:output_type -> diarchy.v1.SelectResponse
+	140, // 191: diarchy.v1.Diarchy.SaveSnapshot:output_type -> diarchy.v1.SaveSnapshotResponse
+	140, // 192: diarchy.v1.Diarchy.Export:output_type -> diarchy.v1.SaveSnapshotResponse
+	127, // 193: diarchy.v1.Diarchy.RestoreSnapshot:output_type -> diarchy.v1.SnapshotReport
+	144, // 194: diarchy.v1.Diarchy.ListNodes:output_type -> diarchy.v1.ListNodesResponse
+	148, // 195: diarchy.v1.Diarchy.Members:output_type -> diarchy.v1.MembersResponse
+	150, // 196: diarchy.v1.Diarchy.Join:output_type -> diarchy.v1.JoinResponse
+	152, // 197: diarchy.v1.Diarchy.Leave:output_type -> diarchy.v1.LeaveResponse
+	154, // 198: diarchy.v1.Diarchy.ForceLeave:output_type -> diarchy.v1.ForceLeaveResponse
+	158, // 199: diarchy.v1.Diarchy.ListPlugins:output_type -> diarchy.v1.ListPluginsResponse
+	160, // 200: diarchy.v1.Diarchy.PluginInfo:output_type -> diarchy.v1.PluginInfoResponse
+	162, // 201: diarchy.v1.Diarchy.Status:output_type -> diarchy.v1.StatusResponse
+	164, // 202: diarchy.v1.Diarchy.Version:output_type -> diarchy.v1.VersionResponse
+	66,  // 203: diarchy.v1.Diarchy.ReleaseStatus:output_type -> diarchy.v1.ReleaseStatusResponse
+	69,  // 204: diarchy.v1.Diarchy.FinishUpgrade:output_type -> diarchy.v1.FinishUpgradeResponse
+	100, // 205: diarchy.v1.Diarchy.DrainNode:output_type -> diarchy.v1.DrainNodeResponse
+	96,  // 206: diarchy.v1.Diarchy.ReserveTermination:output_type -> diarchy.v1.ReserveTerminationResponse
+	98,  // 207: diarchy.v1.Diarchy.ReleaseTermination:output_type -> diarchy.v1.ReleaseTerminationResponse
+	71,  // 208: diarchy.v1.Diarchy.Rebalance:output_type -> diarchy.v1.RebalanceResponse
+	75,  // 209: diarchy.v1.Diarchy.SetAutoMoves:output_type -> diarchy.v1.SetAutoMovesResponse
+	77,  // 210: diarchy.v1.Diarchy.SetTied:output_type -> diarchy.v1.SetTiedResponse
+	79,  // 211: diarchy.v1.Diarchy.PlaceLeader:output_type -> diarchy.v1.PlaceLeaderResponse
+	81,  // 212: diarchy.v1.Diarchy.SetLeaderZones:output_type -> diarchy.v1.SetLeaderZonesResponse
+	83,  // 213: diarchy.v1.Diarchy.SetStandby:output_type -> diarchy.v1.SetStandbyResponse
+	85,  // 214: diarchy.v1.Diarchy.TakeOver:output_type -> diarchy.v1.TakeOverResponse
+	88,  // 215: diarchy.v1.Diarchy.SetQuota:output_type -> diarchy.v1.SetQuotaResponse
+	90,  // 216: diarchy.v1.Diarchy.SetLimits:output_type -> diarchy.v1.SetLimitsResponse
+	92,  // 217: diarchy.v1.Diarchy.SetOnCrash:output_type -> diarchy.v1.SetOnCrashResponse
+	94,  // 218: diarchy.v1.Diarchy.SwitchEngine:output_type -> diarchy.v1.SwitchEngineResponse
+	168, // 219: diarchy.v1.Diarchy.ListAccess:output_type -> diarchy.v1.ListAccessResponse
+	170, // 220: diarchy.v1.Diarchy.SetAccess:output_type -> diarchy.v1.SetAccessResponse
+	172, // 221: diarchy.v1.Diarchy.RemoveAccess:output_type -> diarchy.v1.RemoveAccessResponse
+	150, // [150:222] is the sub-list for method output_type
+	78,  // [78:150] is the sub-list for method input_type
+	78,  // [78:78] is the sub-list for extension type_name
+	78,  // [78:78] is the sub-list for extension extendee
+	0,   // [0:78] is the sub-list for field type_name
 }
 
 func init() { file_diarchy_proto_init() }

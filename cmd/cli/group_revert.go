@@ -113,7 +113,7 @@ func stepsRunAgain(ctx context.Context, t *target, group, path string) string {
 	}
 	asking, cancel := context.WithTimeout(ctx, min(t.timeout, 5*time.Second))
 	defer cancel()
-	found, err := t.Group(group).Select(asking, "select count(*) from diarchy_migrations", 1)
+	found, err := t.Group(group).SelectFromLeader(asking, "select count(*) from diarchy_migrations", 1)
 	if err != nil || len(found.Rows) != 1 {
 		return ""
 	}

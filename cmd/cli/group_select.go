@@ -11,6 +11,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/display"
@@ -20,16 +21,21 @@ const groupSelectLong = `Run one statement that only reads on the leader of a gr
 SQLite. It holds up no command, and ends with Ctrl-C, at --timeout, or after a minute. This needs
 the same right as a backup. For longer work, 'diarchy backup sqlite' makes a file.
 
+The result has every command that was acknowledged before. With --consistency leader, no quorum
+confirms that, so it also works in a halted group. If the rows do not fit into one response, the
+exit code is 1.
+
 --tsv is for scripts: one line for each row, tabs between the values, and no heading. It writes
-\t, \n, \r and \\ within a text, \N for NULL, and \x with hexadecimal digits for a blob. If rows
-are cut off, its exit code is 1.`
+\t, \n, \r and \\ within a text, \N for NULL, and \x with hexadecimal digits for a blob. With it,
+the exit code is also 1 if --limit cuts rows off.`
 
 func groupSelectCommand() *cobra.Command {
 	var limit int32
 	var tsv bool
+	var level string
 	cmd := &cobra.Command{
 		Use: "select GROUP STATEMENT", Short: "Run a SELECT on a state machine that keeps its state in SQLite", Long: groupSelectLong,
-		Example: "  diarchy group select orders 'select item, count from items order by count desc'\n  diarchy group select orders 'select * from items' --tsv --limit 100000",
+		Example: "  diarchy group select orders 'select item, count from items order by count desc'\n  diarchy group select orders 'select * from items' --tsv",
 		Args:    exactly("GROUP", "STATEMENT"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if limit < 1 || limit > service.SelectLimitMax {
@@ -38,8 +44,14 @@ func groupSelectCommand() *cobra.Command {
 			if tsv && jsonOutput(cmd) {
 				return usagef("--tsv does not go with -o json")
 			}
+			run := (*client.Group).Select
+			if level == "leader" {
+				run = (*client.Group).SelectFromLeader
+			} else if level != "linearizable" {
+				return usagef("--consistency %q: expected linearizable or leader", level)
+			}
 			return call(cmd, func(ctx context.Context, t *target) error {
-				found, err := t.Group(args[0]).Select(ctx, args[1], limit)
+				found, err := run(t.Group(args[0]), ctx, args[1], limit)
 				if err != nil {
 					return err
 				}
@@ -47,7 +59,9 @@ func groupSelectCommand() *cobra.Command {
 			})
 		},
 	}
-	cmd.Flags().Int32Var(&limit, "limit", service.SelectLimit, "print at most so many rows")
+	cmd.Flags().Int32Var(&limit, "limit", service.SelectLimitMax, "print at most so many rows")
+	cmd.Flags().StringVar(&level, "consistency", "linearizable", "consistency of the read: linearizable or leader")
+	complete(cmd, "consistency", "linearizable", "leader")
 	cmd.Flags().BoolVar(&tsv, "tsv", false, "print the values between tabs, for scripts")
 	return cmd
 }
@@ -62,7 +76,6 @@ func printSelection(cmd *cobra.Command, found *pb.SelectResponse, limit int, tsv
 	switch {
 	case jsonOutput(cmd):
 		printJSON(cmd.OutOrStdout(), map[string]any{"number": found.GetNumber(), "columns": notNil(found.GetColumns()), "rows": rows, "more": found.GetMore()})
-		return nil
 	case tsv:
 		err = writeTSV(valueOutput(cmd), rows)
 	default:
@@ -71,15 +84,20 @@ func printSelection(cmd *cobra.Command, found *pb.SelectResponse, limit int, tsv
 	if err != nil || !found.GetMore() {
 		return err
 	}
-	cut := fmt.Sprintf("only the first %d rows were printed: raise --limit, up to %d", len(rows), service.SelectLimitMax)
-	if len(rows) < limit || limit == service.SelectLimitMax {
-		cut = fmt.Sprintf("only the first %d rows fit into an answer: select less, or go on after the last key", len(rows))
+	cut := fmt.Sprintf("only the first %d rows fit into an answer: select less, or go on after the last key", len(rows))
+	isAsked := len(rows) == limit && limit < service.SelectLimitMax
+	if isAsked {
+		cut = fmt.Sprintf("only the first %d rows were printed: raise --limit, up to %d", len(rows), service.SelectLimitMax)
 	}
-	if tsv {
-		return errors.New(cut)
+	switch {
+	case isAsked && !tsv:
+		fmt.Fprintln(cmd.ErrOrStderr(), "#", cut)
+		return nil
+	case jsonOutput(cmd): // the output stays one object
+		fmt.Fprintln(cmd.ErrOrStderr(), "#", cut)
+		return &silent{errors.New(cut)}
 	}
-	fmt.Fprintln(cmd.ErrOrStderr(), "#", cut)
-	return nil
+	return errors.New(cut)
 }
 
 // cellText writes a value of a row with the given word for NULL, format for bytes, and function for text.

@@ -5,6 +5,7 @@ import (
 	"testing"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/service"
 )
 
 func TestRowsKeepTheirValuesInEveryOutput(t *testing.T) {
@@ -26,8 +27,11 @@ func TestRowsKeepTheirValuesInEveryOutput(t *testing.T) {
 		if format == "json" {
 			got = strings.Join(strings.Fields(got), "")
 		}
-		if got != want || (err != nil) != (format == "tsv") || strings.Contains(notes.String(), "raise --limit") != (format == "table") {
+		if got != want || (err != nil) != (format == "tsv") || strings.Contains(notes.String(), "raise --limit") != (format != "tsv") {
 			t.Errorf("%s:\n%q\nwant\n%q\nwith %q, %v", format, got, want, &notes, err)
+		}
+		if printSelection(cmd, found, service.SelectLimitMax, format == "tsv") == nil {
+			t.Errorf("%s: rows are missing, although nobody has asked for a limit", format)
 		}
 	}
 }

@@ -239,18 +239,24 @@ func kvListCommand() *cobra.Command {
 	var keysOnly bool
 	cmd := &cobra.Command{
 		Use: "list [PREFIX]", Short: "List keys in order",
+		Long:    "Print all keys that begin with PREFIX, in order. A long list takes several reads, so it may\nshow writes that happen meanwhile.",
 		Example: "  diarchy kv list\n  diarchy kv list user/ --limit 10 --keys", Args: between(nil, []string{"PREFIX"}),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			consistency, err := parseConsistency(level)
 			if err != nil {
 				return err
 			}
-			q := kv.List{Prefix: strings.Join(args, ""), After: after, Limit: limit, KeysOnly: keysOnly}
+			if limit < 0 {
+				return usagef("--limit %d: expected a number of keys", limit)
+			}
+			q := kv.List{Prefix: strings.Join(args, ""), After: after, KeysOnly: keysOnly}
 			if err := kv.CheckQuery(kv.ListQuery(q)); err != nil {
 				return &usageError{err.Error()}
 			}
 			return call(cmd, onGroup(cmd, (*target).kvGroup, func(ctx context.Context, g *client.Group) error {
-				items, more, err := g.KV().List(ctx, q, readOptions(consistency))
+				items, more, err := listPages(q, limit, func(page kv.List) ([]kv.Item, bool, error) {
+					return g.KV().List(ctx, page, readOptions(consistency))
+				})
 				if err != nil {
 					return err
 				}
@@ -259,11 +265,30 @@ func kvListCommand() *cobra.Command {
 		},
 	}
 	readFlags(cmd, &level)
-	cmd.Flags().IntVar(&limit, "limit", kv.DefaultListItems, "maximum number of keys")
+	cmd.Flags().IntVar(&limit, "limit", 0, "print at most so many keys (default: all)")
 	cmd.Flags().StringVar(&after, "after", "", "list only keys after this one")
 	allowEmpty(cmd, "after")
 	cmd.Flags().BoolVar(&keysOnly, "keys", false, "print keys without their values")
 	return cmd
+}
+
+// listPages reads one page after another, until it has all keys, or "limit" unless that is 0.
+func listPages(q kv.List, limit int, read func(kv.List) ([]kv.Item, bool, error)) (items []kv.Item, more bool, _ error) {
+	for {
+		q.Limit = kv.MaxListItems
+		if limit > 0 {
+			q.Limit = min(q.Limit, limit-len(items))
+		}
+		page, more, err := read(q)
+		if err != nil {
+			return nil, false, err
+		}
+		items = append(items, page...)
+		if !more || len(items) == limit {
+			return items, more, nil
+		}
+		q.After = items[len(items)-1].Key
+	}
 }
 
 func errNoKey(what string) error {

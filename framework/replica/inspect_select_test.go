@@ -63,6 +63,24 @@ func TestAStatementThatFillsTheDiskIsEnded(t *testing.T) {
 	}
 }
 
+func TestDeposedLeaderAnswersOnlyAnUnconfirmedStatement(t *testing.T) {
+	r := newRig(t, func(r *rig) {
+		r.cfg.Machine = func(context.Context) (fsm.Machine, error) {
+			return &sorting{database: database{databases: &databases{}, version: "1"}}, nil
+		}
+	})
+	r.mustAdd(1, service.Session{})
+	r.engine.Mu.Lock()
+	r.engine.NotLeader = true
+	r.engine.Mu.Unlock()
+	if _, err := r.g.Select(t.Context(), service.SelectQuery{Statement: "short"}); !errors.Is(err, engine.ErrNotLeader) {
+		t.Errorf("by default: %v", err)
+	}
+	if _, err := r.g.Select(t.Context(), service.SelectQuery{Statement: "short", Consistency: service.FromLeader}); err != nil {
+		t.Errorf("without a quorum's confirmation: %v", err)
+	}
+}
+
 func TestASortIsEndedBeforeTheDiskIsShort(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		isSorting := new(atomic.Bool)

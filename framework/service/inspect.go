@@ -23,7 +23,7 @@ type Inspector interface {
 
 // Selector is for services that run an operator's SQL. *Node implements it.
 type Selector interface {
-	// Select runs a statement that only reads on the leader's machine, which no quorum confirms. It ends with ctx, or after
+	// Select runs a statement that only reads on the leader's machine. It ends with ctx, or after
 	// SelectTimeMax. The error is ErrUnsupported if the machine is no database, and ErrInvalid if the statement fails or takes too long.
 	Select(ctx context.Context, group string, q SelectQuery) (Selection, error)
 }
@@ -33,6 +33,8 @@ type SelectQuery struct {
 	Statement string `json:"statement"`
 	// Limit is how many rows are returned at most; 0 for SelectLimit.
 	Limit int `json:"limit"`
+	// Consistency is that of the read. The leader always answers, so Stale is the same as FromLeader.
+	Consistency Consistency `json:"consistency,omitempty"`
 }
 
 // The limits of a SelectQuery and of its rows.

@@ -36,6 +36,8 @@ type Config struct {
 	Launcher   *instance.Launcher // for the state machine that makes examples
 
 	Status func() service.ReplicaStatus
+	// AwaitReadIndex waits until the replica has applied every command that was answered before the call.
+	AwaitReadIndex func(context.Context) error
 	// CheckFresh returns an error if the replica may be too far behind to be inspected.
 	CheckFresh  func(context.Context) error
 	IsLowOnDisk func() bool

@@ -36,6 +36,11 @@ func (in *Inspector) Select(ctx context.Context, q service.SelectQuery) (service
 	case q.Statement == "" || len(q.Statement) > service.StatementBytesMax:
 		return service.Selection{}, engine.ErrInvalid.Because("a statement has 1 to %d bytes", service.StatementBytesMax)
 	}
+	if q.Consistency == service.Linearizable {
+		if err := in.cfg.AwaitReadIndex(ctx); err != nil {
+			return service.Selection{}, err
+		}
+	}
 	if err := in.cfg.CheckFresh(ctx); err != nil {
 		return service.Selection{}, err
 	}
