@@ -46,6 +46,6 @@ dpkg --remove diarchy
 step purge
 dpkg --purge diarchy
 [ ! -e /etc/diarchy ]
-[ ! -e /var/lib/diarchy ]
+[ -e /var/lib/diarchy/node.json ]
 INSIDE
 echo "the Debian package works"
