@@ -151,7 +151,7 @@ func runDev(ctx context.Context, io stdio, r *dev.Run, c devChoice) error {
 	default:
 		r.Site = func(lab *dev.Lab, l net.Listener) func() { return watch.Serve(lab, l, release.This().Version, termOf) }
 		if r.Project != nil {
-			defer listenForKey(io.in, r.Project)()
+			defer listenForKey(io.in, r)()
 		}
 		err = r.Serve(ctx)
 	}

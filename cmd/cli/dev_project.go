@@ -3,6 +3,7 @@ package cli
 import (
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"os"
 	"path/filepath"
@@ -55,19 +56,30 @@ func devProject(r *dev.Run, c devChoice, spec plugins.Spec) (*dev.Project, error
 }
 
 // listenForKey lets a key start the project's groups afresh, if the input is a terminal.
-func listenForKey(in io.Reader, p *dev.Project) (stop func()) {
+func listenForKey(in io.Reader, r *dev.Run) (stop func()) {
 	if stop = readKeys(in); stop == nil {
 		return func() {}
 	}
-	p.HasKey = true
-	go func() {
-		for typed := make([]byte, 64); ; { // more than one byte at a time is pasted text, or an arrow key
-			if n, err := in.Read(typed); err != nil {
-				return
-			} else if n == 1 && typed[0] == dev.AfreshKey {
-				notify.Poke(p.Afresh)
-			}
-		}
-	}()
+	r.Project.HasKey = true
+	go followKeys(in, r)
 	return stop
+}
+
+// followKeys asks before it empties groups whose data the user has chosen to keep.
+func followKeys(in io.Reader, r *dev.Run) {
+	hasAsked := false
+	for typed := make([]byte, 64); ; {
+		n, err := in.Read(typed)
+		if err != nil {
+			return
+		}
+		key := string(typed[:n]) // more than one byte at a time is pasted text, or an arrow key
+		switch {
+		case hasAsked && key == "y", !r.Keep && key == string(dev.AfreshKey):
+			notify.Poke(r.Project.Afresh)
+		case key == string(dev.AfreshKey):
+			fmt.Fprintf(r.Out, "That deletes the groups' data in %s. Press y to do it, or another key to keep it.\n", r.Dir)
+		}
+		hasAsked = r.Keep && key == string(dev.AfreshKey)
+	}
 }
