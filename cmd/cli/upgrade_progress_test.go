@@ -60,6 +60,7 @@ func TestUpgradeWaitsWhileThereIsProgress(t *testing.T) {
 		expect("group upgrade g --plugin slow --timeout 20s", true, "--timeout 20s has ended the wait")
 		expect("group upgrade g --plugin slow --dry-run", false, "commands will wait for about 45s")
 		expect("group upgrade g --plugin slow", false, "n1: copying the state", "n1: switching", "runs slow", "is kept in n1:")
+		expect("node drain n1", true, "n1 has the last copy", "was not drained", "--i-accept-loss")
 		expect("consumer create g mail", false, "")
 		expect("kv put k w --group g", false, "")
 		expect("group revert g", true, "discards 1 command.", "--from plugin:slow --confirm g", "would stop consumer mail")

@@ -184,7 +184,7 @@ func (y *year) growAndShrink() {
 	time.Sleep(10 * time.Second) // a younger node gets no planned moves
 	y.must("rebalance", "--timeout", patience)
 	for _, s := range shuffled(y.rand, y.servers)[:2] {
-		y.must("node", "drain", s.name, "--shrink", "--timeout", patience)
+		y.must("node", "drain", s.name, "--shrink", "--i-accept-loss", "--timeout", patience)
 		y.awaitExit(s)
 		y.terminate(s)
 	}

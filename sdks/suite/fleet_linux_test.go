@@ -284,5 +284,5 @@ func (f *fleet) gate(s *instance) {
 
 func (f *fleet) hook(s *instance) {
 	f.t.Helper()
-	f.until(s.name+" has left", "node", "drain", "--self", "--addr", s.addr())
+	f.until(s.name+" has left", "node", "drain", "--self", "--i-accept-loss", "--addr", s.addr())
 }
