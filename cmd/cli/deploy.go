@@ -26,7 +26,8 @@ const deployLong = `Build a state machine, sign it, send it to the nodes, and ma
 PATH is a project in Go, Python or TypeScript, or a built file. It may also be a signed build from
 'diarchy plugin sign' or 'diarchy plugin fetch', which is sent unchanged and needs no --key.
 
-A group that does not exist is created. Any other is upgraded as by 'diarchy group upgrade',
+A group that does not exist is created; if another group runs the program, that needs --create,
+because the name may be misspelt. An existing group is upgraded as by 'diarchy group upgrade',
 after a trial on its state, and one that is halted goes on with the new build. If anything fails,
 the old build keeps serving. The exit code is 1 if the build fails its trial.
 Without --timeout, an upgrade may take as long as it makes progress. Run the command again to
@@ -46,13 +47,13 @@ same trial; 'diarchy group revert' also returns to the earlier state. --sign-aga
 the signature of another key, if the file of --signers allows its old one.`
 
 type deployFlags struct {
-	group, key               string
-	history, back, signAgain bool
-	allowDowngrade           bool
-	build                    buildFlags
-	upgrade                  client.UpgradeOptions
-	spec                     func(name string) (*pb.GroupSpec, error)
-	forNewGroups             []string // the names of the flags behind "spec"
+	group, key                string
+	history, back, signAgain  bool
+	allowDowngrade, mayCreate bool
+	build                     buildFlags
+	upgrade                   client.UpgradeOptions
+	spec                      func(name string) (*pb.GroupSpec, error)
+	forNewGroups              []string // the names of the flags behind "spec"
 }
 
 func deployCommand() *cobra.Command {
@@ -87,6 +88,7 @@ func deployCommand() *cobra.Command {
 	}
 	f.spec = groupSpecFlags(cmd)
 	fs := cmd.Flags()
+	fs.BoolVar(&f.mayCreate, "create", false, "create the group although another one runs this program")
 	fs.VisitAll(func(flag *pflag.Flag) { f.forNewGroups = append(f.forNewGroups, flag.Name) })
 	upgradeFlags(cmd, &f.upgrade)
 	f.build.add(cmd)
@@ -210,6 +212,11 @@ func (d *deployment) ship(ctx context.Context, path string) error {
 	if err != nil {
 		return err
 	}
+	if d.have.Machine == "" && !d.mayCreate {
+		if err := d.checkFirstGroup(ctx, b.Name); err != nil {
+			return err
+		}
+	}
 	rep, err := d.send(ctx, b.bundle()) // also if it runs: nodes may have lost it
 	if denied := err; client.CodeOf(denied) == pb.CodeDenied && otherwise != nil {
 		d.say("the name %s was denied: trying that of the project's directory", b.Name)
@@ -232,6 +239,24 @@ func (d *deployment) ship(ctx context.Context, path string) error {
 		d.say("not used, because group %s exists: --%s", d.group, strings.Join(given, ", --"))
 	}
 	return d.change(ctx, b.Machine())
+}
+
+// checkFirstGroup refuses to create a second group for a program, which is what a misspelt --group would do.
+func (d *deployment) checkFirstGroup(ctx context.Context, program string) error {
+	ctx, cancel := context.WithTimeout(ctx, d.t.timeout)
+	defer cancel()
+	groups, err := d.t.Groups(ctx)
+	if err != nil && client.CodeOf(err) != pb.CodeDenied { // a caller may have the right to deploy, and not to list
+		return err
+	}
+	for _, g := range groups {
+		other, machine := g.GetSpec().GetName(), g.GetSpec().GetMachine()
+		if other != d.group && service.IsDeployed(machine) && programs.NameOf(machine) == program {
+			return usagef("there is no group %s, and group %s runs the program %s: correct --group, or add --create for a further group; nothing was changed",
+				d.group, other, program)
+		}
+	}
+	return nil
 }
 
 func (d *deployment) send(ctx context.Context, b programs.Bundle) (client.ProgramReport, error) {

@@ -198,7 +198,7 @@ func TestTwentyGroupsUnderLoad_long(t *testing.T) {
 	s := newSite(t, "")
 	project := []string{goProject, "--name", "orders"}
 	s.deploy(0, "created group", append(project, "--group", "orders-raft", "--engine", "raft")...)
-	s.deploy(0, "created group", append(project, "--group", "orders-vsr", "--engine", "vsr")...)
+	s.deploy(0, "created group", append(project, "--group", "orders-vsr", "--engine", "vsr", "--create")...)
 	c, err := client.New(client.Config{Addresses: s.ClientAddrs(), TLS: s.tls})
 	s.check(err)
 	defer c.Close()

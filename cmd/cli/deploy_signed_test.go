@@ -65,7 +65,8 @@ func TestSignedBuildIsPromotedWithoutAKey(t *testing.T) {
 		if readAll(m.t, fetched) != readAll(m.t, first) {
 			m.t.Error("the fetched build is not the signed one")
 		}
-		m.expect("deploy "+fetched+" --group shop-b --replicas 1", `created group shop-b \(shop@1\+`)
+		m.expect("deploy "+fetched+" --group shop-b --replicas 1", "failure: .*group shop-a runs the program shop.*--create")
+		m.expect("deploy "+fetched+" --group shop-b --replicas 1 --create", `created group shop-b \(shop@1\+`)
 		m.expect("deploy "+second+" --group shop-*", "2 upgraded")
 
 		if _, said := m.expect("deploy "+m.sign("other", "3")+" --group shop-a", "failure: .*does not allow the key[^;]*; nothing was changed$"); strings.Contains(said, "trying") {
@@ -105,7 +106,7 @@ func TestFailedTrialIsNoWrongUsage(t *testing.T) {
 		broken := "deploy " + m.sign("key", "broken")
 		for command, want := range map[string]int{
 			broken + " --group shop-a": exitRefused, broken + " --group shop-a --dry-run": exitRefused, broken + " --group shop-*": exitRefused,
-			broken + " --group new --replicas 1": exitRefused, "group upgrade shop-a --plugin none@1": exitRefused,
+			broken + " --group new --replicas 1 --create": exitRefused, "group upgrade shop-a --plugin none@1": exitRefused,
 			broken + " --group shop-a --dry-runn": exitUsage,
 		} {
 			if code, said := m.exitOf(command); code != want {
@@ -188,9 +189,9 @@ func TestGoBuildIsNamedAfterItsImportPath_extended(t *testing.T) {
 		deploy(clone, "--group a --replicas 1", `created group a \(shop\+`)
 		deploy(legacy, "--group a", "nothing to do")
 		allow("legacy")
-		deploy(clone, "--group b --replicas 1", "failure: .*for the name shop;")
-		deploy(legacy, "--group b --replicas 1 --name shop", "failure: .*for the name shop;")
-		deploy(legacy, "--group b --replicas 1", `created group b \(legacy\+`)
+		deploy(clone, "--group b --replicas 1 --create", "failure: .*for the name shop;")
+		deploy(legacy, "--group b --replicas 1 --create --name shop", "failure: .*for the name shop;")
+		deploy(legacy, "--group b --replicas 1 --create", `created group b \(legacy\+`)
 		allow("*")
 		deploy(legacy, "--group b --version 2", `runs legacy@2\+`)
 		deploy(legacy, "--group b* --version 3", `legacy@3\+.*1 upgraded`)
