@@ -24,15 +24,15 @@ replicas at once. That DISCARDS EVERY COMMAND SINCE. The leader first saves the 
 a backup, if it can. As after a restore, the group's sessions end, and its history gets a new
 id. Without --confirm, it says how many commands would be discarded.
 
---from names the build to leave, and the revert is refused if the group runs another. Without
-it, the revert is refused after a deploy that has failed, because that has changed nothing.
+--confirm needs --from, which names the build to leave. The revert is refused if the group runs
+another, as after a deploy that has failed and so has changed nothing.
 
 To return only to the build, and keep the state, use 'diarchy deploy --back'.`
 
 func groupRevertCommand() *cobra.Command {
 	var confirm, from string
 	cmd := &cobra.Command{
-		Use: "revert GROUP [--from BUILD] --confirm GROUP", Short: "Roll back to the build and the state from before the last deploy",
+		Use: "revert GROUP [--from BUILD --confirm GROUP]", Short: "Roll back to the build and the state from before the last deploy",
 		Long:    groupRevertLong,
 		Example: "  diarchy group revert orders\n  diarchy group revert orders --from plugin:orders@2 --confirm orders",
 		Args:    exactly("GROUP"),
@@ -41,7 +41,7 @@ func groupRevertCommand() *cobra.Command {
 				from = machineOfBuild(from)
 			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				return revert(ctx, cmd, t, args[0], from, confirm == args[0])
+				return revert(ctx, cmd, t, args[0], from, confirm == args[0] && from != "")
 			})
 		},
 	}
@@ -71,11 +71,7 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 	if t.given > 0 { // otherwise it may take as long as the state needs, like a restore
 		ctx = limited
 	}
-	if from == "" { // a node's Service may have only Revert
-		r, err = t.Group(group).Revert(ctx)
-	} else {
-		r, err = t.Group(group).RevertFrom(ctx, from)
-	}
+	r, err = t.Group(group).RevertFrom(ctx, from)
 	if err != nil {
 		return failedTrial(err)
 	}

@@ -36,7 +36,7 @@ var withoutQuorum = map[string]string{
 	"group add-learner": "g n3", "group create": "other", "group demote": "g n3", "group destroy": "g --confirm g",
 	"group engine": "g raft", "group events": "g topic", "group export": "g g.export", "group on-crash": "g skip",
 	"group place-leader": "g --node n1", "group promote": "g n3", "group quota": "g 1GiB", "group limits": "g --keys 5", "group rebuild": "g n1",
-	"group remove": "g n3", "group replace": "g n3 n2", "group resolve": "g --at 1 --skip", "group revert": "g --confirm g",
+	"group remove": "g n3", "group replace": "g n3 n2", "group resolve": "g --at 1 --skip", "group revert": "g --from builtin:kv --confirm g",
 	"group select": "g select", "group snapshot restore": "g g.backup --confirm g", "group snapshot save": "g other.backup",
 	"group upgrade": "g --plugin p", "kv cas": "k 0 v", "kv delete": "k", "kv get": "k", "kv put": "k v",
 	"lock": "l -- true", "node drain": "n3",

@@ -67,7 +67,8 @@ func TestUpgradeWaitsWhileThereIsProgress(t *testing.T) {
 		expect("group status g", false, "the states are not compared: ")
 		expect("group revert g --from= --confirm g", true, "--from is empty")
 		expect("group revert g --from other@2 --confirm g", true, "runs plugin:slow, not other@2")
-		expect("group revert g --confirm g", false, "has returned to builtin:kv", "up to command 2, is kept in n1:", "consumer mail of group g has stopped")
+		expect("group revert g --confirm g", true, "repeat with --from plugin:slow")
+		expect("group revert g --from plugin:slow --confirm g", false, "has returned to builtin:kv", "up to command 2, is kept in n1:", "consumer mail of group g has stopped")
 		expect("group revert g --confirm g", true, "A revert goes back one step only")
 	})
 }
