@@ -356,7 +356,8 @@ func backupRestoreCommand(stdio) *cobra.Command {
 			"already are kept, so it is safe to run the command again after an interruption.\n\n" +
 			"--group restores only some groups. --confirm replaces the data of a group that has some.\n\n" +
 			"--until restores from the continuous backup: each group gets its own last command up to\n" +
-			"that time. --as restores one group under another name, beside the one that runs.",
+			"that time. --as restores one group under another name, beside the one that runs.\n" +
+			"A destination that has a continuous backup needs --until, or the name of one of its files.",
 		Example: "  diarchy backup restore cluster.backup\n  diarchy backup restore -c /etc/diarchy/node.hcl --identity key.txt\n" +
 			"  diarchy backup restore cluster.backup --group orders --confirm orders\n" +
 			"  diarchy backup restore s3://backups/prod --group orders --until 2027-01-05T14:31:00Z --as orders-before",
@@ -414,7 +415,8 @@ func (way restoreWay) open(cmd *cobra.Command, args []string, keys []backup.Iden
 	} else if until == "" {
 		continuous, files = hasArchive(cmd.Context(), p)
 		if continuous && !way.both {
-			fmt.Fprintln(cmd.ErrOrStderr(), p.location, "also has a continuous backup: --until latest restores the newest commands too")
+			return nil, nil, usagef("%s has a continuous backup, whose newest commands are in no backup file: "+
+				"add --until latest, or name a file of 'diarchy backup list'; nothing was restored", p.location)
 		}
 		files, continuous = files || !continuous || !way.both, continuous && way.both
 	}

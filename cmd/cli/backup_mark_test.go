@@ -32,3 +32,13 @@ func TestBackupThatIsMarkedUnloadableIsNotTakenSilently(t *testing.T) {
 		}
 	}
 }
+
+func TestRestoreDoesNotLeaveOutAContinuousBackup(t *testing.T) {
+	place := t.TempDir()
+	archive := place + "/continuous/6495f67a-24e0-ce5e-b0b5-f57f9a2b59c7"
+	if err := os.MkdirAll(archive, 0o700); err != nil {
+		t.Fatal(err)
+	}
+	write(t, archive+"/object", "any")
+	expectExit(t, 2, "add --until latest", "backup", "restore", place, "--addr", closedPort(t))
+}
