@@ -62,8 +62,23 @@ func keepsTheWALShort(t *testing.T, path probeProgram) {
 	p.ask("15000009", "select length(v) from big where rowid = 1")
 }
 
-func (p *probe) walBytes() (bytes int64) {
-	files, _ := filepath.Glob(filepath.Join(p.dir, "*-wal"))
+// boundsTheWAL writes batches that each exceed the bound. None is answered before it is in the database's own file, so no two
+// share the WAL. In keepsTheWALShort, a reader lifts the bound.
+func boundsTheWAL(t *testing.T, path probeProgram) {
+	const megabytes = 55
+	p := path.start(t, all{"create table big (v)"})
+	for i := range int64(3) {
+		p.run("", numbers(megabytes)+"insert into big select zeroblob(1000000) from n")
+		if file, wal := p.bytesOf("*.db"), p.walBytes(); file < (i+1)*megabytes*1e6 || wal > 64<<20 {
+			t.Fatalf("after %d MB, the file has %d MB, and the WAL %d MB", (i+1)*megabytes, file/1e6, wal/1e6)
+		}
+	}
+}
+
+func (p *probe) walBytes() int64 { return p.bytesOf("*-wal") }
+
+func (p *probe) bytesOf(pattern string) (bytes int64) {
+	files, _ := filepath.Glob(filepath.Join(p.dir, pattern))
 	for _, file := range files {
 		if info, err := os.Stat(file); err == nil {
 			bytes += info.Size()

@@ -98,6 +98,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"select":                                  selects,
 	"verify can reverse unordered queries":    reversesUnorderedQueries,
 	"the WAL does not grow with the commands": keepsTheWALShort,
+	"the writer waits beside a long WAL":      boundsTheWAL,
 }
 
 func (l sqlLanguage) suite(t *testing.T) {

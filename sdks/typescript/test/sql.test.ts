@@ -16,7 +16,7 @@ import * as z from "zod";
 
 import * as pb from "../src/gen/fsm_pb.js";
 import { Service } from "../src/plugin/service.js";
-import { copyWhenAsked } from "../src/plugin/sql/checkpoints.js";
+import { copyWhenAsked, newFlags, type Flags } from "../src/plugin/sql/checkpoints.js";
 import { readRow } from "../src/plugin/sql/format.js";
 import { replaceFunctions } from "../src/plugin/sql/functions.js";
 import { connect, sqlite, supportsSql, type NativeStatement } from "../src/plugin/sql/native.js";
@@ -80,7 +80,7 @@ test("no checkpoint copies from a WAL that has started anew under it", needsSql,
       return Object.assign(super.prepare(sql), { get });
     }
   }
-  const parentPort = { on: (_: string, ask: (isPaused: Int32Array) => void) => ask(new Int32Array(1)), postMessage: () => {} };
+  const parentPort = { on: (_: string, ask: (flags: Flags) => void) => ask(newFlags()) };
   const modules: Record<string, unknown> = {
     "node:fs": process.getBuiltinModule("node:fs"),
     "node:sqlite": { DatabaseSync: Overtaken },
