@@ -40,6 +40,7 @@ type oneCopyCluster struct {
 	rig      *noderig.Cluster
 	isShort  atomic.Bool // n3 lacks memory
 	isUncut  bool        // the power has stayed on
+	isSQL    bool        // see bulky.Machine; from the nodes' next start
 	disks    [3]*memfs.FS
 	members  [3]*inprocess.Member
 	notes    [3]bulky.Notes
@@ -82,7 +83,7 @@ func (c *oneCopyCluster) must(err error) {
 }
 
 func (c *oneCopyCluster) start(i int) {
-	disk, version := c.disks[i], c.versions[i]
+	disk, version, isSQL := c.disks[i], c.versions[i], c.isSQL
 	disk.Space(0)
 	_, used, _ := disk.Free("/")
 	disk.Space(oneCopyDiskBytes - int64(used))
@@ -90,7 +91,7 @@ func (c *oneCopyCluster) start(i int) {
 		Name: fmt.Sprint("n", i+1), FS: smallLogs{disk}, Engines: map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()},
 		Machines: func(string, string) (fsm.Factory, error) {
 			return func(context.Context) (fsm.Machine, error) {
-				return &bulky.Machine{Database: bulky.Database{Bytes: oneCopyBytes}, Version: version, Notes: &c.notes[i]}, nil
+				return &bulky.Machine{Database: bulky.Database{Bytes: oneCopyBytes}, Version: version, Notes: &c.notes[i], IsSQL: isSQL}, nil
 			}, nil
 		},
 		Memory: func() service.Room {

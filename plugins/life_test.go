@@ -336,6 +336,20 @@ func TestCloseEndsHangingCalls(t *testing.T) {
 	}
 }
 
+// A node finds the method by its name, when a plugin is about to fill the disk.
+func TestAbortKillsAPluginWithinACommand(t *testing.T) {
+	_, f := factoryOf(t, role(t, "probe"))
+	m := open(t, f)
+	pid, _ := strconv.Atoi(query(t, m, "pid"))
+	lost, cause := make(chan error), errors.New("the disk is nearly full")
+	go func() { _, err := apply(m, "hang"); lost <- err }()
+	eventually.True(t, "the command is running", func() bool { return query(t, m, "applied") == "1" })
+	m.(interface{ Abort(error) }).Abort(cause)
+	if err := <-lost; !errors.Is(err, fsm.ErrLost) || !errors.Is(err, cause) || eventually.ProcessState(pid) != "" {
+		t.Errorf("the command: %v; the process: %q", err, eventually.ProcessState(pid))
+	}
+}
+
 func TestHostCloseEndsAllPlugins(t *testing.T) {
 	h, f := factoryOf(t, role(t, "probe"))
 	var pids []int

@@ -168,6 +168,10 @@ func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 		if a.machine == nil && time.Now().Before(a.reloadAt) {
 			return nil
 		}
+		if a.reloadGuard.IsPutOff(a.source.status().Snapshot, a.launcher.Budget.Disk) {
+			a.planStart(pauseGrowing)
+			return nil
+		}
 		if err := a.reload(); err != nil {
 			a.machineLost(err)
 			return nil
@@ -188,6 +192,7 @@ func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 	case a.continueSkip(err):
 		return nil
 	case errors.Is(err, errHalted):
+		a.reloadGuard.End()
 		a.crashes.enterHalted()
 		return nil
 	case err != nil:
@@ -196,6 +201,9 @@ func (a *applier) advance(t applyqueue.Taken[applier]) []engine.Entry {
 	}
 	if a.divergence.concludeAudit() {
 		a.publish()
+	}
+	if a.reloadGuard.IsReloading() {
+		a.reloadGuard.Reach(a.at, a.source.status().Last)
 	}
 	a.reloadSpace.noteApplied(a)
 	a.snapshotIfDue()
@@ -261,8 +269,11 @@ const catchUpBytes = 4 << 20
 // as replaying.
 func (a *applier) apply(entries []engine.Entry, end engine.Position) error {
 	for i := 0; i < len(entries); {
-		n := 0
-		for bytes := 0; i+n < len(entries) && n < a.pace.limit() && bytes < batchBytesMax; n++ {
+		if err := a.reloadGuard.Shortage(); err != nil {
+			return err
+		}
+		n, limit := 0, min(a.pace.limit(), a.reloadGuard.BatchLimit(batchMax))
+		for bytes := 0; i+n < len(entries) && n < limit && bytes < batchBytesMax; n++ {
 			bytes += len(entries[i+n].Data)
 		}
 		to := entries[i+n-1].Position

@@ -81,7 +81,7 @@ func (cr *crashHandler) noteCrash(to engine.Position, failure error) error {
 // noteDeath records that the state machine died while it executed the entries after its position, up to the
 // given position. The notices are those of a tick.
 func (cr *crashHandler) noteDeath(to engine.Position, cause error, notices ...fsm.Notice) {
-	if cr.ctx.Err() != nil || errors.Is(cause, fsm.ErrDetached) {
+	if cr.ctx.Err() != nil || errors.Is(cause, fsm.ErrDetached) || cr.reloadGuard.IsToBlame(cause) {
 		return
 	}
 	if cr.guard.RetriesAt(to) {

@@ -92,6 +92,16 @@ func isCopy(name string) bool {
 	return notKept == nil || notDiscarded == nil || strings.HasPrefix(name, replacedDirPrefix) || strings.HasPrefix(name, commandPrefix)
 }
 
+// CheckDisk returns a budget.Shortage if a durable state machine lacks the disk for its new files, which every member
+// builds. The other one is for Try, which one member must pass.
+func (p Purge) CheckDisk() (forFiles, forTrial error) {
+	bytes, b := p.g.Usage().Size, p.g.a.launcher.Budget
+	if opened, _ := p.g.a.handle.OpenedAs(); !opened.Capabilities.Durable || bytes <= 0 {
+		return nil, nil
+	}
+	return b.CheckDisk(budget.Shrink, bytes), b.CheckDisk(budget.RestoreTrial, bytes)
+}
+
 // Try loads the replica's state on a spare state machine, and stores nothing. After a purge, no older snapshot and no
 // log could stand in for a state that does not load.
 func (p Purge) Try(ctx context.Context) error {

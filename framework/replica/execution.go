@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/digests"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
+	"github.com/diarchy/diarchy/framework/replica/internal/reloadguard"
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
@@ -27,6 +28,7 @@ type execution struct {
 	opened       fsm.Opened
 	runningSince time.Time // zero while it does not run
 	batch        batch     // in progress
+	reloadGuard  reloadguard.Guard
 
 	// The positions. DESIGN.md has them on one line.
 	at              engine.Position

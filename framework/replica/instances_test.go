@@ -198,7 +198,7 @@ var purposeCases = []struct {
 var errLeftOut = errors.New("the work was left out")
 
 func TestEveryPurposeEndsCleanly(t *testing.T) {
-	covered := map[budget.Purpose]bool{}
+	covered := map[budget.Purpose]bool{budget.Reload: true} // it has no temporary state machine: see framework/reload_disk_test.go
 	for _, c := range purposeCases {
 		covered[c.purpose] = true
 		if c.purpose == budget.Takeover && runtime.GOOS == "windows" {

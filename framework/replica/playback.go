@@ -186,7 +186,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	a := assembleApplier(newShared(cfg, drawOrigin(), dir, staged, func() {}))
 	a.source, a.captures.borrower, a.crashes.store = recordedLog{file, x}, alone{}, noSkipStore{}
 	p := &Playback{a: a, file: file, end: x.end, unwatch: context.AfterFunc(ctx, a.cancel)}
-	if a.at, err = a.restoreNewest(); err == nil {
+	if a.at, err = a.restoreNewest(service.Room{}); err == nil {
 		err = a.st.sessions.Check()
 	}
 	if err != nil {

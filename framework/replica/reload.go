@@ -3,6 +3,7 @@ package replica
 import (
 	"errors"
 	"fmt"
+	"io"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -26,11 +27,13 @@ func (a *applier) reload() error {
 	if err := a.divergence.discardRewrittenData(); err != nil {
 		return err
 	}
-	at, err := a.restoreNewest()
+	disk := a.launcher.Budget.Disk()
+	at, err := a.restoreNewest(disk)
 	if err != nil {
 		a.stored.NoteFailedReplay()
 		return err
 	}
+	guardReload(&a.execution, a.machineStoredTo == 0, disk)
 	if err := a.stored.Begin(a.machineStoredTo != 0); err != nil {
 		return err
 	}
@@ -110,8 +113,8 @@ func (a *applier) open(purpose reuse.Purpose) error {
 
 // restoreNewest sets the replicated state from the newest snapshot and opens the machine
 // that was active at that snapshot. It also restores the machine from the snapshot, unless
-// the machine itself has stored a state that is at least as new and can be used.
-func (a *applier) restoreNewest() (engine.Position, error) {
+// the machine itself has stored a state that is at least as new and can be used. It gets the disk as it is now.
+func (a *applier) restoreNewest(disk service.Room) (engine.Position, error) {
 	a.st = replicatedState{sessions: sessions.New(a.cfg.Limits), keys: keys.New(a.cfg.Limits), quota: codec.Quota{Bytes: a.cfg.FirstQuota}}
 	a.setLimits(codec.Limits{Limits: a.cfg.Limits})
 	a.setLevel(max(1, a.cfg.CreatedLevel))
@@ -156,6 +159,9 @@ func (a *applier) restoreNewest() (engine.Position, error) {
 		defer old.announce()()
 		if err := old.makeWayForSnapshot(a); err != nil {
 			return at, err
+		}
+		if a.dataDir.BytesIn(a.machineDir) <= emptyFilesBytesMax { // old files may be the last good copy
+			guardReload(&a.execution, true, disk)
 		}
 	}
 	a.machineStoredTo = 0
@@ -233,7 +239,7 @@ func (a *applier) restoreMachine(p *statefile.PayloadReader, at engine.Position)
 	a.handle.SetRestoring(p)
 	defer a.handle.SetRestoring(nil)
 	began := time.Now()
-	err := instance.Restore(a.ctx, a.machine, &info, unlessAside{p, a.shared}, host)
+	err := instance.Restore(a.ctx, a.machine, &info, io.TeeReader(unlessAside{p, a.shared}, &a.reloadGuard), host)
 	if took := time.Since(began); err == nil && isLong(took) && a.captures.last.Load() == nil {
 		a.captures.expect(took)
 	}

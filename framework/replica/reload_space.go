@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"fmt"
 	"sync/atomic"
 	"time"
 
@@ -15,6 +16,7 @@ type reloadSpace struct {
 	dir        atomic.Pointer[usedDir]
 	isPlanned  atomic.Bool // a measurement of that directory
 	fileBytes  atomic.Int64
+	walBytes   atomic.Int64                   // the part of fileBytes that is a WAL
 	unreadable atomic.Pointer[unreadablePast] // nil unless the last check of the snapshot and the log has failed
 }
 
@@ -49,6 +51,7 @@ func (r *reloadSpace) noteApplied(a *applier) {
 		time.AfterFunc(measureFilesAfter, func() {
 			if r.isPlanned.Store(false); s.ctx.Err() == nil {
 				r.fileBytes.Store(s.dataDir.BytesIn(r.dir.Load().path))
+				r.walBytes.Store(s.launcher.Dirs.WALBytes())
 			}
 		})
 	}
@@ -62,7 +65,8 @@ func (g *Group) WhyNoReload(status *service.ReplicaStatus, disk service.Room) st
 
 func (r *reloadSpace) whyNone(s *shared, status *service.ReplicaStatus, disk service.Room) string {
 	m, files := &status.Machine, r.fileBytes.Load()
-	if opened, _ := s.handle.OpenedAs(); !opened.Capabilities.Durable || files <= emptyFilesBytesMax || m.State != "running" {
+	opened, _ := s.handle.OpenedAs()
+	if !opened.Capabilities.Durable || files <= emptyFilesBytesMax || m.State != "running" {
 		return ""
 	}
 	if m.Trial != nil || m.Upgrade != nil || min(time.Since(m.Since), time.Since(r.dir.Load().since)) < settlesWithin {
@@ -73,10 +77,14 @@ func (r *reloadSpace) whyNone(s *shared, status *service.ReplicaStatus, disk ser
 	if doubt != nil {
 		load.Old = budget.Irreplaceable
 	}
-	if load.Placement() != budget.Nowhere {
-		return ""
+	if load.Placement() == budget.Nowhere {
+		return whyNowhere(load, doubt)
 	}
-	return whyNowhere(load, doubt)
+	load.NewBytes = max(files-r.walBytes.Load(), s.newestSnapshot.Load().Bytes)
+	if lacks := load.LacksForWAL(); lacks > 0 && opened.Capabilities.SQL {
+		return fmt.Sprintf("a replay needs up to %d MiB of disk for SQLite's WAL, which is %.1f MiB more than it would have", budget.WALBytes>>20, float64(lacks)/(1<<20))
+	}
+	return ""
 }
 
 // knownDoubt is the error of oldFiles.standing, as far as that is known without reading, and is likely to last.
@@ -92,4 +100,44 @@ func (r *reloadSpace) knownDoubt(s *shared, status *service.ReplicaStatus) error
 		return errOtherBuild
 	}
 	return nil
+}
+
+// guardReload is called when a state machine has its first state, or is about to load it into an empty directory. It gets
+// the disk as it was before any old files were deleted.
+func guardReload(x *execution, areFilesNew bool, before service.Room) {
+	if !x.opened.Capabilities.Durable || x.isPlayback() || x.source.volatile() {
+		return
+	}
+	x.reloadGuard.Begin(x.source.status().Last)
+	if areFilesNew {
+		x.reloadGuard.Watch(x.ctx, x.launcher.Budget, x.machine, before)
+	}
+}
+
+// mustDiscardReload reports whether the files of a state machine that was lost with an error have filled the disk, and may go.
+func mustDiscardReload(a *applier, err error) bool {
+	if a.reloadGuard.IsWatching() {
+		return a.reloadGuard.IsToBlame(err) && a.dataDir.BytesIn(a.machineDir) > emptyFilesBytesMax
+	}
+	// These files are from before the state machine's start, as when the node has restarted within a reload.
+	if !a.reloadGuard.IsReloading() || !budget.IsFilledByWAL(a.launcher.Budget.Disk(), a.launcher.Dirs.WALBytes()) {
+		return false
+	}
+	standing, _ := oldFilesOf(a, max(a.queue.Committed(), a.machineGotTo)).standing(a.ctx)
+	return standing != budget.Irreplaceable
+}
+
+// discardReload closes the state machine, and deletes its files.
+func discardReload(a *applier, cause error) {
+	files, wal := a.dataDir.BytesIn(a.machineDir), a.launcher.Dirs.WALBytes()
+	advice := "add disk space on this node, or move another replica off it, and the reload starts again"
+	if wal > budget.WALBytes {
+		advice += "; 'diarchy group rebuild' copies a running replica's state with less replay; a build with the current SDK bounds its WAL"
+	}
+	err := fmt.Errorf("its reload would have filled the disk, and was discarded at %.1f MiB, of which %.1f MiB were the WAL: %s",
+		float64(files)/(1<<20), float64(wal)/(1<<20), advice)
+	a.metrics.lost(cause)
+	a.closeMachine(toFreeDisk, err)
+	pause := a.reloadGuard.NoteDiscard(files, a.source.status().Snapshot, a.launcher.Budget.Disk())
+	a.log.Error("machine lost", "err", err, "cause", cause, "retry_in", pause)
 }

@@ -31,6 +31,7 @@ const (
 	toShrink                       // the same state is loaded again, without what was deleted from it
 	toSpare                        // the node lacks the memory for the machine
 	afterLoss                      // the machine has died, has hung, or could not start
+	toFreeDisk                     // its reload would fill the disk (reload_space.go)
 	withoutState                   // there is no state to start from
 	atClose                        // the replica or the Playback ends
 )
@@ -81,15 +82,20 @@ var closeRules = [...]closeRule{
 	toShrink:     {event: life.Started, pause: pauseNone},
 	toSpare:      {event: life.StoodAside, pause: pauseNone, leaves: true, dropsTables: true},
 	afterLoss:    {event: life.Lost, pause: pauseGrowing},
+	toFreeDisk:   {event: life.Lost, pause: pauseGrowing, dir: dirDropped},
 	withoutState: {event: life.FoundNoState, pause: pauseBrief},
 	atClose:      {},
 }
 
-// closeMachine closes the machine, if there is one, and follows the rule for the cause. Only afterLoss needs an error.
+// closeMachine closes the machine, if there is one, and follows the rule for the cause. Only afterLoss and toFreeDisk need an error.
 // Only the applier's goroutine may call it.
 func (a *applier) closeMachine(cause closeCause, err error) {
 	rule := &closeRules[cause]
 	a.planStart(rule.pause)
+	a.reloadGuard.End()
+	if cause == toRebuild {
+		a.reloadGuard.EndPause()
+	}
 	if rule.dropsOutputs {
 		a.discardOutputs()
 	}
@@ -172,6 +178,8 @@ func (a *applier) machineLost(err error) {
 		a.closeMachine(toReplay, nil)
 	case errors.Is(err, errNoState):
 		a.closeMachine(withoutState, nil)
+	case mustDiscardReload(a, err):
+		discardReload(a, err)
 	default:
 		if errors.Is(err, resultstore.ErrMissing) {
 			err = cmp.Or(a.putOffReplay(), err)

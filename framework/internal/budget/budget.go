@@ -75,10 +75,13 @@ func (b *Budget) Run(ctx context.Context, p Purpose, work func(context.Context) 
 	return g.Blame(work(g.ctx))
 }
 
-// FitsOnDisk reports whether work that began now could claim so many bytes of the disk.
-func (b *Budget) FitsOnDisk(p Purpose, bytes int64) bool {
-	now := b.disk.measure()
-	return policies[p].disk.allows(now, now, b.disk.claimed.Load()+bytes)
+// CheckDisk returns a Shortage unless work that began now could claim so many bytes of the disk.
+func (b *Budget) CheckDisk(p Purpose, bytes int64) error {
+	now, need := b.disk.measure(), b.disk.claimed.Load()+bytes
+	if policies[p].disk.allows(now, now, need) {
+		return nil
+	}
+	return newShortage(b.node, policies[p].what, now, now, need)
 }
 
 // Disk measures the disk. Its Size is 0 if that is unknown.
@@ -105,7 +108,14 @@ func (a *allowance) measure() service.Room { return a.share.view(a.pool.measure(
 
 // Begin watches the node's resources until Release. If the work is refused, the grant's context has ended already, and
 // its cause is a Shortage or ErrBusy. The caller must end ctx when the work is over.
-func (b *Budget) Begin(ctx context.Context, p Purpose) *Grant {
+func (b *Budget) Begin(ctx context.Context, p Purpose) *Grant { return b.begin(ctx, p, service.Room{}) }
+
+// BeginReload is Begin for the purpose Reload. It gets the disk as it was before the old files were deleted.
+func (b *Budget) BeginReload(ctx context.Context, before service.Room) *Grant {
+	return b.begin(ctx, Reload, before)
+}
+
+func (b *Budget) begin(ctx context.Context, p Purpose, diskBefore service.Room) *Grant {
 	rule := &policies[p]
 	g := &Grant{node: b.node, policy: rule}
 	g.memory, g.disk = allowance{pool: &b.memory, share: rule.memory}, allowance{pool: &b.disk, share: rule.disk}
@@ -127,8 +137,11 @@ func (b *Budget) Begin(ctx context.Context, p Purpose) *Grant {
 		return g
 	}
 	g.memory.began, g.disk.began = g.memory.measure(), g.disk.measure()
+	if diskBefore.Size != 0 {
+		g.disk.began.Free = min(g.disk.began.Free, diskBefore.Free)
+	}
 	g.checkBoth()
-	if rule.memory != half {
+	if rule.memory != half && rule.memory != unlimited {
 		b.borrowers.Add(1)
 		context.AfterFunc(watched, func() { time.AfterFunc(returnedWithin, func() { b.borrowers.Add(-1) }) })
 	}
@@ -145,6 +158,16 @@ func (g *Grant) Context() context.Context { return g.ctx }
 
 // Release lifts the limits, because the work is over or the log has decided it. The context goes on. It may be repeated.
 func (g *Grant) Release() { g.release() }
+
+// AbortOnShortage kills a plugin as soon as the share is gone, until stop is called. The end of the context is not enough: a
+// plugin goes on writing until its batch or its migration is over.
+func (g *Grant) AbortOnShortage(machine any) (stop func() bool) {
+	return context.AfterFunc(g.ctx, func() {
+		if m, ok := machine.(interface{ Abort(cause error) }); ok && IsShortage(context.Cause(g.ctx)) {
+			m.Abort(context.Cause(g.ctx))
+		}
+	})
+}
 
 // Blame returns the Shortage behind an error of the work, or else that error. Call it before the work frees what it has
 // taken: a write may have failed on a full disk between two measurements.
@@ -166,7 +189,7 @@ func (g *Grant) checkBoth() {
 
 // check ends the work unless it may take so many more bytes.
 func (g *Grant) check(a *allowance, need int64) {
-	if g.watched.Err() != nil {
+	if g.watched.Err() != nil || a.share == unlimited {
 		return
 	}
 	now := a.measure()

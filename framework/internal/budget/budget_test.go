@@ -42,6 +42,7 @@ func TestLargestStateOfEachShare(t *testing.T) {
 	}{
 		{BackupTest, false, 600, 200}, {UpgradeTrial, false, 600, 400}, {UpgradeTrial, true, 210, 50}, {Upgrade, false, 40, 20},
 		{RestoreTrial, false, 0, 1}, {SuspendedTrial, false, 600, 500}, {Shrink, true, 600, 500},
+		{Reload, true, 600, 584}, {Reload, true, 20, 10},
 	} {
 		b, _ := newBudget(c.free)
 		tooLarge := refusal(t, b, c.purpose, State{Bytes: c.largest*mib + 1, OnDisk: c.onDisk})
@@ -49,6 +50,31 @@ func TestLargestStateOfEachShare(t *testing.T) {
 		if fits != nil || !errors.Is(tooLarge, engine.ErrNoRoom) || LacksMemory(tooLarge) == c.onDisk {
 			t.Errorf("%+v: %v, and with one more byte: %v", c, fits, tooLarge)
 		}
+	}
+}
+
+type abortable chan error
+
+func (a abortable) Abort(cause error) { a <- cause }
+
+func TestReloadIsAbortedOnlyAtItsLimit(t *testing.T) {
+	for freeBefore, limit := range map[int64]int64{600: 16, 20: 10} {
+		synctest.Test(t, func(t *testing.T) {
+			b, free := newBudget(freeBefore)
+			before := b.Disk()
+			free.Store(800 * mib) // the old files are gone
+			g, aborted := b.BeginReload(t.Context(), before), make(abortable, 1)
+			defer g.AbortOnShortage(aborted)()
+			free.Store(limit * mib)
+			time.Sleep(time.Second)
+			if len(aborted) > 0 || b.borrowers.Load() > 0 {
+				t.Fatalf("with %d MiB left, it is aborted or borrows memory", limit)
+			}
+			free.Add(-1)
+			if err := <-aborted; !IsShortage(err) {
+				t.Error(err)
+			}
+		})
 	}
 }
 

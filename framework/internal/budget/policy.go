@@ -5,7 +5,7 @@
 // replica/internal/staging does).
 //
 // Invariants:
-//   - work that the log has decided is never refused or ended;
+//   - work that the log has decided is never refused or ended, except for a reload that would fill the disk;
 //   - other work ends with a [Shortage] if a known size exceeds its share, or once the node has lost that share;
 //   - a resource whose size is unknown limits nothing.
 //
@@ -35,6 +35,7 @@ const (
 	Playback                      // a log is played to a point in time
 	Takeover                      // a new version continues on the old one's files
 	Decided                       // a new version gets the state, as the log says
+	Reload                        // a replica's own durable state machine builds new files from its snapshot and log
 	Purposes                      // the number of purposes
 )
 
@@ -58,6 +59,7 @@ var policies = [Purposes]policy{
 	Playback:       {what: "a point-in-time restore", memory: toReserve, disk: toReserve, exclusive: true},
 	Takeover:       {memory: unlimited, disk: unlimited},
 	Decided:        {memory: unlimited, disk: unlimited},
+	Reload:         {what: "the reload of a state", memory: unlimited, disk: nearlyAll},
 }
 
 // A share is how much of a resource some work may take.
@@ -68,7 +70,11 @@ const (
 	half              // of what is free above the reserve
 	toReserve         // all of that. Near the reserve or in it, up to a quarter of it: small work may be the way out of a shortage
 	intoReserve       // all of that, and half of the reserve
+	nearlyAll         // all but what the logs need meanwhile
 )
+
+// forLogs returns how much of a disk a reload leaves free. The group is down without it, so that is little.
+func forLogs(disk service.Room) int64 { return min(disk.Reserve/8, 16<<20) }
 
 // negligibleBytes is the least that the share toReserve allows.
 const negligibleBytes = 1 << 20
@@ -89,6 +95,8 @@ func (s share) floor(began, now service.Room) int64 {
 		return max(began.Left()/2, 0)
 	case intoReserve:
 		return -now.Reserve / 2
+	case nearlyAll: // a state that has run on less must load on less
+		return min(forLogs(now), began.Free/2) - now.Reserve
 	}
 	small := max(min(began.Reserve/4, began.Free/2), negligibleBytes)
 	return min(began.Left()-small, 0)

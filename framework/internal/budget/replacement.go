@@ -48,6 +48,23 @@ func (r Replacement) Placement() Placement {
 	return Nowhere
 }
 
+// WALBytes is what SQLite's WAL takes in a replay: the SDKs' bound of 48 MiB, and one batch.
+const WALBytes = 64 << 20
+
+// LacksForWAL returns how many more bytes the disk needs for the replay after the load, or 0. The old files are gone by
+// then wherever the state was loaded, so the WAL does not change the Placement. NewBytes must not include a WAL.
+func (r Replacement) LacksForWAL() int64 {
+	if r.Disk.Size == 0 {
+		return 0
+	}
+	return max(r.NewBytes+WALBytes+forLogs(r.Disk)-r.Disk.Free-r.OldBytes, 0)
+}
+
+// IsFilledByWAL reports whether a disk is full, and would not be if a WAL of so many bytes had kept to its bound.
+func IsFilledByWAL(disk service.Room, walBytes int64) bool {
+	return disk.Size != 0 && disk.Free < forLogs(disk) && walBytes > WALBytes
+}
+
 // BeginReplacement announces that a replica is about to load a state of about so many bytes. It returns the bytes of the
 // node's other such loads, whose space this one cannot count on. The caller must call end once.
 func (b *Budget) BeginReplacement(bytes int64) (others int64, end func()) {

@@ -1,7 +1,8 @@
 // Package purge removes from a cluster's nodes what a group's state machine has deleted. The node that gets the request
 // takes the steps in order, and each node does its own part:
 //
-//  1. The leader marks the present state. Each node lists the copies that it would delete. A dry run ends here.
+//  1. The leader marks the present state. Each node lists the copies that it would delete, and checks its disk. A dry run
+//     ends here.
 //  2. The replicas compare their states, and one loads its own on a spare state machine. Idle watches get time to pass
 //     the mark. Nothing has changed so far.
 //  3. The leader commits an entry that drops older results, and waits for the continuous backup.

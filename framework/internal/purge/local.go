@@ -35,6 +35,9 @@ type reply struct {
 	Copies    []string          `json:"copies,omitempty"`
 	Remains   []string          `json:"remains,omitempty"`
 	IsWatched bool              `json:"is_watched,omitempty"`
+	// These have the errors of replica.Purge.CheckDisk.
+	NoDiskForFiles string `json:"no_disk_for_files,omitempty"`
+	NoDiskForTrial string `json:"no_disk_for_trial,omitempty"`
 }
 
 // eraseWithin is how long the shared log may take to get empty.
@@ -91,8 +94,17 @@ func (p *Purger) list(group engine.UUID) (r reply, err error) {
 		var own []string
 		own, err = g.Purge().Copies()
 		r.Copies, r.IsWatched = append(r.Copies, own...), g.Purge().IsWatched()
+		forFiles, forTrial := g.Purge().CheckDisk()
+		r.NoDiskForFiles, r.NoDiskForTrial = messageOf(forFiles), messageOf(forTrial)
 	}
 	return r, err
+}
+
+func messageOf(err error) string {
+	if err == nil {
+		return ""
+	}
+	return engine.AsError(err).Message
 }
 
 // finish erases the shared log last, when no journal of the old era can write to it any more.

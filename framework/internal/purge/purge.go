@@ -172,7 +172,11 @@ func (r *run) listCopies(ctx context.Context) {
 		asking.Go(func() { replies[i], errs[i] = r.ask(ctx, n.ID, step{Name: stepList}) })
 	}
 	asking.Wait()
+	var members []reply
 	for i, n := range nodes {
+		if slices.Contains(r.status.Placed, n.ID) {
+			members = append(members, replies[i])
+		}
 		switch {
 		case errs[i] == nil:
 			r.copies[n.ID], r.remains = replies[i].Copies, append(r.remains, replies[i].Remains...)
@@ -188,6 +192,20 @@ func (r *run) listCopies(ctx context.Context) {
 			r.missOut(n.ID, errs[i])
 		}
 	}
+	r.report.Obstacles = append(r.report.Obstacles, diskObstacles(members)...)
+}
+
+// diskObstacles takes the members' replies to stepList.
+func diskObstacles(members []reply) (all []string) {
+	for _, m := range members {
+		if m.NoDiskForFiles != "" {
+			all = append(all, m.NoDiskForFiles)
+		}
+	}
+	if len(all) == 0 && len(members) > 0 && !slices.ContainsFunc(members, func(m reply) bool { return m.NoDiskForTrial == "" }) {
+		return []string{"no member can load the state in a trial: " + members[0].NoDiskForTrial}
+	}
+	return all
 }
 
 // missOut is for a node that is no member.

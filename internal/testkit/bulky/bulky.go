@@ -55,11 +55,35 @@ func (d Database) Replace() error {
 	return errors.Join(d.FS.Rename(name, filepath.Join(d.Dir, database)), d.FS.SyncDir(d.Dir))
 }
 
+// growWAL takes all of the disk if so many bytes do not fit.
+func (d Database) growWAL(bytes int64) error {
+	if bytes == 0 {
+		return nil
+	}
+	name := filepath.Join(d.Dir, database+"-wal")
+	f, err := d.FS.OpenFile(name, os.O_RDWR|os.O_CREATE)
+	if err != nil {
+		return err
+	}
+	defer f.Close()
+	wal, err := d.FS.Stat(name)
+	if err != nil {
+		return err
+	}
+	if err := f.Preallocate(wal.Size() + bytes); err != nil {
+		free, _, _ := d.FS.Free(d.Dir)
+		return errors.Join(err, f.Preallocate(wal.Size()+int64(free)))
+	}
+	return nil
+}
+
 // Notes is what the state machines of one replica share with their test. Those of trials have their own.
 type Notes struct {
 	Count     atomic.Int64 // of the newest state machine
 	Overflows atomic.Int64 // restores whose database could not be built
 	Refuses   atomic.Int64 // a restore of this count fails, unless it is 0
+	WALBytes  atomic.Int64 // each command adds so much to a WAL that is never reset
+	Restores  atomic.Int64
 }
 
 // Machine counts its commands, and emits an event for each. Any query returns the count.
@@ -68,6 +92,8 @@ type Machine struct {
 	Database
 	Version string
 	Notes   *Notes
+	// IsSQL makes it report its size, and call itself a database.
+	IsSQL bool
 
 	count atomic.Int64
 }
@@ -95,7 +121,11 @@ func (m *Machine) Open(context.Context) (fsm.Opened, error) {
 	}
 	m.count.Store(r.Count)
 	m.Notes.Count.Store(r.Count)
-	return fsm.Opened{Name: "bulky", Version: m.Version, Host: r.Host, Capabilities: fsm.Capabilities{Durable: true, Events: true}}, m.Database.Open()
+	o := fsm.Opened{Name: "bulky", Version: m.Version, Host: r.Host, Capabilities: fsm.Capabilities{Durable: true, Events: true, SQL: m.IsSQL}}
+	if m.IsSQL {
+		o.Size = func() int64 { return m.Bytes }
+	}
+	return o, m.Database.Open()
 }
 
 func (m *Machine) store(count int64, host []byte) error {
@@ -107,6 +137,9 @@ func (m *Machine) store(count int64, host []byte) error {
 // Apply implements fsm.Machine.
 func (m *Machine) Apply(_ context.Context, b fsm.Batch, results []fsm.Result) error {
 	if err := m.Ensure(); err != nil {
+		return err
+	}
+	if err := m.growWAL(m.Notes.WALBytes.Load() * int64(len(b.Entries))); err != nil {
 		return err
 	}
 	count := m.count.Load()
@@ -136,6 +169,7 @@ func (m *Machine) Restore(_ context.Context, info fsm.SnapshotInfo, r io.Reader)
 	if count != 0 && count == m.Notes.Refuses.Load() {
 		return errors.New("told to refuse this state")
 	}
+	m.Notes.Restores.Add(1)
 	if err := m.Replace(); err != nil {
 		m.Notes.Overflows.Add(1)
 		return err

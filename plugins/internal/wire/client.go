@@ -383,6 +383,9 @@ func (c *Client) Close() error {
 	return errorOf(r.GetFailure())
 }
 
+// Abort loses the machine at once, also within a call. Close would wait for that call. Any goroutine may call it.
+func (c *Client) Abort(cause error) { _ = c.lost(cause) }
+
 // within returns a context that ends with ctx or when the machine is closed or lost.
 func (c *Client) within(ctx context.Context) (context.Context, context.CancelFunc) {
 	ctx, cancel := context.WithCancel(ctx)

@@ -238,12 +238,17 @@ func (d *Dirs) RemoveAll(prefix string) error {
 }
 
 // DatabaseBytes returns the size of the active machine's SQLite file without its WAL, or 0 if that cannot be found out.
-func (d *Dirs) DatabaseBytes() (largest int64) {
+func (d *Dirs) DatabaseBytes() int64 { return d.largest(".db") }
+
+// WALBytes is DatabaseBytes for the WAL.
+func (d *Dirs) WALBytes() int64 { return d.largest(".db-wal") }
+
+func (d *Dirs) largest(extension string) (largest int64) {
 	dirs, _ := d.List(MachinePrefix)
 	for _, dir := range slices.DeleteFunc(dirs, d.isHidden) {
 		files, _ := d.fs.List(dir)
 		for _, f := range files {
-			if info, err := f.Info(); err == nil && filepath.Ext(f.Name()) == ".db" {
+			if info, err := f.Info(); err == nil && filepath.Ext(f.Name()) == extension {
 				largest = max(largest, info.Size())
 			}
 		}

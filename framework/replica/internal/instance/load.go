@@ -16,6 +16,7 @@ import (
 // Load is Restore within the job's budget. It stops reading when the job ends, even if the state machine ignores its context.
 func (in *Instance) Load(ctx context.Context, info *statefile.Info, r io.Reader, host []byte) error {
 	defer in.claim.Release()
+	defer in.job.AbortOnShortage(in.Machine)()
 	return Restore(ctx, in.Machine, info, io.TeeReader(r, in.claim), host)
 }
 
@@ -25,7 +26,7 @@ var ErrNeedsRows = errors.New("the new machine is no database, and cannot take p
 // PagesFit reports whether a database of the given size may be asked for its pages. They pass through a temporary file, which
 // it may begin at the capture, and may finish even if the job ends.
 func (l *Launcher) PagesFit(p budget.Purpose, databaseBytes int64) bool {
-	return l.Budget.FitsOnDisk(p, 2*databaseBytes)
+	return l.Budget.CheckDisk(p, 2*databaseBytes) == nil
 }
 
 // Succeed is Copy for the state of another version, which may lose the given fields.
