@@ -51,6 +51,9 @@ func TestDisputeStopsTheGroupUntilARebuildMakesAMajority(t *testing.T) {
 				t.Errorf("a read with consistency %v: %v", level, err)
 			}
 		}
+		if _, err := all[0].g.Select(context.Background(), service.SelectQuery{Statement: "select 1"}); !errors.Is(err, engine.ErrHalted) {
+			t.Errorf("a linearizable statement: %v", err)
+		}
 		if _, err := all[0].g.Backup(context.Background(), io.Discard); err != nil {
 			t.Errorf("a backup: %v", err)
 		}

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"cmp"
 	"context"
 	"io"
 	"sort"
@@ -38,7 +39,7 @@ func newInspector(g *Group) *inspect.Inspector {
 		Ctx: s.ctx, Group: s.cfg.Identity.Name,
 		Handle: s.handle, Progress: s.progress, Recorder: &s.recorder, Tail: s.tail, Events: s.events, Calls: s.calls,
 		Staged: s.staged, TempBudget: s.cfg.TempBudget, Launcher: s.launcher,
-		AwaitReadIndex: func(ctx context.Context) error { return g.barrier.awaitReadIndex(ctx) },
+		AwaitReadIndex: func(ctx context.Context) error { return cmp.Or(g.barrier.awaitReadIndex(ctx), checkVotersAgree(s)) },
 		Status:         g.Status, CheckFresh: g.freshness.checkInspection, IsLowOnDisk: s.cfg.shortOf(service.Disk), OnCorruption: s.noteCorruption,
 		OpenHaltedCommand: func(number uint64) (io.ReadCloser, error) { return storage.Open(s.dataDir.FS, s.commandFile(number)) },
 		WithSessions: func(f func(*sessions.Table)) {
