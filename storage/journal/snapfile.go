@@ -34,6 +34,8 @@ type snapWriter struct {
 	piece  *xxhash.Digest
 	filled int // bytes in the present piece
 	table  []uint64
+
+	hasReplaced bool // the file has taken the name of an earlier snapshot at the same op
 }
 
 func (c *Config) newSnapWriter(name string) (*snapWriter, error) {
@@ -98,7 +100,14 @@ func (w *snapWriter) seal(s *vsr.Snapshot, seed uint64) error {
 	return w.f.Sync()
 }
 
-func (w *snapWriter) discard() error { return errors.Join(w.f.Close(), w.c.FS.Remove(w.name)) }
+// discard closes and removes the file. A file that has replaced a snapshot stays, because the log may be
+// trimmed up to it.
+func (w *snapWriter) discard() error {
+	if w.hasReplaced {
+		return w.f.Close()
+	}
+	return errors.Join(w.f.Close(), w.c.FS.Remove(w.name))
+}
 
 // snapshotFile is an open file of a complete snapshot.
 type snapshotFile struct {

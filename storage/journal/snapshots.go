@@ -66,7 +66,8 @@ func (w *SnapshotWriter) Write(b []byte) (int, error) {
 }
 
 // Commit makes the snapshot durable, reads it back once to verify it, and installs it.
-// It returns the complete metadata. If it returns an error, there is no snapshot.
+// It returns the complete metadata. If it returns an error, there is no snapshot, unless
+// there already was one at this op.
 func (w *SnapshotWriter) Commit() (vsr.Snapshot, error) {
 	if w.over {
 		return vsr.Snapshot{}, fmt.Errorf("journal: commit a snapshot: %w", ErrClosed)
@@ -123,6 +124,10 @@ func (j *Journal) installSnapshot(w *snapWriter, s *vsr.Snapshot, readBack bool)
 		return err
 	}
 	w.name, made.name = name, name
+	sameOp := func(o *snapshotFile) bool { return o.op == s.Header.Op }
+	j.mu.Lock()
+	w.hasReplaced = slices.ContainsFunc(j.snaps, sameOp)
+	j.mu.Unlock()
 	if err := j.c.FS.SyncDir(filepath.Dir(name)); err != nil {
 		return err
 	}
@@ -132,7 +137,7 @@ func (j *Journal) installSnapshot(w *snapWriter, s *vsr.Snapshot, readBack bool)
 	if j.closed {
 		return ErrClosed
 	}
-	j.dropSnapshots(func(o *snapshotFile) bool { return o.op == s.Header.Op })
+	j.dropSnapshots(sameOp)
 	j.snaps = append(j.snaps, made)
 	slices.SortFunc(j.snaps, func(a, b *snapshotFile) int { return cmp.Compare(a.op, b.op) })
 	j.dropUnreadable(s.Header.Op)
