@@ -3,8 +3,10 @@ package journal
 import (
 	"errors"
 	"slices"
+	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 	"github.com/diarchy/diarchy/vsrengine/wire"
@@ -56,5 +58,32 @@ func TestPlainRecordHasOneBlockForEachCopy(t *testing.T) {
 	}
 	if size := c.fileSize("r/record"); size != 2*4096 {
 		t.Errorf("the file has %d bytes", size)
+	}
+}
+
+// A later version may have a shorter file.
+func TestDirectoryOfAnotherVersion(t *testing.T) {
+	c := smallConfig()
+	if err := c.format([]byte{1}); err != nil {
+		t.Fatal(err)
+	}
+	var out strings.Builder
+	if err := Inspect(c.FS, "r", &out); err != nil || strings.Contains(out.String(), "virgin") {
+		t.Errorf("an invalid view record: %v\n%s", err, out.String())
+	}
+	f, err := twin.Create(c.FS, "r/format", formatLayout, le.AppendUint32(nil, Version+1))
+	if err != nil {
+		t.Fatal(err)
+	}
+	defer f.Close()
+	if _, _, err := Open(c); !errors.Is(err, ErrVersion) {
+		t.Errorf("Open returns %v", err)
+	}
+	if err := ApplyBacklog(c.FS, "r", nil); err != nil {
+		t.Errorf("the shared log waits for it: %v", err)
+	}
+	out.Reset()
+	if err := Inspect(c.FS, "r", &out); err != nil || strings.Contains(out.String(), "pipeline_max") {
+		t.Errorf("Inspect returns %v and\n%s", err, out.String())
 	}
 }

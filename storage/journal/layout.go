@@ -52,7 +52,7 @@ type tail struct {
 
 // add updates the tail for one more record.
 func (t *tail) add(op vsr.Op) {
-	if op == t.op+1 && t.run > 0 && t.run < 1<<31 {
+	if op == t.op+1 && t.run < 1<<31 {
 		t.run++
 	} else {
 		t.run = 1

@@ -288,7 +288,7 @@ func (s *scan) finish(witness *mark) {
 	}
 	if c := s.boot.lastCut(); c.pos > s.attested {
 		s.attest(c.pos, &c.tail)
-	} else if c.pos == s.attested && c.tail.seq > s.tail.seq {
+	} else if c.pos == s.attested {
 		s.addMissing(&c.tail, c.pos)
 	}
 	s.end = s.attested

@@ -122,7 +122,7 @@ func (j *Journal) scrubRun(run []place, buf *[]byte) int {
 func (j *Journal) isFinished(g *segment) bool {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	return len(j.segs) > 0 && g != j.segs[len(j.segs)-1]
+	return g != j.segs[len(j.segs)-1]
 }
 
 // reportDamage reports a damaged record, unless it was trimmed or another record of the

@@ -366,7 +366,7 @@ func (j *Journal) ensureRoom(n uint64) error {
 	if n > j.c.segmentSize()-2*block {
 		return errTooLarge
 	}
-	for j.cur == nil || j.at+n > j.cur.end() {
+	for j.at+n > j.cur.end() {
 		if err := j.sharing.flushDeferred(); err != nil {
 			return err
 		}
@@ -441,7 +441,7 @@ const segmentTimeMin = 5 * time.Second
 func (j *Journal) sizeNextSegment() {
 	now, flushes := time.Since(j.start), j.flushes.Load()
 	size := uint64(0)
-	if (j.c.Plain || j.c.SmallBatch > 0) && j.cur != nil {
+	if j.c.Plain || j.c.SmallBatch > 0 {
 		size = min(sizeForRate(j.cur.size, now-j.segmentBegunAt, flushes-j.flushesBefore), j.c.segmentSize())
 		if size >= j.c.fitRecord(0) && !j.c.Plain {
 			j.largeWanted.Store(true) // with segments of this size, room for large batches costs little more
