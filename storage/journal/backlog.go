@@ -81,7 +81,7 @@ func (c *Config) redo(state *boot, b *sharedlog.Backlog) (isComplete bool, err e
 	if len(writes) == 0 {
 		return isComplete, nil
 	}
-	segs, _, err := c.openSegments(state.first)
+	segs, _, err := c.openSegments(state)
 	if errors.Is(err, fs.ErrNotExist) {
 		return false, nil
 	} else if err != nil {

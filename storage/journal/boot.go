@@ -125,6 +125,11 @@ func (s *boot) lastCut() cut {
 	return s.cuts[len(s.cuts)-1]
 }
 
+// hasLostEndAt reports whether the log has continued at a position after it had lost its end.
+func (s *boot) hasLostEndAt(pos uint64) bool {
+	return slices.ContainsFunc(s.cuts, func(c cut) bool { return c.pos == pos && c.tail.op == 0 })
+}
+
 // addCut records where this opening found the end of the log.
 func (s *boot) addCut(c cut) {
 	for len(s.cuts) > 0 && s.cuts[len(s.cuts)-1].pos >= c.pos {

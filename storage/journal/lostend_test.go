@@ -308,3 +308,71 @@ func TestWitnessesOfABusyLog(t *testing.T) {
 		})
 	}
 }
+
+func TestFilesThatArePutBackDoNotHideTheLiveOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := killBusyLog(t, 20, 64<<10)
+		sound := l.logFiles()
+		maps.DeleteFunc(sound, func(name, _ string) bool { return name < l.last })
+		for name := range sound {
+			_ = l.fs.Remove(name)
+		}
+		l.open()
+		l.store(append(l.chain.run(1, 100), vsr.Write{Kind: vsr.WriteHeal})...)
+		for range 13 { // beyond the beginning of the file that had been prepared
+			l.store(l.chain.run(1, 100)...)
+		}
+		left := l.fs.Clone()
+		l.close()
+		for name, content := range sound {
+			left.Put(name, []byte(content))
+		}
+		o := l.onDisk(left)
+		found := o.open()
+		defer o.close()
+		if got := ops(&found.State); found.State.Unplaced || got[len(got)-1] != int(l.chain.op) {
+			t.Errorf("found %v of %d, report %+v", got, l.chain.op, found.Report)
+		}
+	})
+}
+
+func TestLogContinuesAfterAShortenedFile(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := killBusyLog(t, 5, 64<<10)
+		l.fs.Put(l.last, l.fs.Bytes(l.last)[:l.newest+2*blockBytes])
+		for range 3 {
+			if found := l.open(); found.State.Unplaced {
+				t.Errorf("after op %d: %+v", l.chain.op, found.Report)
+			}
+			l.store(l.chain.run(1, 100)...)
+			l.store(l.chain.run(1, 100)...)
+			l.close()
+		}
+	})
+}
+
+func TestFirstFileAfterALostEndGetsAWitness(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := killBusyLog(t, 20, 64<<10)
+		removeAll := func() {
+			for name := range l.logFiles() {
+				_ = l.fs.Remove(name)
+			}
+		}
+		removeAll()
+		l.open()
+		l.store(vsr.Write{Kind: vsr.WriteHeal})
+		l.close()
+		l.open()
+		l.store(l.chain.run(1, 100)...)
+		l.fs = l.fs.Clone()
+		l.close()
+		removeAll()
+		l.owner = l.onDisk(l.fs)
+		found := l.open()
+		defer l.close()
+		if !found.State.Unplaced {
+			t.Errorf("the end is known: %+v", found.Report)
+		}
+	})
+}

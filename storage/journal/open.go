@@ -195,7 +195,7 @@ func (o *opening) state(rec *vsr.Record) vsr.State {
 func (o *opening) readLog() error {
 	var err error
 	if !o.c.Memory {
-		if o.segs, o.oldFiles, err = o.c.openSegments(o.boot.first); err != nil {
+		if o.segs, o.oldFiles, err = o.c.openSegments(&o.boot); err != nil {
 			return err
 		}
 	}
@@ -213,15 +213,24 @@ func (o *opening) readLog() error {
 	o.report.Segments, o.report.Records, o.report.End = len(o.segs), s.good, s.end
 	o.report.Torn, o.report.Strays, o.report.Took = s.torn, s.strays, time.Since(o.began)
 	for i := range s.damaged {
-		if d := &s.damaged[i]; d.healed {
+		d := &s.damaged[i]
+		if d.healed {
 			o.report.Healed++
-		} else {
-			o.report.Damaged++
+			continue
+		}
+		o.report.Damaged++
+		if o.report.Damaged <= damageLoggedMax {
 			o.c.Logger.Warn("journal: a record is damaged", "dir", o.c.Dir, "number", d.seq, "op", d.op, "position", d.pos)
 		}
 	}
+	if more := o.report.Damaged - damageLoggedMax; more > 0 {
+		o.c.Logger.Warn("journal: further records are damaged", "dir", o.c.Dir, "count", more)
+	}
 	return nil
 }
+
+// damageLoggedMax is how many damaged records an opening logs one by one. A lost file can have thousands.
+const damageLoggedMax = 10
 
 // saveOpening makes the new boot count and the end of the log durable. Open calls it
 // after all checks, so a refused directory stays unchanged, except that a damaged copy
@@ -294,13 +303,15 @@ func (o *opening) newJournal() (*Journal, error) {
 		quit: make(chan struct{}), writeLock: make(chan struct{}, 1), bootLock: make(chan struct{}, 1), filling: make(chan struct{}, 1), written: make(chan struct{}), idle: time.NewTimer(math.MaxInt64),
 		executedDue: time.NewTimer(math.MaxInt64), logEnd: s.end, marked: s.end, tail: s.tail, batch: batch{seed: o.seed}, record: o.record,
 		bootCount: o.boot.count, bootState: o.boot, bootTwin: o.bootTwin, index: s.index, oldFiles: o.oldFiles, snaps: o.snaps, lostFiles: o.lostFiles,
-		witness: witness{nextSeq: s.tail.seq},
 	}
 	if o.c.Memory {
 		j.large.Store(true)
 		return j, nil
 	}
 	unused := o.sortSegments(j)
+	if j.cur != nil && j.logEnd > j.cur.base+block { // the cut proves that the segment is in use
+		j.witness.nextSeq = s.tail.seq
+	}
 	if !o.c.Plain && (o.c.SmallBatch == 0 || o.c.enoughReady(j.ready, true)) {
 		j.largeWanted.Store(true)
 		j.large.Store(true)

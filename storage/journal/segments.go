@@ -124,9 +124,9 @@ func (c *Config) enoughReady(ready []*segment, large bool) bool {
 	return bytes > uint64(cmp.Or(c.ReservedBatches, c.PipelineMax))*batch || count >= readyMax
 }
 
-// openSegments opens the segments from the given position on. It also returns the names
+// openSegments opens the segments from the log's beginning on. It also returns the names
 // of older and unfinished files, for reuse.
-func (c *Config) openSegments(first uint64) (segs []*segment, old []oldFile, err error) {
+func (c *Config) openSegments(b *boot) (segs []*segment, old []oldFile, err error) {
 	names, err := c.FS.ReadDir(filepath.Join(c.Dir, logDir))
 	if err != nil {
 		return nil, nil, fmt.Errorf("list the log: %w", err)
@@ -135,25 +135,38 @@ func (c *Config) openSegments(first uint64) (segs []*segment, old []oldFile, err
 		name := filepath.Join(c.Dir, logDir, n)
 		base, ok := numberOf(n, segSuffix)
 		switch {
-		case strings.HasSuffix(n, tmpSuffix), ok && base < first:
+		case strings.HasSuffix(n, tmpSuffix), ok && base < b.first:
 			old = append(old, oldFile{name, c.fileSize(name)})
 			continue
 		case !ok:
 			continue // not a file of the journal
+		case len(segs) > 0 && !segs[len(segs)-1].endBefore(base, b):
+			continue
 		}
 		g, err := c.openSegment(name, base)
 		if err != nil {
 			closeAll(segs)
 			return nil, nil, fmt.Errorf("open a segment of the log: %w", err)
 		}
-		if n := len(segs); n > 0 && segs[n-1].end() > base {
-			// The earlier file was put back after the log had continued without it. Its rest is void.
-			segs[n-1].size, segs[n-1].headerOK = base-segs[n-1].base, false
-		}
 		segs = append(segs, g)
 	}
 	slices.SortFunc(old, func(a, b oldFile) int { return cmp.Compare(a.size, b.size) })
 	return segs, old, nil
+}
+
+// endBefore fits the segment to the next file, and reports whether that file belongs to the log. The two overlap if one
+// was put back after the log had continued without it. That is this one if the next begins at a lost end.
+func (g *segment) endBefore(next uint64, b *boot) bool {
+	if g.end() > next && g.headerOK && !b.hasLostEndAt(next) {
+		return false
+	}
+	if g.end() > next {
+		g.size, g.headerOK = next-g.base, false
+	}
+	if g.end() == next { // the log has continued there, so it never used what a shortened file has lost
+		g.lostBytes = 0
+	}
+	return true
 }
 
 // fileSize returns 0 if the file cannot be opened.

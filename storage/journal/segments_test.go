@@ -72,7 +72,7 @@ func TestOnlyTheJournalsFilesAreReused(t *testing.T) {
 	fs.Put("r/log/notes", make([]byte, block))
 	fs.Put("r/log/0.tmp", make([]byte, block))
 	fs.Fail(memfs.Open, "0.tmp", syscall.EIO)
-	_, old, err := c.openSegments(block)
+	_, old, err := c.openSegments(&boot{first: block})
 	if err != nil || len(old) != 1 || old[0].size != 0 {
 		t.Errorf("%+v: %v", old, err)
 	}
