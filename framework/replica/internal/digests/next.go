@@ -42,7 +42,7 @@ func (m *Member) digestAt(number uint64) memberDigest {
 func Next(own *service.DigestReport, members []Member, number uint64) *Comparison {
 	members = members[:min(len(members), comparedMax)]
 	c := &Comparison{Epoch: own.Epoch}
-	disputed := own.Disputed() > 0
+	disputed := slices.ContainsFunc(own.Standings, func(s service.Standing) bool { return s.Disputed != 0 && s.Differs == 0 })
 	for i, m := range members {
 		if m.Report != nil && m.Report.Epoch != own.Epoch {
 			members[i].Report = nil
@@ -54,6 +54,9 @@ func Next(own *service.DigestReport, members []Member, number uint64) *Compariso
 	}
 	c.choosePoint(own, members)
 	c.withholdLoneVote(own)
+	if _, decided, differ := (&State{DigestReport: *own}).majority(c); differ && !decided {
+		c.Restart = false // this comparison begins a dispute
+	}
 	if c.Number == 0 && own.Right != 0 {
 		c.addLateDigests(own, members)
 	}
@@ -77,9 +80,11 @@ func Outvoted(own *service.DigestReport, members []Member) engine.NodeID {
 	if !decided || d.holdersOf(right, &c) < 2 {
 		return ""
 	}
-	for _, s := range own.Standings {
-		if s.Disputed != 0 && s.Differs == 0 && s.Digest != right {
-			return s.Node
+	for _, m := range c.members {
+		s := own.Standing(m.node)
+		hasAgreed := m.word == digestKnown && m.digest == right // its standing may be from an earlier point
+		if s != nil && s.Disputed != 0 && s.Differs == 0 && s.Digest != right && !hasAgreed {
+			return m.node
 		}
 	}
 	return ""
