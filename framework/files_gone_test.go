@@ -133,6 +133,11 @@ func (n memoryNode) expectLastCopy(path string, ofTheNode bool) {
 	if len(found) != 2 || found["last-copy-in-memory"].Severity != service.Critical || len(h.Nodes[0].NeededBy) == 0 {
 		n.t.Errorf("the problems: %v; the node is needed by %v", h.Problems, h.Nodes[0].NeededBy)
 	}
+	for _, g := range h.Groups {
+		if g.Name == "g0" && g.Leader != "" {
+			n.t.Errorf("the group has the leader %s", g.Leader)
+		}
+	}
 	var backup bytes.Buffer
 	if rep, err := n.BackupHere(n.t.Context(), "g0", &backup); err != nil || rep.Number != 1 {
 		n.t.Errorf("the backup: %+v, %v", rep, err)

@@ -71,7 +71,7 @@ func (e *examination) checkQuorum() {
 		}
 	case c.live < need && len(c.damaged) > 0:
 		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %s cannot vote with a damaged log, and too few voters are intact to elect a leader that repairs it. "+
-			"After a read error, repair the disk and restart its node; otherwise recover the group with all voters as peers, which keeps the most complete log",
+			"Repair the disk or put the missing file back, and restart the node; otherwise recover the group with all voters as peers, which keeps the most complete log",
 			series(c.damaged, "and")).Command = "diarchy group recover --help"
 	case c.live < need:
 		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are permanently gone, see 'diarchy group recover'",

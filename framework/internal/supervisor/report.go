@@ -73,6 +73,7 @@ func (r *Replica) reportOf(g *replica.Group) health.Report {
 	}
 	if err := r.FilesGone(); err != nil {
 		rep.Status.Err, rep.Status.Retry = err.Error(), nil
+		rep.Status.Leader = "" // an operator restarts the node, and so discards its state, once the group has a leader
 	}
 	return rep
 }
