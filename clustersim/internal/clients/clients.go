@@ -173,6 +173,9 @@ func (c *Clients) newUser(group string, r *rand.Rand) *user {
 func (c *Clients) Stop() {
 	c.rest()
 	<-c.discovered
+	if c.w.IsReplaced.Load() {
+		c.restart()
+	}
 	var finishing sync.WaitGroup
 	for _, g := range c.groups {
 		finishing.Go(func() { c.finish(g) })
@@ -183,6 +186,24 @@ func (c *Clients) Stop() {
 		c.running.Go(func() { _ = h.Close() })
 	}
 	c.running.Wait()
+}
+
+// restart ends all users, and gives each host a new client. The running ones stay with the former cluster.
+func (c *Clients) restart() {
+	c.end()
+	for _, g := range c.groups {
+		g.users.Wait()
+	}
+	c.running.Wait()
+	c.life, c.end = context.WithCancel(context.Background())
+	for i, h := range c.hosts {
+		_ = h.Close()
+		c.hosts[i].Client = c.w.NewClient(h.name, client.Config{}, c.w.Computers...)
+	}
+	for _, g := range c.groups {
+		g.followers, g.hasJobs = nil, false
+		g.retrier = &retrier{user: c.newUser(g.name, plan.Rand(c.w.Plan.Seed, "restarted user"))}
+	}
 }
 
 func (c *Clients) finish(g *group) {

@@ -81,6 +81,7 @@ func (o *Operator) loseCluster(ctx context.Context, r *rand.Rand) {
 	_ = cl.Close()
 	w.Say("fault", "all nodes are lost, and new ones start")
 	w.Count(clusterLost)
+	w.IsReplaced.Store(true)
 	for _, name := range w.Ledger.Groups() {
 		w.Ledger.Expect(ledger.Destroy, name)
 		w.Ledger.Expect(ledger.Create, name) // by the nodes' configuration
