@@ -59,7 +59,7 @@ var plants = map[string]plant{
 	},
 	"trusts only the founders after a restart": {
 		config:  distrustAfterRestart(),
-		results: map[string]string{"EngineProgressAfterReplacement": "FAIL", "EngineProgressInChange": "PASS", "Replace": "PASS"},
+		results: map[string]string{"EngineProgressAfterReplacement": "FAIL", "EngineProgressInChange": "PASS"},
 		says:    []string{"node-4] must commit while the others are"},
 	},
 	"panics": {
