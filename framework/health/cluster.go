@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"fmt"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -167,7 +168,7 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 		add("log-drops", "has dropped %d log lines, because the program that reads its standard error hangs, is too slow or has ended: restart that program, or log less", lines)
 		found[len(found)-1].Command = "diarchy explain log-drops"
 	}
-	if why := a.Info.SharedLogErr; a.Reached && why != "" {
+	if why := a.Info.SharedLogErr; a.Reached && why != "" && !strings.Contains(a.Info.DataDirErr, goneText) { // a restart is no advice then
 		add("shared-log-fails", "cannot use its shared log, so each replica syncs its own: %s", why)
 		found[len(found)-1].Command = "diarchy explain shared-log-fails"
 	}

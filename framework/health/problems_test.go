@@ -360,3 +360,14 @@ func TestFormerLeaderIsNotCalledFit(t *testing.T) {
 		t.Errorf("%+v", found)
 	}
 }
+
+// The advice for a shared log that is gone is a restart, which would discard the state in memory.
+func TestDeletedDataDirectoryCoversItsSharedLog(t *testing.T) {
+	for dataDirErr, want := range map[string]string{"": "shared-log-fails", "/data " + goneText: filesGone} {
+		s := state(3)
+		a := Answer{Reached: true, Info: service.NodeInfo{SharedLogErr: "/data/shared-log " + goneText, DataDirErr: dataDirErr}}
+		if found := nodeProblems(s, &s.Nodes[0], &a); len(found) != 1 || found[0].Name != want {
+			t.Errorf("%+v, want only %s", found, want)
+		}
+	}
+}

@@ -51,7 +51,7 @@ func ForReplica(info service.NodeInfo, g service.GroupSpec) error {
 // has room for one more snapshot, so it is enough that the node is not short.
 func LacksForSwitch(info service.NodeInfo, g service.GroupSpec) string {
 	if len(info.Short) > 0 {
-		return "the new engine needs room for a log and a snapshot, and " + health.DescribeShortage(info.Name, info.Short[0])
+		return "a new log and a snapshot need room, and " + health.DescribeShortage(info.Name, info.Short[0])
 	}
 	g.Machine = ""                                                                            // it runs already
 	if f := info.Files; f.Limit != 0 && f.Used+FilesOf(g)+filesReserve(f.Limit)/2 > f.Limit { // the need is brief, so it may use half of the reserve
