@@ -108,7 +108,8 @@ func (g *Group) saveFrom(ctx context.Context, n *node, w io.Writer, ask askFile,
 	return written, rep, nil
 }
 
-// RestoreSnapshot replaces the group's state by a backup. It does not retry. If the
+// RestoreSnapshot replaces the group's state by a backup. The leader first saves the present state, and
+// the report names that file. It does not retry. If the
 // answer is lost, look at Status: the group has a new history if the restore took
 // effect.
 func (g *Group) RestoreSnapshot(ctx context.Context, r io.Reader) (*pb.SnapshotReport, error) {
@@ -132,6 +133,11 @@ type RestoreOptions struct {
 	// of a newer version than the group's is refused with CodeUnsupported, and so is one whose
 	// version cannot be compared with the group's.
 	AnyVersion bool
+	// FromGroup names the group that the backup is of. A group with data refuses another group's backup without it,
+	// and every group refuses a backup that does not match it. The error's code is CodeConflict.
+	FromGroup string
+	// AcceptLoss restores even if the leader cannot save the present state first. Without it, that is CodeConflict.
+	AcceptLoss bool
 }
 
 // Restore works like RestoreSnapshot, with options.
@@ -147,7 +153,7 @@ func (g *Group) Restore(ctx context.Context, r io.Reader, o RestoreOptions) (*pb
 		return nil, fromConnect(err)
 	}
 	buf := make([]byte, chunkBytes)
-	m := &pb.RestoreSnapshotRequest{Group: g.name, OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion}
+	m := &pb.RestoreSnapshotRequest{Group: g.name, OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion, FromGroup: o.FromGroup, AcceptLoss: o.AcceptLoss}
 	for !m.Complete {
 		k, err := io.ReadFull(r, buf)
 		m.Chunk = buf[:k]

@@ -43,25 +43,32 @@ func (g *Group) UpgradeAtWith(ctx context.Context, at uint64, machine string, o 
 	return err
 }
 
-// Revert returns the group to the machine and the state from before its last upgrade. That discards all commands
-// since, and ends the group's sessions, as a restore does. The error has CodeConflict if no member has that state,
-// which is also so after a revert, or if a later build was sent and never ran. Prefer [Group.RevertFrom].
-func (g *Group) Revert(ctx context.Context) (*pb.RevertResponse, error) {
-	return unary(ctx, g.c, false, &pb.RevertRequest{Group: g.name}, pb.DiarchyClient.Revert)
-}
-
-// TryRevert says what [Group.Revert] would do, and changes nothing.
+// TryRevert says what a revert would do, and changes nothing. The error has CodeConflict if a later build was sent and never ran.
 func (g *Group) TryRevert(ctx context.Context) (*pb.RevertResponse, error) {
 	return read(ctx, g.c, &pb.RevertRequest{Group: g.name, DryRun: true}, pb.DiarchyClient.Revert)
 }
 
-// RevertFrom is [Group.Revert] with the state machine to leave, as in GroupSpec. The error has CodeConflict if the group
-// runs another, so it never undoes an upgrade that the caller did not mean.
+// RevertFrom returns the group to the state machine and the state from before its last upgrade. That discards all commands
+// since, and ends the group's sessions, as a restore does. It takes the state machine to leave, as in GroupSpec.
+//
+// The error has CodeConflict if the group runs another, if no member has the earlier state, which is also so after
+// a revert, or if the leader cannot save the present state first.
 func (g *Group) RevertFrom(ctx context.Context, machine string) (*pb.RevertResponse, error) {
+	return g.RevertWith(ctx, machine, RevertOptions{})
+}
+
+// RevertOptions are the settings of Group.RevertWith.
+type RevertOptions struct {
+	// AcceptLoss reverts even if the leader cannot save the present state first.
+	AcceptLoss bool
+}
+
+// RevertWith is [Group.RevertFrom] with options.
+func (g *Group) RevertWith(ctx context.Context, machine string, o RevertOptions) (*pb.RevertResponse, error) {
 	if _, err := g.TryRevertFrom(ctx, machine); err != nil {
 		return nil, err
 	}
-	return unary(ctx, g.c, false, &pb.RevertRequest{Group: g.name, FromMachine: machine}, pb.DiarchyClient.Revert)
+	return unary(ctx, g.c, false, &pb.RevertRequest{Group: g.name, FromMachine: machine, AcceptLoss: o.AcceptLoss}, pb.DiarchyClient.Revert)
 }
 
 // TryRevertFrom says what [Group.RevertFrom] would do, and changes nothing.

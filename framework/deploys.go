@@ -41,18 +41,10 @@ func (n *Node) CopyProgram(ctx context.Context, group, by, source, machine strin
 	return rep, n.router.ClientError(err)
 }
 
-var (
-	_ service.Reverter      = (*Node)(nil)
-	_ service.NamedReverter = (*Node)(nil)
-)
+var _ service.Reverter = (*Node)(nil)
 
 // Revert implements service.Reverter.
-func (n *Node) Revert(ctx context.Context, group string, dryRun bool) (rep service.RevertReport, err error) {
-	return n.RevertFrom(ctx, group, "", dryRun)
-}
-
-// RevertFrom implements service.NamedReverter.
-func (n *Node) RevertFrom(ctx context.Context, group, machine string, dryRun bool) (rep service.RevertReport, err error) {
+func (n *Node) Revert(ctx context.Context, group string, o service.RevertOptions) (rep service.RevertReport, err error) {
 	t, err := n.catalogue.Resolve(ctx, group)
 	if err != nil {
 		return rep, err
@@ -62,10 +54,10 @@ func (n *Node) RevertFrom(ctx context.Context, group, machine string, dryRun boo
 	}
 	rep, err = router.ToLeader(ctx, n.router, t,
 		func(g *replica.Group) (service.RevertReport, error) {
-			return n.rollout.Revert(ctx, t.Info, g, machine, dryRun)
+			return n.rollout.Revert(ctx, t.Info, g, o)
 		},
 		func(p *peer.Peer) (service.RevertReport, error) {
-			return p.RevertGroupFrom(ctx, t.Info.ID, machine, dryRun)
+			return p.RevertGroup(ctx, t.Info.ID, o)
 		})
 	return rep, n.router.ClientError(err)
 }

@@ -116,7 +116,7 @@ func TestEmptyGroupGetsTheLimitsOfItsBackup(t *testing.T) {
 		_, err = n.Backup(ctx, "old", &backup)
 		r.must(err)
 		for _, seconds := range []int{86_400, 600} { // the second time, the group has data
-			_, err = n.Restore(ctx, "new", bytes.NewReader(backup.Bytes()), service.RestoreOptions{})
+			_, err = n.Restore(ctx, "new", bytes.NewReader(backup.Bytes()), service.RestoreOptions{FromGroup: "old"})
 			r.must(err)
 			time.Sleep(5 * time.Second)
 			got, err := n.Propose(ctx, "new", order)

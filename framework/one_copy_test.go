@@ -185,7 +185,7 @@ var oneCopyLoads = map[string]func(c *oneCopyCluster, arm func()){
 		arm()
 		ctx, cancel := context.WithTimeout(c.t.Context(), 5*time.Second)
 		defer cancel()
-		_, _ = c.members[0].Node.Restore(ctx, "g", &c.backup, service.RestoreOptions{})
+		_, _ = c.members[0].Node.Restore(ctx, "g", &c.backup, service.RestoreOptions{AcceptLoss: true}) // the disk has no room for a saved state
 	},
 	"second return": func(c *oneCopyCluster, arm func()) {
 		c.suspend()

@@ -36,10 +36,11 @@ type hookedGroup struct {
 	followers []*rigNode
 	disks     map[string]*engine.DiskFaults // by the nodes' names
 
-	refusesSnapshots atomic.Bool  // only those that are for no upgrade
-	snapshotsHangIn  atomic.Value // the name of a machine
-	isChecked        atomic.Bool  // machines that start from now on have their states compared
-	rotsOn           atomic.Value // the name of a node on which each command spoils the first note
+	refusesSnapshots atomic.Bool            // only those that are for no upgrade
+	snapshotsHangIn  atomic.Value           // the name of a machine
+	isChecked        atomic.Bool            // machines that start from now on have their states compared
+	rotsOn           atomic.Value           // the name of a node on which each command spoils the first note
+	beforeWrite      atomic.Pointer[func()] // is taken by the next snapshot
 
 	mu   sync.Mutex
 	hook func(context.Context, hookedCall) error
@@ -158,7 +159,20 @@ func (m *hookedNotes) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	if m.group.snapshotsHangIn.Load() == m.machine {
 		s = hungSnapshot{s, ctx.Done()}
 	}
+	if f := m.group.beforeWrite.Swap(nil); f != nil {
+		s = hookedSnapshot{s, *f}
+	}
 	return s, err
+}
+
+type hookedSnapshot struct {
+	fsm.Snapshot
+	first func()
+}
+
+func (s hookedSnapshot) WriteTo(w io.Writer) (int64, error) {
+	s.first()
+	return s.Snapshot.WriteTo(w)
 }
 
 type hungSnapshot struct {

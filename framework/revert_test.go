@@ -28,7 +28,11 @@ func (g *hookedGroup) upgraded() (kept string) {
 }
 
 func (g *hookedGroup) revert(dryRun bool) (service.RevertReport, error) {
-	return g.followers[0].Revert(g.ctx(5*time.Minute), "notes", dryRun)
+	return g.revertWith(service.RevertOptions{From: g.status(g.leader).Machine.Machine, DryRun: dryRun})
+}
+
+func (g *hookedGroup) revertWith(o service.RevertOptions) (service.RevertReport, error) {
+	return g.followers[0].Revert(g.ctx(5*time.Minute), "notes", o)
 }
 
 func (g *hookedGroup) allRun(machine, state string) {
@@ -50,6 +54,9 @@ func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 		if r, err := g.revert(true); err != nil || r.To != "builtin:notes" || r.Number != 1 || r.Discarded != 1 {
 			t.Errorf("the dry run: %+v, %v", r, err)
 		}
+		if _, err := g.revertWith(service.RevertOptions{}); !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "--from") {
+			t.Errorf("without the machine to leave: %v", err)
+		}
 		g.allRun("builtin:notes2", "saved later")
 		g.refusesSnapshots.Store(true) // so that a restart replays the revert
 		g.on(func(_ context.Context, c hookedCall) error {
@@ -58,7 +65,7 @@ func TestRevertReturnsToTheMachineAndTheState(t *testing.T) {
 			}
 			return nil
 		})
-		r, err := g.revert(false)
+		r, err := g.revertWith(service.RevertOptions{From: "builtin:notes2", AcceptLoss: true})
 		if g.must(err); r.Kept != "" || r.NotKept == "" {
 			t.Errorf("of a state that cannot be written, the report is %+v", r)
 		}
@@ -125,7 +132,7 @@ func TestRevertLeavesABuildThatHangsInItsSnapshot_extended(t *testing.T) {
 		g.upgraded()
 		time.Sleep(5 * time.Second) // in the bubble: the snapshots that follow an upgrade end
 		g.snapshotsHangIn.Store("builtin:notes2")
-		r, err := g.revert(false)
+		r, err := g.revertWith(service.RevertOptions{From: "builtin:notes2", AcceptLoss: true})
 		if g.must(err); !strings.Contains(r.NotKept, "written nothing") {
 			t.Errorf("the report is %+v", r)
 		}
@@ -139,21 +146,21 @@ func TestRevertAfterAFailedDeployNeedsTheBuild(t *testing.T) {
 		_, err := r.put(ann, "notes", "given up")
 		r.must(err)
 		second := r.deploy("two")
-		_, err = r.nodes[0].Revert(ctx, "notes", true)
+		_, err = r.nodes[0].Revert(ctx, "notes", service.RevertOptions{DryRun: true})
 		r.must(err)
 
 		failed, err := r.put(ann, "notes", "three")
 		r.must(err)
 		for _, n := range r.nodes {
-			_, err = n.Revert(ctx, "notes", false)
+			_, err = n.Revert(ctx, "notes", service.RevertOptions{DryRun: true})
 			r.expectError(err, ErrConflict, "never ran")
-			_, err = n.RevertFrom(ctx, "notes", failed.Machine, false)
+			_, err = n.Revert(ctx, "notes", service.RevertOptions{From: failed.Machine})
 			r.expectError(err, ErrConflict, ", not notes@1")
 		}
 		if got := r.read(r.nodes[0], "notes"); got != "one two" {
 			t.Fatalf("after the refusals, the group has %q", got)
 		}
-		_, err = r.nodes[0].RevertFrom(ctx, "notes", second, false)
+		_, err = r.nodes[0].Revert(ctx, "notes", service.RevertOptions{From: second})
 		r.must(err)
 		r.runs(first, r.nodes...)
 	})

@@ -45,12 +45,12 @@ func TestRestoreOfNewerVersion(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {
-			if _, err := n.Restore(ctx, "old", bytes.NewReader(archive.Bytes()), service.RestoreOptions{}); !errors.Is(err, engine.ErrUnsupported) || r.read(n, "old") != "kept" {
+			if _, err := n.Restore(ctx, "old", bytes.NewReader(archive.Bytes()), service.RestoreOptions{FromGroup: "new"}); !errors.Is(err, engine.ErrUnsupported) || r.read(n, "old") != "kept" {
 				t.Fatalf("through %s: %v", n.name, err)
 			}
 		}
 		for _, n := range nodes {
-			rep, err := n.Restore(ctx, "old", bytes.NewReader(archive.Bytes()), service.RestoreOptions{AnyVersion: true})
+			rep, err := n.Restore(ctx, "old", bytes.NewReader(archive.Bytes()), service.RestoreOptions{FromGroup: "new", AnyVersion: true})
 			if err != nil || r.read(n, "old") != "saved" {
 				t.Fatalf("any version through %s: %+v, %v", n.name, rep, err)
 			}

@@ -40,7 +40,6 @@ type adapters struct {
 	releaseStatus optional[service.Releases]
 	reserver      optional[service.TerminationReserver]
 	reverter      optional[service.Reverter]
-	namedReverter optional[service.NamedReverter]
 	selector      optional[service.Selector]
 	shrinker      optional[service.Shrinker]
 	sites         optional[service.Sites]
@@ -87,7 +86,6 @@ func adapt(s service.Service) adapters {
 		releaseStatus: orRefuse[service.Releases](s, "this node cannot tell the releases of nodes"),
 		reserver:      orRefuse[service.TerminationReserver](s, "this node cannot reserve a termination"),
 		reverter:      orRefuse[service.Reverter](s, "this node cannot revert an upgrade"),
-		namedReverter: orRefuse[service.NamedReverter](s, "this node cannot revert a named build"),
 		selector:      orRefuse[service.Selector](s, "this node cannot look into machines"),
 		shrinker:      orRefuse[service.Shrinker](s, "this node cannot shrink files"),
 		sites:         orRefuse[service.Sites](s, "this node knows nothing of sites"),
@@ -191,7 +189,7 @@ func (r singleReads) QueryAsync(ctx context.Context, group string, queries []ser
 type oldestRestore struct{ s service.Service }
 
 func (o oldestRestore) Restore(ctx context.Context, group string, r io.Reader, how service.RestoreOptions) (service.SnapshotReport, error) {
-	if s, ok := o.s.(service.Restorer); ok && how.AnyVersion {
+	if s, ok := o.s.(service.Restorer); ok && how != (service.RestoreOptions{OnlyEmpty: how.OnlyEmpty}) {
 		return s.Restore(ctx, group, r, how)
 	}
 	if !how.OnlyEmpty {

@@ -207,6 +207,7 @@ func reportPB(r service.SnapshotReport) *pb.SnapshotReport {
 	out := &pb.SnapshotReport{
 		Number: r.Number, Position: uint64(r.Position), History: uuidText(r.History),
 		MachineName: r.MachineName, MachineVersion: r.MachineVersion, Bytes: r.Bytes, Skipped: r.Skipped, NotTried: r.NotTried,
+		Kept: service.ValidText(r.Kept), KeptNumber: r.KeptNumber, NotKept: service.ValidText(r.NotKept),
 	}
 	if c := r.Catalogue; c != nil {
 		out.Catalogue = &pb.CatalogueReport{Created: c.Created, Existed: c.Existed, Access: c.Access}

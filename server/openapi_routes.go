@@ -244,7 +244,8 @@ var operations = map[string]operation{
 	},
 	"PUT /v1/groups/{group}/snapshot": {
 		tag: "groups", id: "restoreBackup", summary: "Restore a backup, completely or not at all",
-		body: asBytes, answers: gives("The group has the backup's state, and a new history.", asJSON(service.SnapshotReport{})),
+		body: asBytes, errors: []string{pb.CodeConflict},
+		answers: gives("The group has the backup's state, and a new history.", asJSON(service.SnapshotReport{})),
 	},
 	"POST " + playPath: {
 		tag: "groups", id: "playExport", summary: "Play an export, and get a backup of the state",
@@ -378,6 +379,8 @@ var parameters = map[string]parameter{
 	"ordered":     {aFlag, "The session's commands are executed in the order of their numbers."},
 	"local":       {aFlag, "Only this node's replica."},
 	"any_version": {aFlag, "Also if a newer version of the machine wrote the backup, or one that cannot be compared with the group's."},
+	"from_group":  {aText, "The group that the backup is of. A group with data needs this to take another group's backup."},
+	"accept_loss": {aFlag, "Also if the present state cannot be saved first."},
 	"dry_run":     {aFlag, "Changes nothing, and lists `obstacles`."},
 	"node_id":     {aText, "Any node with another id answers not_found."},
 	"seconds":     {aCount, "How long to profile."},

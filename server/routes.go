@@ -86,7 +86,7 @@ func (s *Server) routeTable() []route {
 		{"POST", releaseRoute, toConsume, "turn timeout", s.onConsumer(service.ConsumerRelease)},
 		{"POST", resumeRoute, toConsume, "last_event timeout", s.onConsumer(service.ConsumerResume)},
 		{"GET", "/v1/groups/{group}/snapshot", need{reader, groupData}, "consistency", s.getSnapshot},
-		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version", s.putSnapshot},
+		{"PUT", "/v1/groups/{group}/snapshot", need{admin, groupData}, "any_version from_group accept_loss", s.putSnapshot},
 		{"POST", playPath, need{admin, clusterData}, "until", s.postPlay},
 		{"GET", programsPath, need{reader, groupData}, "", s.onPrograms(listPrograms)},
 		{"POST", programsPath, need{admin, groupData}, "", s.onPrograms(postProgram)},

@@ -41,7 +41,11 @@ func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (*pb.ResolveRes
 }
 
 func (p *rpc) Revert(ctx context.Context, m *pb.RevertRequest) (*pb.RevertResponse, error) {
-	rep, err := p.revert(ctx, m)
+	reverter, err := p.opt.reverter.get()
+	if err != nil {
+		return nil, toConnect(err)
+	}
+	rep, err := reverter.Revert(ctx, m.Group, service.RevertOptions{From: m.FromMachine, DryRun: m.DryRun, AcceptLoss: m.AcceptLoss})
 	if err != nil {
 		return nil, toConnect(err)
 	}
@@ -52,21 +56,6 @@ func (p *rpc) Revert(ctx context.Context, m *pb.RevertRequest) (*pb.RevertRespon
 		out.NotTried = service.ValidText(rep.NotTried)
 	}
 	return out, nil
-}
-
-func (p *rpc) revert(ctx context.Context, m *pb.RevertRequest) (none service.RevertReport, _ error) {
-	if m.FromMachine != "" {
-		named, err := p.opt.namedReverter.get()
-		if err != nil {
-			return none, err
-		}
-		return named.RevertFrom(ctx, m.Group, m.FromMachine, m.DryRun)
-	}
-	reverter, err := p.opt.reverter.get()
-	if err != nil {
-		return none, err
-	}
-	return reverter.Revert(ctx, m.Group, m.DryRun)
 }
 
 func trialPB(t *service.TrialStatus) *pb.TrialStatus {

@@ -82,7 +82,12 @@ func (s *Server) putSnapshot(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	rep, err := s.opt.restorer.Restore(r.Context(), r.group, r.Body, service.RestoreOptions{AnyVersion: anyVersion})
+	acceptLoss, err := r.flag("accept_loss")
+	if err != nil {
+		return err
+	}
+	o := service.RestoreOptions{AnyVersion: anyVersion, FromGroup: r.query.Get("from_group"), AcceptLoss: acceptLoss}
+	rep, err := s.opt.restorer.Restore(r.Context(), r.group, r.Body, o)
 	if err != nil {
 		return err
 	}
@@ -156,5 +161,5 @@ func (c *chunkReader) restoreHead() (group string, o service.RestoreOptions, err
 	}
 	m := c.in.Msg()
 	c.held, c.whole = m.Chunk, m.Complete
-	return m.Group, service.RestoreOptions{OnlyEmpty: m.OnlyEmpty, AnyVersion: m.AnyVersion}, nil
+	return m.Group, service.RestoreOptions{OnlyEmpty: m.OnlyEmpty, AnyVersion: m.AnyVersion, FromGroup: m.FromGroup, AcceptLoss: m.AcceptLoss}, nil
 }

@@ -7479,9 +7479,11 @@ type RevertRequest struct {
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// Only report what would happen.
 	DryRun bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The state machine to leave, as in GroupSpec. If set, the revert is refused while the group runs another.
+	// The state machine to leave, as in GroupSpec. The revert is refused if the group runs another. Only a dry run may omit it.
 	// Earlier releases ignore it: compare from_machine in the response to a dry run.
-	FromMachine   string `protobuf:"bytes,3,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
+	FromMachine string `protobuf:"bytes,3,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
+	// Revert even if the present state cannot be saved first.
+	AcceptLoss    bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -7535,6 +7537,13 @@ func (x *RevertRequest) GetFromMachine() string {
 		return x.FromMachine
 	}
 	return ""
+}
+
+func (x *RevertRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
 }
 
 type RevertResponse struct {
@@ -8439,7 +8448,12 @@ type SnapshotReport struct {
 	// Only for an export. The other fields then describe the state at its end.
 	Export *ExportReport `protobuf:"bytes,9,opt,name=export,proto3" json:"export,omitempty"`
 	// Why a backup was restored without a trial on a spare state machine; usually empty.
-	NotTried      string `protobuf:"bytes,10,opt,name=not_tried,json=notTried,proto3" json:"not_tried,omitempty"`
+	NotTried string `protobuf:"bytes,10,opt,name=not_tried,json=notTried,proto3" json:"not_tried,omitempty"`
+	// After a restore: the backup of the replaced state as NODE:PATH, and its last command; or why there is none.
+	// Not set if the group had executed no command, nor by earlier releases.
+	Kept          string `protobuf:"bytes,11,opt,name=kept,proto3" json:"kept,omitempty"`
+	KeptNumber    uint64 `protobuf:"varint,12,opt,name=kept_number,json=keptNumber,proto3" json:"kept_number,omitempty"`
+	NotKept       string `protobuf:"bytes,13,opt,name=not_kept,json=notKept,proto3" json:"not_kept,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -8540,6 +8554,27 @@ func (x *SnapshotReport) GetExport() *ExportReport {
 func (x *SnapshotReport) GetNotTried() string {
 	if x != nil {
 		return x.NotTried
+	}
+	return ""
+}
+
+func (x *SnapshotReport) GetKept() string {
+	if x != nil {
+		return x.Kept
+	}
+	return ""
+}
+
+func (x *SnapshotReport) GetKeptNumber() uint64 {
+	if x != nil {
+		return x.KeptNumber
+	}
+	return 0
+}
+
+func (x *SnapshotReport) GetNotKept() string {
+	if x != nil {
+		return x.NotKept
 	}
 	return ""
 }
@@ -9412,7 +9447,12 @@ type RestoreSnapshotRequest struct {
 	// earlier releases ignore this field.
 	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
 	// In the first message: restore even if another version of the machine wrote the backup.
-	AnyVersion    bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
+	AnyVersion bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
+	// In the first message: the group that the backup is of. A group with data refuses (conflict) another
+	// group's backup without it.
+	FromGroup string `protobuf:"bytes,6,opt,name=from_group,json=fromGroup,proto3" json:"from_group,omitempty"`
+	// In the first message: restore even if the present state cannot be saved first.
+	AcceptLoss    bool `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9478,6 +9518,20 @@ func (x *RestoreSnapshotRequest) GetOnlyEmpty() bool {
 func (x *RestoreSnapshotRequest) GetAnyVersion() bool {
 	if x != nil {
 		return x.AnyVersion
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetFromGroup() string {
+	if x != nil {
+		return x.FromGroup
+	}
+	return ""
+}
+
+func (x *RestoreSnapshotRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
 	}
 	return false
 }
@@ -12614,11 +12668,13 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"KeptStatus\x12\x12\n" +
 	"\x04file\x18\x01 \x01(\tR\x04file\x12\x14\n" +
-	"\x05error\x18\x02 \x01(\tR\x05error\"a\n" +
+	"\x05error\x18\x02 \x01(\tR\x05error\"\x82\x01\n" +
 	"\rRevertRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12!\n" +
-	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\"\xb6\x02\n" +
+	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\x12\x1f\n" +
+	"\vaccept_loss\x18\x04 \x01(\bR\n" +
+	"acceptLoss\"\xb6\x02\n" +
 	"\x0eRevertResponse\x12!\n" +
 	"\ffrom_machine\x18\x01 \x01(\tR\vfromMachine\x12\x1d\n" +
 	"\n" +
@@ -12679,7 +12735,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\"\x11\n" +
 	"\x0fResolveResponse\"+\n" +
 	"\x13TakeSnapshotRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\xe4\x02\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\"\xb4\x03\n" +
 	"\x0eSnapshotReport\x12\x16\n" +
 	"\x06number\x18\x01 \x01(\x04R\x06number\x12\x1a\n" +
 	"\bposition\x18\x02 \x01(\x04R\bposition\x12\x18\n" +
@@ -12691,7 +12747,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\tcatalogue\x18\b \x01(\v2\x1b.diarchy.v1.CatalogueReportR\tcatalogue\x120\n" +
 	"\x06export\x18\t \x01(\v2\x18.diarchy.v1.ExportReportR\x06export\x12\x1b\n" +
 	"\tnot_tried\x18\n" +
-	" \x01(\tR\bnotTried\"\x84\x01\n" +
+	" \x01(\tR\bnotTried\x12\x12\n" +
+	"\x04kept\x18\v \x01(\tR\x04kept\x12\x1f\n" +
+	"\vkept_number\x18\f \x01(\x04R\n" +
+	"keptNumber\x12\x19\n" +
+	"\bnot_kept\x18\r \x01(\tR\anotKept\"\x84\x01\n" +
 	"\fExportReport\x12!\n" +
 	"\fafter_number\x18\x01 \x01(\x04R\vafterNumber\x12\x1d\n" +
 	"\n" +
@@ -12753,7 +12813,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"`\n" +
 	"\x14SaveSnapshotResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\fR\x05chunk\x122\n" +
-	"\x06report\x18\x02 \x01(\v2\x1a.diarchy.v1.SnapshotReportR\x06report\"\xa0\x01\n" +
+	"\x06report\x18\x02 \x01(\v2\x1a.diarchy.v1.SnapshotReportR\x06report\"\xe0\x01\n" +
 	"\x16RestoreSnapshotRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x1a\n" +
@@ -12761,7 +12821,11 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"only_empty\x18\x04 \x01(\bR\tonlyEmpty\x12\x1f\n" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
-	"anyVersion\"\x99\x02\n" +
+	"anyVersion\x12\x1d\n" +
+	"\n" +
+	"from_group\x18\x06 \x01(\tR\tfromGroup\x12\x1f\n" +
+	"\vaccept_loss\x18\a \x01(\bR\n" +
+	"acceptLoss\"\x99\x02\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +

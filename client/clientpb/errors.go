@@ -129,7 +129,7 @@ var Table = []Row{
 	{CodeNoQuorum, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
 		"No majority of the group's replicas answered in time. From a tail, watch or wait: the node has had no leader for some seconds."},
 	{CodeBusy, no, connect.CodeResourceExhausted, http.StatusTooManyRequests, 1, Later,
-		"The group is overloaded, a queue is full, a restore has created the group and not loaded it yet, or a leader with a narrow link is handing over. From a tail: the subscriber was too slow; `index` is the next command it has not received."},
+		"The group is overloaded, a queue is full, a restore has created the group and not loaded it yet, the leader is saving the state before a restore or a revert, or a leader with a narrow link is handing over. From a tail: the subscriber was too slow; `index` is the next command it has not received."},
 	{CodeOutcomeUnknown, maybe, connect.CodeUnknown, http.StatusGatewayTimeout, 1, InSession,
 		"The answer was lost: the command may have been executed, or may still be."},
 	{CodeDeadline, no, connect.CodeDeadlineExceeded, http.StatusServiceUnavailable, 1, Return,

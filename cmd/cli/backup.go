@@ -354,7 +354,8 @@ func backupRestoreCommand(stdio) *cobra.Command {
 		Long: "Restore a cluster from a backup. On a new cluster this creates all groups with their\n" +
 			"settings, loads their data, and brings the access rules back. Groups that have data\n" +
 			"already are kept, so it is safe to run the command again after an interruption.\n\n" +
-			"--group restores only some groups. --confirm replaces the data of a group that has some.\n\n" +
+			"--group restores only some groups. --confirm replaces the data of a group that has some.\n" +
+			"Its leader saves that data first. If it cannot, the restore needs --i-accept-loss.\n\n" +
 			"--until restores from the continuous backup: each group gets its own last command up to\n" +
 			"that time. --as restores one group under another name, beside the one that runs.\n" +
 			"A destination that has a continuous backup needs --until, or the name of one of its files.",
@@ -366,6 +367,7 @@ func backupRestoreCommand(stdio) *cobra.Command {
 	cmd.Flags().StringArrayVar(&o.Only, "group", nil, "restore only this group; may be repeated")
 	cmd.Flags().StringArrayVar(&o.Replace, "confirm", nil, "replace the data of this group; may be repeated")
 	cmd.Flags().StringVar(&o.As, "as", "", "with --until: restore the one --group under this name")
+	discardUnsavedFlag(cmd, &o.AcceptLoss)
 	untilFlags(cmd)
 	signAgainFlag(cmd)
 	anyVersionFlag(cmd, &o.AnyVersion)

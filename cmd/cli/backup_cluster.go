@@ -149,6 +149,7 @@ func (c clusterClient) SetQuota(ctx context.Context, group string, bytes int64) 
 func (c clusterClient) Restore(ctx context.Context, group string, r io.Reader, o service.RestoreOptions) (service.SnapshotReport, error) {
 	rep, err := c.Group(group).Restore(ctx, r, client.RestoreOptions(o))
 	out := service.SnapshotReport{Number: rep.GetNumber(), Bytes: rep.GetBytes()}
+	out.Kept, out.KeptNumber, out.NotKept = rep.GetKept(), rep.GetKeptNumber(), rep.GetNotKept()
 	if c := rep.GetCatalogue(); c != nil {
 		out.Catalogue = &service.CatalogueReport{Created: c.GetCreated(), Existed: c.GetExisted(), Access: c.GetAccess()}
 	}

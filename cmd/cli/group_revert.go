@@ -13,6 +13,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
@@ -21,8 +22,9 @@ import (
 
 const groupRevertLong = `Return a group to the build and the state from before its last deploy or upgrade, on all
 replicas at once. That DISCARDS EVERY COMMAND SINCE. The leader first saves the present state as
-a backup, if it can. As after a restore, the group's sessions end, and its history gets a new
-id. Without --confirm, it says how many commands would be discarded.
+a backup, and refuses commands meanwhile. If it cannot, the revert needs --i-accept-loss. As
+after a restore, the group's sessions end, and its history gets a new id. Without --confirm,
+it says how many commands would be discarded.
 
 --confirm needs --from, which names the build to leave. The revert is refused if the group runs
 another, as after a deploy that has failed and so has changed nothing.
@@ -31,6 +33,7 @@ To return only to the build, and keep the state, use 'diarchy deploy --back'.`
 
 func groupRevertCommand() *cobra.Command {
 	var confirm, from string
+	var o client.RevertOptions
 	cmd := &cobra.Command{
 		Use: "revert GROUP [--from BUILD --confirm GROUP]", Short: "Roll back to the build and the state from before the last deploy",
 		Long:    groupRevertLong,
@@ -41,16 +44,17 @@ func groupRevertCommand() *cobra.Command {
 				from = machineOfBuild(from)
 			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
-				return revert(ctx, cmd, t, args[0], from, confirm == args[0] && from != "")
+				return revert(ctx, cmd, t, args[0], from, confirm == args[0] && from != "", o)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the group's name, to confirm")
 	cmd.Flags().StringVar(&from, "from", "", "the build to leave, as in 'diarchy deploy --history', or plugin:NAME")
+	discardUnsavedFlag(cmd, &o.AcceptLoss)
 	return cmd
 }
 
-func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from string, confirmed bool) (err error) {
+func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from string, confirmed bool, o client.RevertOptions) (err error) {
 	limited, cancel := context.WithTimeout(ctx, t.timeout)
 	defer cancel()
 	var r *pb.RevertResponse
@@ -71,7 +75,7 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 	if t.given > 0 { // otherwise it may take as long as the state needs, like a restore
 		ctx = limited
 	}
-	r, err = t.Group(group).RevertFrom(ctx, from)
+	r, err = t.Group(group).RevertWith(ctx, from, o)
 	if err != nil {
 		return failedTrial(err)
 	}
@@ -79,10 +83,21 @@ func revert(ctx context.Context, cmd *cobra.Command, t *target, group, from stri
 		fmt.Fprintln(cmd.ErrOrStderr(), "warning: the earlier state was restored without a trial:", why)
 	}
 	defer t.reportRewound(ctx, cmd, group)
-	return done(cmd, r, "group %s has returned to %s; that has discarded %s. %s", group, revertedTo(r), discarded(r), keptByRevert(r))
+	return done(cmd, r, "group %s has returned to %s; that has discarded %s. %s", group, revertedTo(r), discarded(r), discardedState(r))
 }
 
-func keptByRevert(r *pb.RevertResponse) string {
+func discardUnsavedFlag(cmd *cobra.Command, to *bool) {
+	cmd.Flags().BoolVar(to, "i-accept-loss", false, "discard the present state even if the leader cannot save it first")
+}
+
+// A discardReport is the response to a restore or a revert.
+type discardReport interface {
+	GetKept() string
+	GetKeptNumber() uint64
+	GetNotKept() string
+}
+
+func discardedState(r discardReport) string {
 	if r.GetKept() == "" {
 		return "The discarded state was NOT kept: " + cmp.Or(r.GetNotKept(), "a node runs an earlier release")
 	}

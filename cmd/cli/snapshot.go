@@ -173,8 +173,11 @@ func snapshotRestoreCommand() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore GROUP FILE --confirm GROUP", Short: "Replace a group's state by a backup",
 		Long: "Replace the state of a live group by a backup, on all replicas at once. The group's\n" +
-			"current state is lost, its sessions end, and its history gets a new id. Repeat the\n" +
-			"group's name to confirm. With - as FILE, the backup comes from standard input.\n\n" +
+			"sessions end, and its history gets a new id. Repeat the group's name to confirm.\n" +
+			"With - as FILE, the backup comes from standard input.\n\n" +
+			"The leader first saves the present state, and refuses commands meanwhile. If it cannot,\n" +
+			"the restore needs --i-accept-loss. A group that has data takes another group's backup\n" +
+			"only with --from-group.\n\n" +
 			"A backup of the group system has the list of all groups. Restoring it creates the groups\n" +
 			"that the cluster lacks, empty, and changes nothing else. Then restore their own backups.\n" +
 			"A new cluster without access rules also gets those of the backup.",
@@ -211,11 +214,17 @@ func snapshotRestoreCommand() *cobra.Command {
 					return done(cmd, r, "%s", catalogueText(c))
 				}
 				defer t.reportRewound(ctx, cmd, args[0])
-				return done(cmd, r, "group %s is restored, machine %s; its commands continue after number %d", args[0], orDash(r.GetMachineName()), r.GetNumber())
+				text := fmt.Sprintf("group %s is restored, machine %s; its commands continue after number %d", args[0], orDash(r.GetMachineName()), r.GetNumber())
+				if r.GetKept() != "" || r.GetNotKept() != "" {
+					text += ". " + discardedState(r)
+				}
+				return done(cmd, r, "%s", text)
 			})
 		},
 	}
 	cmd.Flags().StringVar(&confirm, "confirm", "", "the group's name, to confirm")
+	cmd.Flags().StringVar(&o.FromGroup, "from-group", "", "the group that the backup is of, if that is another one")
+	discardUnsavedFlag(cmd, &o.AcceptLoss)
 	anyVersionFlag(cmd, &o.AnyVersion)
 	return cmd
 }

@@ -204,7 +204,7 @@ func TestBackupsCrossEngines(t *testing.T) {
 		key, file := fmt.Sprintf("k%d", i), fmt.Sprintf("%s/backup%d", dir, i)
 		run("kv", "put", key, "here", "-g", way[0])
 		run("group", "snapshot", "save", way[0], file)
-		run("group", "snapshot", "restore", way[1], file, "--confirm", way[1])
+		run("group", "snapshot", "restore", way[1], file, "--confirm", way[1], "--from-group", way[0])
 		if got := run("kv", "get", key, "-g", way[1]); got != "here\n" {
 			t.Errorf("from %s to %s: %q", way[0], way[1], got)
 		}

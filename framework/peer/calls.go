@@ -96,7 +96,8 @@ func (p *Peer) SendRestore(ctx context.Context, group engine.UUID, r io.Reader, 
 	if err != nil {
 		return rep, p.CallError(err, true, sent.Load())
 	}
-	if err := stream.Send(&peerpb.Chunk{Group: group[:], OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion}); err == nil {
+	first := &peerpb.Chunk{Group: group[:], OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion, FromGroup: o.FromGroup, AcceptLoss: o.AcceptLoss}
+	if err := stream.Send(first); err == nil {
 		_, err = io.CopyBuffer(OnlyWriter{ChunkWriter(stream.Send)}, onlyReader{r}, make([]byte, ChunkBytes))
 		if err != nil && !IsEnd(err) {
 			return rep, engine.ErrInvalid.Because("read the backup: %s; nothing was changed", err)
@@ -164,16 +165,11 @@ func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine 
 }
 
 // RevertGroup asks the peer, which leads the group, to revert its last upgrade.
-func (p *Peer) RevertGroup(ctx context.Context, group engine.UUID, dryRun bool) (rep service.RevertReport, err error) {
-	return p.RevertGroupFrom(ctx, group, "", dryRun)
-}
-
-// RevertGroupFrom is RevertGroup with the state machine to leave, which a peer of an earlier release ignores.
-func (p *Peer) RevertGroupFrom(ctx context.Context, group engine.UUID, from string, dryRun bool) (rep service.RevertReport, err error) {
+func (p *Peer) RevertGroup(ctx context.Context, group engine.UUID, o service.RevertOptions) (rep service.RevertReport, err error) {
 	ctx, sent := WatchSent(ctx)
-	reply, err := p.Revert(ctx, &peerpb.RevertRequest{Group: group[:], DryRun: dryRun, FromMachine: from})
+	reply, err := p.Revert(ctx, &peerpb.RevertRequest{Group: group[:], DryRun: o.DryRun, FromMachine: o.From, AcceptLoss: o.AcceptLoss})
 	if err != nil {
-		return rep, p.CallError(err, !dryRun, sent.Load())
+		return rep, p.CallError(err, !o.DryRun, sent.Load())
 	}
 	if err := json.Unmarshal(reply.Report, &rep); err != nil {
 		return rep, engine.ErrMaybe.Because("the leader's report cannot be read: %s", err)

@@ -3444,8 +3444,9 @@ type RevertRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Group  []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	DryRun bool                   `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The state machine to leave, or empty. Earlier releases ignore it.
+	// See service.RevertOptions. Earlier releases ignore these.
 	FromMachine   string `protobuf:"bytes,3,opt,name=from_machine,json=fromMachine,proto3" json:"from_machine,omitempty"`
+	AcceptLoss    bool   `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3499,6 +3500,13 @@ func (x *RevertRequest) GetFromMachine() string {
 		return x.FromMachine
 	}
 	return ""
+}
+
+func (x *RevertRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
+	}
+	return false
 }
 
 type StageRequest struct {
@@ -3772,7 +3780,10 @@ type Chunk struct {
 	// In the first chunk of Restore: refuse if the group has executed a command.
 	OnlyEmpty bool `protobuf:"varint,4,opt,name=only_empty,json=onlyEmpty,proto3" json:"only_empty,omitempty"`
 	// In the first chunk of Restore: take a backup of any version of the machine.
-	AnyVersion    bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
+	AnyVersion bool `protobuf:"varint,5,opt,name=any_version,json=anyVersion,proto3" json:"any_version,omitempty"`
+	// In the first chunk of Restore: see service.RestoreOptions.
+	FromGroup     string `protobuf:"bytes,6,opt,name=from_group,json=fromGroup,proto3" json:"from_group,omitempty"`
+	AcceptLoss    bool   `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3838,6 +3849,20 @@ func (x *Chunk) GetOnlyEmpty() bool {
 func (x *Chunk) GetAnyVersion() bool {
 	if x != nil {
 		return x.AnyVersion
+	}
+	return false
+}
+
+func (x *Chunk) GetFromGroup() string {
+	if x != nil {
+		return x.FromGroup
+	}
+	return ""
+}
+
+func (x *Chunk) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
 	}
 	return false
 }
@@ -4142,11 +4167,13 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\":\n" +
 	"\x0ePayloadRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
-	"\x04hash\x18\x02 \x01(\fR\x04hash\"a\n" +
+	"\x04hash\x18\x02 \x01(\fR\x04hash\"\x82\x01\n" +
 	"\rRevertRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x17\n" +
 	"\adry_run\x18\x02 \x01(\bR\x06dryRun\x12!\n" +
-	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\"R\n" +
+	"\ffrom_machine\x18\x03 \x01(\tR\vfromMachine\x12\x1f\n" +
+	"\vaccept_loss\x18\x04 \x01(\bR\n" +
+	"acceptLoss\"R\n" +
 	"\fStageRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\x12\x18\n" +
@@ -4164,7 +4191,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x14\n" +
 	"\x05after\x18\x02 \x01(\x04R\x05after\x12\x10\n" +
 	"\x03now\x18\x03 \x01(\x04R\x03now\x12\x1a\n" +
-	"\bhandover\x18\x04 \x01(\bR\bhandover\"\x89\x01\n" +
+	"\bhandover\x18\x04 \x01(\bR\bhandover\"\xc9\x01\n" +
 	"\x05Chunk\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04data\x18\x02 \x01(\fR\x04data\x12\x16\n" +
@@ -4172,7 +4199,11 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\n" +
 	"only_empty\x18\x04 \x01(\bR\tonlyEmpty\x12\x1f\n" +
 	"\vany_version\x18\x05 \x01(\bR\n" +
-	"anyVersion\"%\n" +
+	"anyVersion\x12\x1d\n" +
+	"\n" +
+	"from_group\x18\x06 \x01(\tR\tfromGroup\x12\x1f\n" +
+	"\vaccept_loss\x18\a \x01(\bR\n" +
+	"acceptLoss\"%\n" +
 	"\vReportReply\x12\x16\n" +
 	"\x06report\x18\x01 \x01(\fR\x06report2\xb1\x18\n" +
 	"\x04Peer\x12>\n" +

@@ -86,10 +86,12 @@ func (p Purge) Copies() (paths []string, _ error) {
 }
 
 func isCopy(name string) bool {
-	var number, at uint64
-	_, notKept := fmt.Sscanf(name, keptName+"\n", &number, &at)
-	_, notDiscarded := fmt.Sscanf(name, discardedName+"\n", &number, &at)
-	return notKept == nil || notDiscarded == nil || strings.HasPrefix(name, replacedDirPrefix) || strings.HasPrefix(name, commandPrefix)
+	isBackup := slices.ContainsFunc([]string{keptName, beforeRestoreName, beforeRevertName}, func(format string) bool {
+		var number, at uint64
+		_, err := fmt.Sscanf(name, format+"\n", &number, &at)
+		return err == nil
+	})
+	return isBackup || strings.HasPrefix(name, replacedDirPrefix) || strings.HasPrefix(name, commandPrefix)
 }
 
 // CheckDisk returns a budget.Shortage if a durable state machine lacks the disk for its new files, which every member

@@ -282,7 +282,7 @@ func OpenGroup(ctx context.Context, c GroupConfig) (*Group, error) {
 	g.a = &member{shared: s, consensus: g.consensus}
 	g.a.borrower = &borrower{member: g.a, group: g}
 	g.leaderLoop = leaderLoop{member: g.a, group: g, woken: make(chan struct{}, 1)}
-	g.proposer = proposer{member: g.a, leaderLoop: &g.leaderLoop, stopping: &g.closing}
+	g.proposer = proposer{member: g.a, leaderLoop: &g.leaderLoop, stopping: &g.closing, gate: commandGate{turn: make(chan struct{}, 1)}}
 	g.barrier = barrier{member: g.a, leaderLoop: &g.leaderLoop}
 	g.freshness = freshness{member: g.a, leaderLoop: &g.leaderLoop}
 	g.roomMaker = roomMaker{member: g.a, group: g}

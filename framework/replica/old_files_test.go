@@ -276,7 +276,7 @@ func TestUntriedRevertKeepsTheLastGoodCopy(t *testing.T) {
 			b.must(err)
 			hash, err := back.Stage(t.Context(), b.g, bytes.NewReader(kept))
 			b.must(err)
-			back.NotTried = "no node has the memory"
+			back.NotTried, back.AcceptLoss = "no node has the memory", true
 			b.notes.Refuses.Store(3)
 			_ = b.g.a.snapshotFailed(b.g.Status().Applied, errors.New("so the present state is not saved"), false)
 			if isDamaged {

@@ -22,6 +22,7 @@ type proposer struct {
 	follows    atomic.Bool  // the replica does not lead; it lags a little behind the engine
 	screening  screening
 	sessions   sessionBatches
+	gate       commandGate
 }
 
 // ProposeAsync proposes many commands. It calls the given function once for each command,
@@ -184,10 +185,14 @@ func (p *proposer) enqueue(w *pending.Call, kind engine.Kind, cs []service.Comma
 	withOwner := p.allRead(level.SessionOwners)
 	full := false
 	p.pending.Lock()
-	leaving := p.departure.leaving.Load() > 0 // under the lock, so that leave fails every caller that gets past this
+	leaving := p.departure.leaving.Load() > 0                      // under the lock, so that leave fails every caller that gets past this
+	saving := kind == engine.KindCommand && p.gate.isClosed.Load() // likewise, so that settle sees that caller
 	for i := range cs {
 		if leaving && refused[i] == nil {
 			refused[i] = errLeaving
+		}
+		if saving && refused[i] == nil {
+			refused[i] = errSaving
 		}
 		if refused[i] != nil {
 			continue

@@ -20,7 +20,7 @@ import (
 // RestoreStaged, called on the leader, makes a staged payload the group's state. A payload is the
 // state in a backup. It is staged when StageRestore or StagePayload has stored it on this node.
 // RestoreStaged commits a control entry and waits until this replica has restored the payload. A
-// replica that has not staged the payload fetches it when it applies the entry.
+// replica that has not staged the payload fetches it when it applies the entry. Unlike a [Restore], it saves nothing.
 //
 // With onlyEmpty, it returns ErrConflict if the group has executed a command. All replicas decide this
 // at the restore's place in the log. So a command is either committed before the restore, which is then
@@ -32,24 +32,32 @@ import (
 // The result is the state with which the restored history begins. The group's status cannot tell that,
 // because commands or another restore may have followed.
 func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool) (service.Token, error) {
+	entry, err := g.restoreEntry(ctx, hash, onlyEmpty)
+	if err != nil {
+		return service.Token{}, err
+	}
+	r, err := g.proposer.control(ctx, entry.Encode())
+	return r.Token, err
+}
+
+func (g *Group) restoreEntry(ctx context.Context, hash [32]byte, onlyEmpty bool) (none codec.Restore, _ error) {
 	if _, number, _, _ := g.a.progress.Get(); onlyEmpty && number > 0 {
-		return service.Token{}, hasData(number)
+		return none, hasData(number)
 	}
 	if err := g.readyForRestore(ctx, hash); err != nil {
-		return service.Token{}, err
+		return none, err
 	}
 	triedOn, err := g.triedOn(ctx, hash)
 	if err != nil {
-		return service.Token{}, err
+		return none, err
 	}
 	entry := codec.Restore{Hash: hash, History: drawHistory(), OnlyEmpty: onlyEmpty && g.a.level.Load() >= level.RestoreEmpty}
 	if g.a.allRead(level.TriedOn) {
 		entry.TriedOn = &triedOn
 	} else if _, runs := g.a.handle.OpenedAs(); runs != triedOn || g.a.upgrading.Load() != nil { // all that a leader alone can do
-		return service.Token{}, g.a.untriedRestore(triedOn)
+		return none, g.a.untriedRestore(triedOn)
 	}
-	r, err := g.proposer.control(ctx, entry.Encode())
-	return r.Token, err
+	return entry, nil
 }
 
 func (g *Group) readyForRestore(ctx context.Context, hash [32]byte) error {

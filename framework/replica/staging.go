@@ -68,6 +68,7 @@ func (s *shared) stage(ctx context.Context, r io.Reader, how trialKind) (hash [3
 	var result staging.Trial
 	info, hash, err := s.staged.PutBackup(ctx, kind, r, func(r io.Reader, stateBytes int64) (err error) {
 		result, err = s.tryPayload(ctx, r, stateBytes, how)
+		result.StateBytes = stateBytes
 		return err
 	})
 	if err == nil && kind == staging.Restore {

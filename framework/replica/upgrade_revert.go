@@ -83,13 +83,10 @@ func (k *keptState) status(upgrade engine.Position) *service.KeptStatus {
 
 // whyNotKept returns nil if a replica saves the state that info describes.
 func whyNotKept(s *shared, info *statefile.Info) error {
-	switch {
-	case info.Number == 0:
+	if info.Number == 0 {
 		return errors.New("the old version has executed no command, or has given no state")
-	case s.cfg.Dir == "" || s.source.volatile():
-		return errors.New("the group keeps nothing on disk")
 	}
-	return s.checkGate(life.Export)
+	return cmp.Or(checkHasDisk(s), s.checkGate(life.Export))
 }
 
 // save writes the backup of a state machine that was replaced at the state that info describes.
@@ -114,7 +111,7 @@ func (k *keptState) save(s *shared, old fsm.Machine, info statefile.Info) {
 		s.log.Info("the state from before the upgrade is kept", "file", path)
 	}
 	k.path = path
-	pruneKept(s.dataDir, keptName)
+	pruneKept(s.dataDir, keptName, keptMax)
 }
 
 func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefile.Info) error {
@@ -136,10 +133,10 @@ func (k *keptState) write(s *shared, path string, old fsm.Machine, info statefil
 	return file.KeepAs(path)
 }
 
-// pruneKept removes the older backups whose names have a format. What it cannot remove stays until the next call.
-func pruneKept(dir datadir.Dir, format string) {
+// pruneKept removes all but the newest backups whose names have a format. What it cannot remove stays until the next call.
+func pruneKept(dir datadir.Dir, format string, keep int) {
 	all := listKept(dir, format)
-	for _, old := range all[:max(0, len(all)-keptMax)] {
+	for _, old := range all[:max(0, len(all)-keep)] {
 		_ = dir.FS.Remove(old.path)
 	}
 }
@@ -209,7 +206,9 @@ func (g *Group) OpenKept(upgrade engine.Position) (io.ReadCloser, error) {
 // A Revert returns a group to the state machine and the state from before an upgrade. Its methods are for the leader.
 type Revert struct {
 	service.RevertReport
-	history engine.UUID // of the kept state, as users see it
+	// AcceptLoss is as in service.RestoreOptions.
+	AcceptLoss bool
+	history    engine.UUID // of the kept state, as users see it
 }
 
 // PlanRevert reads the beginning of what [Group.OpenKept] has returned on some member. "from" is the state machine that the
@@ -247,70 +246,37 @@ func (g *Group) StageReverted(ctx context.Context, hash [32]byte, r io.Reader) e
 	return g.stagePayload(ctx, hash, r, onItsOwnMachine)
 }
 
-// Commit is [Group.RestoreStaged] for a revert, and completes its report. It returns ErrConflict if the group no
-// longer runs the state machine From. It first saves the state that it discards, if it can, and sets Kept to that file's path.
-func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) (err error) {
+// Commit is [Restore.Commit] for a revert, and completes its report. It returns ErrConflict if the group no
+// longer runs the state machine From.
+func (r *Revert) Commit(ctx context.Context, g *Group, hash [32]byte) error {
 	if err := g.readyForRestore(ctx, hash); err != nil {
 		return err
 	}
 	if !g.a.allRead(level.Reverts) {
 		return engine.ErrUnsupported.Because("a revert needs feature level %d: see 'diarchy upgrade status'", level.Reverts)
 	}
-	if err := r.keepDiscarded(ctx, g); err != nil {
-		r.NotKept = engine.AsError(err).Message
-		if err := r.checkWayBack(ctx, g.a.shared); err != nil {
-			return err
-		}
-		g.a.log.Warn("the state that a revert discards is not kept", "err", err)
-	}
-	r.countDiscarded(g)
-	entry := codec.Restore{Hash: hash, History: drawHistory(), TriedOn: &r.From, Machine: r.To}
-	receipt, err := g.proposer.control(ctx, entry.Encode())
-	r.Begins = receipt.Token
-	if err == nil { // an attempt that fails deletes nothing
-		pruneKept(g.a.dataDir, discardedName)
-	}
+	out, err := discard{
+		entry: codec.Restore{Hash: hash, History: drawHistory(), TriedOn: &r.From, Machine: r.To},
+		name:  beforeRevertName, acceptLoss: r.AcceptLoss,
+		check: func() error {
+			r.countDiscarded(g)
+			return nil
+		},
+		checkUnsaved: func(why string) error { return r.checkWayBack(ctx, g.a.shared, why) },
+	}.commit(ctx, g)
+	r.Begins, r.Kept, r.KeptNumber, r.NotKept = out.begins, out.path, out.number, out.notSaved
 	return err
 }
 
 // checkWayBack is called if the present state is not saved. A revert deletes a durable state machine's files before it loads the
 // earlier state. If that load may fail, the snapshot and the log must be able to bring them back.
-func (r *Revert) checkWayBack(ctx context.Context, s *shared) error {
+func (r *Revert) checkWayBack(ctx context.Context, s *shared, notSaved string) error {
 	if opened, _ := s.handle.OpenedAs(); r.NotTried == "" || !opened.Capabilities.Durable {
 		return nil
 	}
 	if _, doubt := (oldFiles{replica: s, through: s.progress.Position()}).standing(ctx); doubt != nil {
 		return engine.ErrConflict.Because("the earlier state could not be tried (%s), the present one could not be saved (%s), and its files "+
-			"may be the last good copy, because %v: free memory or disk for the trial, and revert again; nothing was changed", r.NotTried, r.NotKept, doubt)
+			"may be the last good copy, because %v: free memory or disk for the trial, and revert again; nothing was changed", r.NotTried, notSaved, doubt)
 	}
-	return nil
-}
-
-// discardedName has the number of the state's last command, and its position.
-const discardedName = "before-revert-%d-%d.backup"
-
-// keepDiscarded saves a backup beside later commands. It leaves half of the caller's time for the revert, whose reason may be
-// that the state machine cannot write its state.
-func (r *Revert) keepDiscarded(ctx context.Context, g *Group) error {
-	if g.a.snapshotsFail() { // another try could crash the leader's state machine
-		return errors.New("the state machine cannot write its state")
-	}
-	ctx, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, 24*time.Hour))
-	defer cancel()
-	file, err := g.a.staged.Temp(staging.KeptState)
-	if err != nil {
-		return err
-	}
-	defer file.Remove()
-	saved, err := backupUnlessStalled(ctx, g, statefile.Within(ctx, file))
-	if err != nil {
-		return file.Blame(err)
-	}
-	path := g.a.dataDir.Path(fmt.Sprintf(discardedName, saved.Number, saved.Position))
-	if err := file.KeepAs(path); err != nil {
-		return err
-	}
-	r.Kept, r.KeptNumber = path, saved.Number
-	g.a.log.Info("the state that a revert discards is kept", "file", path)
 	return nil
 }

@@ -422,6 +422,11 @@ type SnapshotReport struct {
 	Export *ExportReport `json:"export,omitempty"`
 	// NotTried says why a backup was restored without a trial on a spare state machine. It is usually empty.
 	NotTried string `json:"not_tried,omitempty"`
+	// After a restore, Kept is the backup of the replaced state, as NODE:PATH, and KeptNumber its last command. Otherwise
+	// NotKept says why there is none. All are empty if the group had executed no command.
+	Kept       string `json:"kept,omitempty"`
+	KeptNumber uint64 `json:"kept_number,omitempty"`
+	NotKept    string `json:"not_kept,omitempty"`
 }
 
 // CatalogueReport says what was restored from a backup of the system group. Created are the

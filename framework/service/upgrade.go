@@ -84,16 +84,19 @@ type KeptStatus struct {
 // Reverter is an optional interface of a Service. *Node implements it.
 type Reverter interface {
 	// Revert returns a group to the machine and the state from before its last upgrade, which discards all commands
-	// since. Otherwise it is like a restore. A dry run only reports. It returns ErrConflict if no member has that state,
-	// or if a later build was sent and never ran: the caller may mean that failed deploy.
-	Revert(ctx context.Context, group string, dryRun bool) (RevertReport, error)
+	// since. Otherwise it is like a restore. It returns ErrConflict if no member has that state.
+	Revert(ctx context.Context, group string, o RevertOptions) (RevertReport, error)
 }
 
-// NamedReverter is an optional interface of a Service. *Node implements it.
-type NamedReverter interface {
-	// RevertFrom is Revert for a caller that names the state machine to leave, as in GroupSpec. It returns ErrConflict if
-	// the group runs another. A failed deploy does not stop it.
-	RevertFrom(ctx context.Context, group, machine string, dryRun bool) (RevertReport, error)
+// RevertOptions are the settings of Reverter.Revert.
+type RevertOptions struct {
+	// From is the state machine to leave, as in GroupSpec. The error is ErrConflict if the group runs another.
+	From string
+	// DryRun only reports, and needs no From. Without one it returns ErrConflict if a later build was sent and
+	// never ran: the caller may mean that failed deploy.
+	DryRun bool
+	// AcceptLoss is as in RestoreOptions.
+	AcceptLoss bool
 }
 
 // A RevertReport describes a return to the time before an upgrade.

@@ -106,7 +106,7 @@ func (e erasure) plant(t *testing.T, g *client.Group) {
 	must(g.SaveSnapshot(ctx, &backup))
 	must(g.RestoreSnapshot(ctx, &backup))
 	must(g.Upgrade(ctx, "plugin:probe@1"))
-	eventually.NoError(t, "the upgrade is reverted", func() error { _, err := g.Revert(ctx); return err })
+	eventually.NoError(t, "the upgrade is reverted", func() error { _, err := g.RevertFrom(ctx, "plugin:probe@1"); return err })
 	check(t, g.CreateConsumer(ctx, client.ConsumerSpec{Name: "reports"}))
 	must(g.WithIdempotencyKey("k").Propose(ctx, []byte(e.write)))
 	session, err := g.OpenSession(client.SessionOptions{}) // its last result is never acknowledged
@@ -143,7 +143,7 @@ func (e erasure) run(t *testing.T, engine, program string) {
 	g, ctx := c.Group(engine), eventually.Context(t)
 	e.plant(t, g)
 	held := holders()
-	for _, place := range append([]string{"/engine/", "/staged/", "/before-upgrade-", "/before-revert-"}, e.places...) {
+	for _, place := range append([]string{"/engine/", "/staged/", "/before-upgrade-", "/before-revert-", "/before-restore-"}, e.places...) {
 		if !strings.Contains(held, place) {
 			t.Errorf("nothing was planted in %s:\n%s", place, held)
 		}

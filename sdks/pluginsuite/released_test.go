@@ -71,7 +71,7 @@ func (l language) releasedQueues(t *testing.T, pack packer, onlyNewest bool, eng
 				_, err := c.Group("then").SaveSnapshot(eventually.Context(t), &backup)
 				check(t, err)
 				for name := range programs {
-					_, err := c.Group(name).RestoreSnapshot(eventually.Context(t), bytes.NewReader(backup.Bytes()))
+					_, err := c.Group(name).Restore(eventually.Context(t), bytes.NewReader(backup.Bytes()), client.RestoreOptions{FromGroup: "then"})
 					check(t, err)
 					buryJob(t, c.Group(name), 2)
 				}

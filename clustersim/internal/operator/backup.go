@@ -10,6 +10,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/client"
+	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
@@ -23,6 +24,7 @@ import (
 const (
 	BackupIsWhole  = "a backup has all that was acknowledged"
 	RestoreIsExact = "a restore gives the backup's state"
+	DiscardIsSaved = "what a restore discards is saved"
 	ClusterReturns = "a lost cluster can be restored"
 )
 
@@ -73,6 +75,29 @@ func (o *Operator) checkRestore(group string, saved moment, restored ledger.ID) 
 	}
 }
 
+// checkSaved checks that the file of a restore or a revert has every acknowledged command of the history that it has ended.
+func (o *Operator) checkSaved(group string, begun ledger.ID, file string, lastNumber uint64) {
+	l := o.w.Ledger
+	all := l.Histories(group)
+	i := slices.Index(all, begun)
+	if file == "" || i < 1 || l.Identity(all[i-1]) != l.Identity(begun) {
+		return
+	}
+	if acknowledged := l.Acknowledged(all[i-1]); acknowledged > lastNumber {
+		o.w.Fail(DiscardIsSaved, "%s has acknowledged command %d, and %s ends with %d", group, acknowledged, file, lastNumber)
+	}
+}
+
+// restoreInto restores a group's backup, also if the present state cannot be saved: groups in memory and on full disks get restores too.
+func (o *Operator) restoreInto(ctx context.Context, cl *client.Client, group, from string, file io.Reader) (*pb.SnapshotReport, error) {
+	o.w.Ledger.Expect(ledger.Restore, group)
+	report, err := cl.Group(group).Restore(ctx, file, client.RestoreOptions{FromGroup: from, AcceptLoss: true})
+	if begun, none := engine.ParseUUID(report.GetHistory()); none == nil {
+		o.checkSaved(group, begun, report.GetKept(), report.GetKeptNumber())
+	}
+	return report, err
+}
+
 // saveAndRestoreGroup restores a group's backup into it, into another group, or into a new one.
 func (o *Operator) saveAndRestoreGroup(ctx context.Context, r *rand.Rand) {
 	w := o.w
@@ -102,8 +127,7 @@ func (o *Operator) saveAndRestoreGroup(ctx context.Context, r *rand.Rand) {
 	ctx, interrupt := context.WithTimeout(ctx, plan.OneOf(r, time.Hour, time.Hour, plan.Spread(r, time.Millisecond, 200*time.Millisecond)))
 	defer interrupt()
 	_ = o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
-		w.Ledger.Expect(ledger.Restore, to)
-		report, err := cl.Group(to).RestoreSnapshot(ctx, &file)
+		report, err := o.restoreInto(ctx, cl, to, from, &file)
 		if history, none := engine.ParseUUID(report.GetHistory()); none == nil {
 			o.checkRestore(to, saved, history)
 		} else if client.HappenedOf(err) == client.Maybe {
@@ -162,7 +186,7 @@ func (b *clusterBackup) restore(ctx context.Context, r *rand.Rand, replace []str
 		return false
 	}
 	b.o.w.Say("operator", "diarchy backup restore --confirm %v, through %s", replace, b.process.Computer.Name)
-	outcomes, err := backup.Restore(ctx, b, bytes.NewReader(b.file.Bytes()), backup.RestoreOptions{Replace: replace})
+	outcomes, err := backup.Restore(ctx, b, bytes.NewReader(b.file.Bytes()), backup.RestoreOptions{Replace: replace, AcceptLoss: true})
 	b.o.w.Say("operator", "diarchy backup restore: %v, error %v", outcomes, err)
 	if err != nil || slices.ContainsFunc(outcomes, func(o backup.Outcome) bool { return o.Result == backup.Failed }) {
 		return false
@@ -201,6 +225,7 @@ func (b *clusterBackup) Restore(ctx context.Context, group string, from io.Reade
 	report, err := b.Node.Restore(ctx, group, from, o)
 	if err == nil && b.process.Alive() {
 		b.o.checkRestore(group, b.saved[group], report.History)
+		b.o.checkSaved(group, report.History, report.Kept, report.KeptNumber)
 	}
 	return report, err
 }

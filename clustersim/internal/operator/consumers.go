@@ -145,7 +145,7 @@ func (f *feeding) restore() {
 	}
 	f.try(commandf(func(ctx context.Context, cl *client.Client) error {
 		f.w.Ledger.Expect(ledger.Restore, f.name)
-		_, err := cl.Group(f.name).RestoreSnapshot(ctx, &file)
+		_, err := cl.Group(f.name).Restore(ctx, &file, client.RestoreOptions{AcceptLoss: true})
 		return err
 	}, "group snapshot restore %s", f.name))
 }

@@ -63,7 +63,7 @@ func (m *mending) renewInMemory() {
 				return err
 			}
 			m.w.Ledger.Expect(ledger.Restore, inMemory)
-			_, err := cl.Group(inMemory).RestoreSnapshot(ctx, &file)
+			_, err := cl.Group(inMemory).Restore(ctx, &file, client.RestoreOptions{AcceptLoss: true})
 			return err
 		}, "group snapshot save %s --stale --addr %s; destroy; create; restore", inMemory, best.GetName()))
 	}

@@ -146,8 +146,7 @@ func (v *overlap) run(ctx context.Context, upgradeFirst bool) {
 
 func (v *overlap) restore() command {
 	return commandf(func(ctx context.Context, cl *client.Client) error {
-		v.w.Ledger.Expect(ledger.Restore, v.group)
-		report, err := cl.Group(v.group).RestoreSnapshot(ctx, &v.file)
+		report, err := v.restoreInto(ctx, cl, v.group, v.group, &v.file)
 		if history, none := engine.ParseUUID(report.GetHistory()); none == nil {
 			v.restored, v.notTried = &moment{history, report.GetNumber()}, report.GetNotTried()
 			v.checkRestore(v.group, v.saved, history)

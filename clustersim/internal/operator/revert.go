@@ -49,7 +49,10 @@ func (o *Operator) upgradeAndRevert(ctx context.Context, r *rand.Rand, s *pb.Gro
 	}
 	o.count(Reverted, o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) (err error) {
 		o.w.Ledger.Expect(ledger.Restore, group)
-		back, err = cl.Group(group).Revert(ctx)
+		back, err = cl.Group(group).RevertWith(ctx, to, client.RevertOptions{AcceptLoss: true})
+		if err == nil {
+			o.checkSaved(group, engine.UUID(back.GetBegins().GetHistory()), back.GetKept(), back.GetKeptNumber())
+		}
 		return err
 	}, "group revert %s", group)))
 	return up, back

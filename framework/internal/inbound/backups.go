@@ -81,7 +81,8 @@ func (s *Server) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.
 		if id == s.cfg.Identity.SystemID() { // only nodes of earlier releases forward this request
 			return reportReply(s.cfg.RestoreCatalogue(stream.Context(), r, service.RestoreOptions{}))
 		}
-		return reportReply(s.cfg.Rollout.Restore(stream.Context(), id, g, r, service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion}))
+		o := service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion, FromGroup: first.FromGroup, AcceptLoss: first.AcceptLoss}
+		return reportReply(s.cfg.Rollout.Restore(stream.Context(), id, g, r, o))
 	})
 	if err != nil {
 		return err

@@ -34,7 +34,8 @@ func (s *Server) Revert(ctx context.Context, q *peerpb.RevertRequest) (*peerpb.R
 		if err != nil {
 			return nil, err
 		}
-		return reportReply(s.cfg.Rollout.Revert(ctx, t.Info, g, q.FromMachine, q.DryRun))
+		o := service.RevertOptions{From: q.FromMachine, DryRun: q.DryRun, AcceptLoss: q.AcceptLoss}
+		return reportReply(s.cfg.Rollout.Revert(ctx, t.Info, g, o))
 	})
 }
 

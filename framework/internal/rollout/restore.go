@@ -24,27 +24,32 @@ func (co *Coordinator) Restore(ctx context.Context, id engine.UUID, g *replica.G
 	if s.Role != engine.RoleLeader {
 		return service.SnapshotReport{}, replica.NotLeader(s)
 	}
-	stage := g.StageRestore
-	if o.AnyVersion {
-		stage = g.StageAnyVersion
-	}
-	hash, rep, err := stage(ctx, r)
+	restore := replica.Restore{Options: o}
+	rep := &restore.Report
+	hash, err := restore.Stage(ctx, g, r)
 	if err != nil {
-		return rep, err
+		return *rep, err
 	}
 	rep.NotTried, err = co.stageOnMembers(ctx, g, &peerpb.StageRequest{Group: id[:], Hash: hash[:]}, rep.NotTried)
 	if err != nil {
-		return rep, err
+		return *rep, err
 	}
 	if err := co.raiseLimits(ctx, id, g, hash); err != nil {
-		return rep, err
+		return *rep, err
 	}
-	begins, err := g.RestoreStaged(ctx, hash, o.OnlyEmpty)
-	if err != nil {
-		return rep, err
+	if err := restore.Commit(ctx, g, hash); err != nil {
+		return *rep, err
 	}
-	rep.Number, rep.History, rep.Position = begins.Number, begins.History, g.Status().Applied
-	return rep, nil
+	rep.Kept = co.withNodeName(rep.Kept)
+	return *rep, nil
+}
+
+// withNodeName returns NODE:PATH for a file of this node, or "" without a path.
+func (co *Coordinator) withNodeName(path string) string {
+	if path == "" {
+		return ""
+	}
+	return co.cfg.Name + ":" + path
 }
 
 // raiseLimits gives an empty group the higher limits of a staged backup. That must come before the restore, or the

@@ -20,9 +20,7 @@ import (
 
 // Revert runs on the leader. It takes the kept state from the first member that has a whole one, beginning with its own.
 // Those come last with which a check has found fault. They are not left out, because the upgrade may be what makes all differ.
-func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *replica.Group,
-	from string, dry bool,
-) (service.RevertReport, error) {
+func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *replica.Group, o service.RevertOptions) (service.RevertReport, error) {
 	var none service.RevertReport
 	s := g.EngineStatus()
 	if s.Role != engine.RoleLeader {
@@ -32,12 +30,16 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 	if err != nil {
 		return none, err
 	}
-	if from != "" && from != m.Machine {
+	if o.From != "" && o.From != m.Machine {
 		return none, engine.ErrConflict.Because("group %q runs %s, not %.200s; nothing was changed",
-			info.Name, buildName(m.Machine), buildName(from))
+			info.Name, buildName(m.Machine), buildName(o.From))
 	}
 	if m.UpgradedAt == 0 {
 		return none, engine.ErrConflict.Because("group %q has never been upgraded, so there is nothing to revert", info.Name)
+	}
+	if o.From == "" && !o.DryRun { // after a deploy that has failed, it would undo the one before
+		return none, engine.ErrInvalid.Because("a revert must name the build to leave, with --from (API: from_machine); nothing was changed. "+
+			"Group %q runs %s", info.Name, buildName(m.Machine))
 	}
 	rest := slices.DeleteFunc(others.MemberIDs(s.Membership), func(id engine.NodeID) bool { return id == co.cfg.ID })
 	sources := append([]engine.NodeID{co.cfg.ID}, rest...)
@@ -52,13 +54,13 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 			r, err = g.PlanRevert(m.Machine, file)
 			return err
 		})
-		if err == nil && from == "" {
+		if err == nil && o.From == "" {
 			if err := co.checkNoFailedDeploy(ctx, info.Name, r.RevertReport); err != nil {
 				return none, err
 			}
 		}
 		if err == nil {
-			if err := co.admitEarlier(ctx, info, r.To); err != nil || dry {
+			if err := co.admitEarlier(ctx, info, r.To); err != nil || o.DryRun {
 				return r.RevertReport, err
 			}
 			err = kept.read(ctx, func(file io.Reader) (err error) {
@@ -67,6 +69,7 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 			})
 		}
 		if err == nil {
+			r.AcceptLoss = o.AcceptLoss
 			err = co.commitRevert(ctx, info, g, &r, hash)
 			return r.RevertReport, err
 		}
@@ -91,7 +94,7 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 
 func buildName(machine string) string { return strings.TrimPrefix(machine, service.DeployedPrefix) }
 
-// checkNoFailedDeploy refuses a revert whose caller may mean a deploy that has changed nothing.
+// checkNoFailedDeploy refuses a dry run whose caller may mean a deploy that has changed nothing.
 func (co *Coordinator) checkNoFailedDeploy(ctx context.Context, group string, r service.RevertReport) error {
 	co.cfg.Catalogue.Fetch(ctx) // the deploy may have failed a moment ago
 	s := co.cfg.Views.Get().State
@@ -135,9 +138,7 @@ func (co *Coordinator) commitRevert(ctx context.Context, info *service.GroupInfo
 	if err := r.Commit(ctx, g, hash); err != nil {
 		return err
 	}
-	if r.Kept != "" {
-		r.Kept = co.cfg.Name + ":" + r.Kept
-	}
+	r.Kept = co.withNodeName(r.Kept)
 	co.cfg.Catalogue.RecordUpgrade(ctx, info, g.Status().Machine)
 	return nil
 }

@@ -25,8 +25,10 @@ type RestoreOptions struct {
 	TempDir string
 	// Only lists the groups to restore; nil means the whole cluster.
 	Only []string
-	// Replace lists groups that are restored even if they have data. That data is lost.
+	// Replace lists groups that are restored even if they have data. Their leaders save that data first.
 	Replace []string
+	// AcceptLoss replaces a group's data even if it cannot be saved.
+	AcceptLoss bool
 	// As is another name for the only group of RestoreUntil.
 	As string
 	// AnyVersion loads each group's data into the machine that the group runs, whichever version
@@ -57,6 +59,8 @@ type Outcome struct {
 	Number uint64 `json:"number"`
 	// Why explains the result. It may be empty.
 	Why string `json:"why,omitempty"`
+	// Replaced is the backup of the data that the restore has replaced, as NODE:PATH.
+	Replaced string `json:"replaced,omitempty"`
 	// Played is set for a state from the continuous backup.
 	Played *service.PlayReport `json:"played,omitempty"`
 }
@@ -219,11 +223,12 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	out := Outcome{Name: g.Name, Result: Restored}
 	// The configuration of a new cluster may have created the group with the machine that it had
 	// before its upgrades. A group with data keeps its machine, because the restore may still fail.
+	var rep service.SnapshotReport
 	mayChange := number == 0 && have.Machine != g.Machine
 	if mayChange && service.IsDeployed(g.Machine) && !r.AnyVersion { // a mend need not have another version
 		err = engine.ErrUnsupported.Because("the group runs %s", have.Machine)
 	} else {
-		_, err = r.load(ctx, g.Name, archive, !replace)
+		rep, err = r.load(ctx, g.Name, archive, !replace)
 	}
 	if errors.Is(err, engine.ErrUnsupported) && mayChange {
 		if why := r.upgrade(ctx, g.GroupSpec); why != nil {
@@ -231,19 +236,31 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 				"The group has no data: if only its present machine is in the way, destroy the group and restore again", err, g.Machine, why))
 		}
 		out.Why = fmt.Sprintf("it runs %s now, which wrote its data", g.Machine)
-		_, err = r.load(ctx, g.Name, archive, !replace)
+		rep, err = r.load(ctx, g.Name, archive, !replace)
 	} else if have.Machine != g.Machine {
 		out.Why = fmt.Sprintf("it still runs %s, which has loaded the data of %s", have.Machine, g.Machine)
 	}
 	switch {
-	case errors.Is(err, engine.ErrConflict):
+	case errors.Is(err, engine.ErrConflict) && !replace:
 		return Outcome{Name: g.Name, Result: Kept, Why: "it got data during this restore; to replace it, add --confirm " + g.Name}
 	case err != nil && engine.HappenedOf(err) != engine.No:
 		return failed(g.Name, fmt.Errorf("%w. Run the same command again", err))
 	case err != nil:
 		return failed(g.Name, err)
 	}
+	out.Replaced = rep.Kept
+	out.Why = joinSaid(out.Why, replacedState(rep))
 	return out
+}
+
+func replacedState(rep service.SnapshotReport) string {
+	switch {
+	case rep.Kept != "":
+		return fmt.Sprintf("its former state, up to command %d, is kept in %s", rep.KeptNumber, rep.Kept)
+	case rep.NotKept != "":
+		return "its former state was NOT kept: " + rep.NotKept
+	}
+	return ""
 }
 
 // checkTrial refuses a group that has failed its trial, unless it was asked for by name. Its state may load, and be wrong.
@@ -360,11 +377,15 @@ func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome 
 
 // load replaces a group's state.
 func (r *restorer) load(ctx context.Context, group string, archive *os.File, onlyEmpty bool) (rep service.SnapshotReport, err error) {
+	o := service.RestoreOptions{OnlyEmpty: onlyEmpty, AnyVersion: r.AnyVersion, AcceptLoss: r.AcceptLoss}
+	if r.As != "" {
+		o.FromGroup = r.Only[0]
+	}
 	err = r.retry(ctx, func() error {
 		if _, err := archive.Seek(0, io.SeekStart); err != nil {
 			return err
 		}
-		rep, err = r.Restore(ctx, group, archive, service.RestoreOptions{OnlyEmpty: onlyEmpty, AnyVersion: r.AnyVersion})
+		rep, err = r.Restore(ctx, group, archive, o)
 		return err
 	})
 	return rep, err

@@ -166,6 +166,13 @@ func (t *Table) Drained() <-chan struct{} {
 	return t.idle
 }
 
+// HasCommands reports whether a waiter is for a command, and not for a control entry.
+func (t *Table) HasCommands() bool {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return slices.ContainsFunc(t.slots, func(w Waiter) bool { return w.ref != 0 && w.Caller.Control == 0 })
+}
+
 // FailAll completes all waiters with an error.
 func (t *Table) FailAll(err error) { t.FailUnless(err, func(*Call) bool { return false }) }
 

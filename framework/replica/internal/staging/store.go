@@ -209,6 +209,8 @@ type Trial struct {
 	Machine  string // its statefile.ActiveMachine.Name
 	Skipped  error  // why that machine has not loaded the payload; nil if it has
 	ByLeader bool
+	// StateBytes is the size of the state without compression. It is set only with ByLeader.
+	StateBytes int64
 }
 
 // NoteTrial records the last trial of a payload.

@@ -131,6 +131,12 @@ func openBackup(r io.Reader) (t *tar.Reader, meta backupMeta, metaJSON []byte, e
 	return t, meta, metaJSON, nil
 }
 
+// ReadMeta returns the description of a backup. It does not check the rest.
+func ReadMeta(r io.Reader) (BackupInfo, error) {
+	_, meta, _, err := openBackup(r)
+	return meta.BackupInfo, err
+}
+
 // ReadHead returns the descriptions of a backup and of its payload. It does not check the rest.
 func ReadHead(r io.Reader) (BackupInfo, Info, error) {
 	t, meta, _, err := openBackup(r)
