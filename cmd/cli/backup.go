@@ -353,7 +353,8 @@ func backupRestoreCommand(stdio) *cobra.Command {
 		Use: "restore [FILE]", Short: "Restore a cluster, or some of its groups",
 		Long: "Restore a cluster from a backup. On a new cluster this creates all groups with their\n" +
 			"settings, loads their data, and brings the access rules back. Groups that have data\n" +
-			"already are kept, so it is safe to run the command again after an interruption.\n\n" +
+			"already are kept, so it is safe to run the command again after an interruption. It exits\n" +
+			"with 0 only if each group was restored from this backup, now or by an earlier run.\n\n" +
 			"--group restores only some groups. --confirm replaces the data of a group that has some.\n" +
 			"Its leader saves that data first. If it cannot, the restore needs --i-accept-loss.\n\n" +
 			"--until restores from the continuous backup: each group gets its own last command up to\n" +
@@ -485,15 +486,22 @@ func restoreWith(cmd *cobra.Command, args []string, keysOf func() ([]backup.Iden
 		if err != nil {
 			return err
 		}
-		failed := 0
-		for _, g := range out {
-			if g.Result == backup.Failed {
-				failed++
-			}
-		}
-		if failed > 0 {
-			return fmt.Errorf("%d of %d groups failed", failed, len(out))
-		}
-		return nil
+		return checkOutcomes(out)
 	})
+}
+
+func checkOutcomes(out []backup.Outcome) error {
+	count := map[string]int{}
+	for _, g := range out {
+		count[g.Result]++
+	}
+	var errs []error
+	if n := count[backup.Failed]; n > 0 {
+		errs = append(errs, fmt.Errorf("%d of %d groups failed", n, len(out)))
+	}
+	if n := count[backup.Kept]; n > 0 {
+		errs = append(errs, fmt.Errorf("%d of %d groups have other data, and were not restored: "+
+			"replace it with --confirm GROUP, or leave them out with --group", n, len(out)))
+	}
+	return errors.Join(errs...)
 }

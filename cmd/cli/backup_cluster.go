@@ -75,8 +75,9 @@ func (c clusterClient) GroupStatus(ctx context.Context, group string) (service.G
 		return out, err
 	}
 	for _, r := range s.GetReplicas() {
+		history, _ := engine.ParseUUID(r.GetHistory()) // a replica that does not respond has none
 		out.Replicas = append(out.Replicas, service.ReplicaStatus{
-			Node: engine.NodeID(r.GetNode()), Reachable: r.GetReachable(), Number: r.GetNumber(),
+			Node: engine.NodeID(r.GetNode()), Reachable: r.GetReachable(), Number: r.GetNumber(), History: history,
 			Applied: engine.Position(r.GetApplied()), Last: engine.Position(r.GetLast()),
 			Machine: service.MachineStatus{Machine: r.GetMachine().GetRuns(), State: r.GetMachine().GetState(), Err: r.GetMachine().GetError()},
 		})

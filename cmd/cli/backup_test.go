@@ -81,7 +81,7 @@ func TestLostClusterIsRestored_extended(t *testing.T) {
 	last := backup.Dir(store).Location(newest().Name)
 	fresh := start("b", block)
 	n := fresh.Nodes[2]
-	for _, want := range []string{"restored  ", "kept      "} { // the second restore keeps all groups, because they have data by then
+	for _, want := range []string{"restored  ", "skipped   "} {
 		out = must(t, "backup", "restore", last, "--identity", keyFile, "--addr", n.ClientAddr())
 		for g := range groups {
 			if !strings.Contains(out, want+g) {

@@ -51,7 +51,11 @@ func (g *Group) restoreEntry(ctx context.Context, hash [32]byte, onlyEmpty bool)
 	if err != nil {
 		return none, err
 	}
-	entry := codec.Restore{Hash: hash, History: drawHistory(), OnlyEmpty: onlyEmpty && g.a.level.Load() >= level.RestoreEmpty}
+	info, err := g.stagedInfo(hash)
+	if err != nil {
+		return none, stagingError(err)
+	}
+	entry := codec.Restore{Hash: hash, History: historyAfter(drawHistory(), &info), OnlyEmpty: onlyEmpty && g.a.level.Load() >= level.RestoreEmpty}
 	if g.a.allRead(level.TriedOn) {
 		entry.TriedOn = &triedOn
 	} else if _, runs := g.a.handle.OpenedAs(); runs != triedOn || g.a.upgrading.Load() != nil { // all that a leader alone can do

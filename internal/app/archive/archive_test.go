@@ -327,7 +327,7 @@ func TestALostClusterReturnsWithItsPrograms_extended(t *testing.T) {
 		fresh.rest()
 		a, _, err := backup.Choose(r.ctx, r.store, "")
 		r.must(err)
-		for _, want := range []string{backup.Restored, backup.Kept} {
+		for _, want := range []string{backup.Restored, backup.Skipped} {
 			out, err := backup.RestoreUntil(r.ctx, fresh.node(), backup.Moment{Archive: a}, backup.RestoreOptions{TempDir: t.TempDir()})
 			if err != nil || len(out) != 2 || out[1].Result != want {
 				t.Fatalf("%+v, %v", out, err)

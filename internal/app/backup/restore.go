@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"math"
 	"os"
 	"slices"
 	"strings"
@@ -14,6 +15,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
@@ -47,7 +49,8 @@ type RestoreOptions struct {
 const (
 	Restored = "restored"
 	Verified = "verified"
-	Kept     = "kept" // the group has data, and was not changed
+	Skipped  = "skipped" // an earlier run has restored the group from this backup
+	Kept     = "kept"    // the group has other data, and was not restored
 	Failed   = "failed"
 )
 
@@ -195,12 +198,15 @@ func (r *restorer) restore(ctx context.Context, g service.GroupInfo, archive *os
 	if err != nil {
 		return failed(g.Name, err)
 	}
-	number, err := r.lastCommand(ctx, g.Name)
+	at, err := r.lastCommand(ctx, g.Name)
 	if err != nil {
 		return failed(g.Name, err)
 	}
-	replace := slices.Contains(r.Replace, g.Name)
+	number, replace := at.Number, slices.Contains(r.Replace, g.Name)
 	if number > 0 && !replace {
+		if replica.BeganWith(at.History, io.NewSectionReader(archive, 0, math.MaxInt64)) {
+			return Outcome{Name: g.Name, Result: Skipped, Why: "an earlier run has restored it from this backup; to discard its commands since, add --confirm " + g.Name}
+		}
 		return hasData(g.Name, number)
 	}
 	if err := r.checkTrial(g.Name); err != nil {
@@ -317,8 +323,8 @@ func (r *restorer) ensure(ctx context.Context, from string, spec service.GroupSp
 	return have, err
 }
 
-// lastCommand waits for the group's leader, and returns the number of its last command.
-func (r *restorer) lastCommand(ctx context.Context, group string) (number uint64, err error) {
+// lastCommand waits for the group's leader, and returns its history and the number of its last command.
+func (r *restorer) lastCommand(ctx context.Context, group string) (at service.Token, err error) {
 	err = r.retry(ctx, func() error {
 		s, err := r.GroupStatus(ctx, group)
 		if err != nil {
@@ -333,7 +339,7 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (number uint64
 				if m.Number == 0 && m.Applied < m.Last {
 					return engine.ErrNoQuorum.Because("its leader has not executed the commands in its log yet")
 				}
-				number = m.Number
+				at = service.Token{History: m.History, Number: m.Number}
 				return nil
 			case "down", "halted":
 				return engine.ErrMachineDown.Because("its state machine does not run: %s; 'diarchy group status %s' says more", m.Machine.Err, group)
@@ -341,7 +347,7 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (number uint64
 		}
 		return engine.ErrNoQuorum.Because("it has no leader: 'diarchy group status %s' shows why", group)
 	})
-	return number, err
+	return at, err
 }
 
 // restoreSystem creates the missing groups without their data, and gives the access rules to a new

@@ -121,11 +121,13 @@ func (r *rewinder) restoreGroup(ctx context.Context, g service.GroupInfo) Outcom
 	}
 	name := g.Name
 	g.Name = cmp.Or(r.As, name)
-	if _, err := r.GroupStatus(ctx, g.Name); err == nil && !slices.Contains(r.Replace, g.Name) { // before the log is played in vain
-		if number, err := r.lastCommand(ctx, g.Name); err != nil {
+	if s, err := r.GroupStatus(ctx, g.Name); err == nil && !slices.Contains(r.Replace, g.Name) { // before the log is played in vain
+		at, err := r.lastCommand(ctx, g.Name)
+		if err != nil {
 			return failed(g.Name, err)
-		} else if number > 0 {
-			return hasData(g.Name, number)
+		}
+		if wasRestored := at.History != replica.FirstHistory(s.ID); at.Number > 0 && (r.As != "" || !wasRestored) {
+			return hasData(g.Name, at.Number)
 		}
 	}
 	plan, info, err := r.play(ctx, g)
