@@ -127,7 +127,7 @@ func (g *Group) RestoreEmpty(ctx context.Context, r io.Reader) (*pb.SnapshotRepo
 type RestoreOptions struct {
 	// OnlyEmpty restores only if the group has never executed a command. Otherwise the error's code
 	// is CodeConflict, and nothing is changed. Nodes of earlier releases do not check this.
-	// For the system group it means that the groups which the restore creates refuse commands until they are restored too.
+	// The system group ignores it: the groups that its restore creates refuse commands until they are restored too.
 	OnlyEmpty bool
 	// AnyVersion restores a backup whichever version of the machine wrote it. Without it, a backup
 	// of a newer version than the group's is refused with CodeUnsupported, and so is one whose

@@ -19,9 +19,9 @@ import (
 
 // restoreCatalogue restores a backup of the system group. It never replaces the catalogue,
 // because the cluster's nodes and groups have changed since the backup. Instead it creates the
-// groups that the cluster lacks, without their data, and may add access rules (restoreAccess). It
+// groups that the cluster lacks, which refuse commands until they are restored too, and may add access rules (restoreAccess). It
 // uses ordinary commands for this, so nodes of all releases get the same result.
-func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader, o service.RestoreOptions) (rep service.SnapshotReport, err error) {
+func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.SnapshotReport, err error) {
 	info, state, err := replica.ReadBackup(r, catalogue.OpenedName, catalogue.SnapshotBytesMax)
 	if err != nil {
 		return rep, err
@@ -55,7 +55,7 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader, o service.Rest
 		return rep, err
 	}
 	for i, spec := range specs {
-		spec.ForRestore = o.OnlyEmpty
+		spec.ForRestore = true
 		if err := n.createAgain(ctx, old, missing[i], spec); err != nil {
 			return rep, engine.ErrMaybe.Because("group %q: %s; %d of %d missing groups were created: restore the backup again to create the others", spec.Name, err, i, len(specs))
 		}

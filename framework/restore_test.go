@@ -52,6 +52,23 @@ func (r *rig) restoreSystem(n *rigNode, backup []byte) *service.CatalogueReport 
 	return rep.Catalogue
 }
 
+// loadNotes checks that a group which the restore of the system group has created takes commands only after its own restore.
+func (r *rig) loadNotes(n *rigNode, group string) {
+	r.t.Helper()
+	if _, err := n.Propose(r.ctx(15*time.Second), group, Command{Data: []byte("early")}); !errors.Is(err, ErrBusy) {
+		r.t.Errorf("a command before the data of group %q: %v", group, err)
+	}
+	r.create(n, "source", 1)
+	r.propose(n, "source", "saved")
+	var backup bytes.Buffer
+	_, err := n.Backup(r.ctx(15*time.Second), "source", &backup)
+	r.must(err)
+	r.must(n.DestroyGroup(r.ctx(15*time.Second), "source", "source"))
+	_, err = n.Restore(r.ctx(15*time.Second), group, &backup, service.RestoreOptions{})
+	r.must(err)
+	r.propose(n, group, "again")
+}
+
 func checkRestoreKeepsTheCluster(t *testing.T, r *rig) []byte {
 	nodes := r.form(3)
 	r.atLevel(level.Max, nodes...)
@@ -91,7 +108,7 @@ func checkRestoreKeepsTheCluster(t *testing.T, r *rig) []byte {
 	if got := r.read(nodes[2], "later"); !strings.HasPrefix(got, "kept") {
 		t.Errorf("the group created after the backup has %q", got)
 	}
-	r.propose(nodes[0], "dropped", "again")
+	r.loadNotes(nodes[0], "dropped")
 	for _, n := range append(nodes, later) {
 		r.eventually(n.name+" knows all groups and nodes", func() bool {
 			groups, err := n.Groups(r.ctx(15 * time.Second))
@@ -120,7 +137,7 @@ func checkRestoreIntoNewCluster(t *testing.T, r *rig, backup []byte) {
 	if !slices.Equal(done.Created, []string{"dropped", "notes"}) || !slices.Equal(done.Access, []string{"removed"}) {
 		t.Errorf("restored %+v", done)
 	}
-	r.propose(nodes[1], "notes", "new")
+	r.loadNotes(nodes[1], "notes")
 	g, err := nodes[0].GroupStatus(r.ctx(15*time.Second), "dropped")
 	if err != nil || g.LeaderNode != nodes[2].id {
 		t.Errorf("the leader of group \"dropped\" should be on %s: %+v, %v", nodes[2].id, g.GroupInfo, err)

@@ -52,3 +52,15 @@ func TestRestoreNamesTheFlagThatItNeeds_extended(t *testing.T) {
 	expect(0, "NOT kept", "backup restore DIR/all --group cache --confirm cache --i-accept-loss")
 	expect(0, "cached", "kv get a --group cache")
 }
+
+func TestGroupForARestoreAwaitsIt_extended(t *testing.T) {
+	expect := restoreScript(t, "raft")
+	expect(0, "", "kv put a saved --group orders")
+	expect(0, "", "group snapshot save orders DIR/orders")
+	for group, how := range map[string]string{"plain": "", "copied": " --from orders"} {
+		expect(0, "", "group create "+group+" --replicas 1 --for-restore"+how)
+		expect(1, "has not loaded the data", "kv put a early --timeout 3s --group "+group)
+		expect(0, "is restored", "group snapshot restore "+group+" DIR/orders --confirm "+group)
+		expect(0, "saved", "kv get a --group "+group)
+	}
+}

@@ -179,7 +179,8 @@ func snapshotRestoreCommand() *cobra.Command {
 			"the restore needs --i-accept-loss. A group that has data takes another group's backup\n" +
 			"only with --from-group.\n\n" +
 			"A backup of the group system has the list of all groups. Restoring it creates the groups\n" +
-			"that the cluster lacks, empty, and changes nothing else. Then restore their own backups.\n" +
+			"that the cluster lacks, and changes nothing else. They refuse commands and reads until\n" +
+			"you restore their own backups.\n" +
 			"A new cluster without access rules also gets those of the backup.",
 		Example: "  diarchy group snapshot restore orders orders.backup --confirm orders", Args: exactly("GROUP", "FILE"),
 		RunE: func(cmd *cobra.Command, args []string) error {

@@ -16,8 +16,8 @@ type EmptyRestorer interface {
 
 // RestoreOptions are the settings of Restorer.Restore.
 type RestoreOptions struct {
-	// OnlyEmpty refuses the restore like RestoreEmpty. A restore of the system group only ever creates empty groups. With
-	// OnlyEmpty they stay so until they are restored too (see GroupSpec.ForRestore).
+	// OnlyEmpty refuses the restore like RestoreEmpty. The system group ignores it: its restore only creates groups, which
+	// stay empty until they are restored too (see GroupSpec.ForRestore).
 	OnlyEmpty bool
 	// AnyVersion restores a backup whichever version of the machine wrote it. Without it, a backup
 	// of a newer version than the group's is refused with ErrUnsupported, and so is one whose

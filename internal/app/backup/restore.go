@@ -355,8 +355,8 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (at service.To
 // missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
 	r.deployMissing(ctx)
-	// With this, the new groups refuse commands until they are loaded. A restore of only some would leave the others so.
-	rep, err := r.load(ctx, service.SystemGroup, archive, len(r.Only) == 0)
+	// The new groups refuse commands until they are loaded. Nodes of earlier releases do that only with OnlyEmpty.
+	rep, err := r.load(ctx, service.SystemGroup, archive, true)
 	if err != nil {
 		return failed(service.SystemGroup, fmt.Errorf("the access rules are not restored yet: %w", err))
 	}
