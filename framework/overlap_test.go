@@ -217,19 +217,36 @@ func TestRestoreThatLoadsForLongSucceeds_extended(t *testing.T) {
 	}
 }
 
-// The leader hands over because of the command before the restore.
-func TestRestoreOutlivesAHandOver_extended(t *testing.T) {
+// The leader would hand over because of the command before the restore, and could then not save the state.
+func TestRestoreWaitsForASlowCommand_extended(t *testing.T) {
 	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
-		backup, term, entered := g.backUp(), g.status(g.leader).Term, make(chan struct{})
+		backup, entered := g.backUp(), make(chan struct{})
 		g.on(func(ctx context.Context, c hookedCall) error {
 			if c.method == "apply" && c.node == g.leader.name {
 				close(entered)
-				notify.Sleep(ctx, 10*time.Second)
+				notify.Sleep(ctx, 5*time.Second)
 			}
 			return nil
 		})
 		go func() { _, _ = g.leader.Propose(t.Context(), "notes", Command{Data: []byte("slow")}) }()
 		<-entered
+		if r, err := g.restoreWith("notes", backup, service.RestoreOptions{}); err != nil || r.KeptNumber != 3 {
+			t.Errorf("%+v, %v", r, err)
+		}
+		g.allHave("saved")
+	})
+}
+
+func TestRestoreOutlivesAHandOver_extended(t *testing.T) {
+	withHookedGroup(t, func(t *testing.T, g *hookedGroup) {
+		backup, term := g.backUp(), g.status(g.leader).Term
+		g.on(func(ctx context.Context, c hookedCall) error {
+			if c.loadsAfterTrial() && c.node == g.leader.name {
+				go func() { _ = g.leader.Transfer(t.Context(), "notes", g.followers[0].name) }()
+				notify.Sleep(ctx, 10*time.Second)
+			}
+			return nil
+		})
 		if g.must(g.restore(g.leader, backup)); g.status(g.leader).Term == term {
 			t.Error("the leadership has not moved")
 		}

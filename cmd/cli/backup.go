@@ -486,22 +486,6 @@ func restoreWith(cmd *cobra.Command, args []string, keysOf func() ([]backup.Iden
 		if err != nil {
 			return err
 		}
-		return checkOutcomes(out)
+		return backup.CheckOutcomes(out)
 	})
-}
-
-func checkOutcomes(out []backup.Outcome) error {
-	count := map[string]int{}
-	for _, g := range out {
-		count[g.Result]++
-	}
-	var errs []error
-	if n := count[backup.Failed]; n > 0 {
-		errs = append(errs, fmt.Errorf("%d of %d groups failed", n, len(out)))
-	}
-	if n := count[backup.Kept]; n > 0 {
-		errs = append(errs, fmt.Errorf("%d of %d groups have other data, and were not restored: "+
-			"replace it with --confirm GROUP, or leave them out with --group", n, len(out)))
-	}
-	return errors.Join(errs...)
 }

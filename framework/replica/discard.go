@@ -5,6 +5,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"sync/atomic"
 	"time"
 
@@ -14,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 )
 
@@ -80,7 +82,6 @@ func (d discard) commit(ctx context.Context, g *Group) (out discarded, _ error) 
 	if err := g.proposer.gate.close(ctx); err != nil {
 		return out, err
 	}
-	defer g.KeepLeading()() // a slow capture would otherwise end the term
 	out, err := d.prepare(ctx, g)
 	if err != nil {
 		g.proposer.gate.open()
@@ -105,6 +106,7 @@ func (d discard) commit(ctx context.Context, g *Group) (out discarded, _ error) 
 
 // prepare saves the state. After a nil error the entry must be proposed at once.
 func (d discard) prepare(ctx context.Context, g *Group) (out discarded, _ error) {
+	defer g.KeepLeading()() // a slow capture would otherwise end the term
 	began := g.consensus.status()
 	// Half of the caller's time is left for the entry, whose reason may be that the state machine cannot write its state.
 	saving, cancel := context.WithTimeout(ctx, deadlines.WithinHalf(ctx, 24*time.Hour))
@@ -113,7 +115,7 @@ func (d discard) prepare(ctx context.Context, g *Group) (out discarded, _ error)
 	if err := d.check(); err != nil {
 		return out, err
 	}
-	if unsaved == nil && g.hasData() {
+	if unsaved == nil && hasExecuted(g.a.shared) {
 		out, unsaved = d.save(saving, g)
 	}
 	if now := g.consensus.status(); now.Role != engine.RoleLeader || now.Term != began.Term {
@@ -145,8 +147,9 @@ func (p *proposer) settle(ctx context.Context) error {
 	}
 }
 
-func (g *Group) hasData() bool {
-	_, number, _, _ := g.a.progress.Get()
+// hasExecuted reports whether the group has data: it has executed a command or a restore.
+func hasExecuted(s *shared) bool {
+	_, number, _, _ := s.progress.Get()
 	return number > 0
 }
 
@@ -190,4 +193,69 @@ func checkWritesState(s *shared) error {
 		return errors.New("the state machine cannot write its state")
 	}
 	return nil
+}
+
+const backupStallMax = time.Minute
+
+var errBackupStalled = fmt.Errorf("the state machine has written nothing of its state for %s", backupStallMax)
+
+// backupUnlessStalled is the leader's [Group.Backup] for a state machine that may hang. A large state may take any time.
+// It borrows no state from a follower, whose progress it could not see.
+func backupUnlessStalled(ctx context.Context, g *Group, w io.Writer) (service.SnapshotReport, error) {
+	if err := g.barrier.awaitReadIndex(ctx); err != nil {
+		return service.SnapshotReport{}, err
+	}
+	watched, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	var report service.SnapshotReport
+	var mayWrite atomic.Bool // claimed by the backup before it uses w, or by the caller when it leaves
+	mayWrite.Store(true)
+	capture := func(write captureFunc) error {
+		stall := time.AfterFunc(backupStallMax, func() { cancel(errBackupStalled) })
+		defer stall.Stop()
+		err := g.a.captures.withState(watched, forOwnBackup, func(ctx context.Context, pw *statefile.PayloadWriter, at engine.Position) error {
+			pw.Machine = stallSnapshot{pw.Machine, stall}
+			return write(ctx, pw, at)
+		})
+		if !mayWrite.Swap(false) || watched.Err() != nil {
+			return context.Cause(watched)
+		}
+		return err
+	}
+	done := make(chan error, 1)
+	go func() { // a snapshot that hangs ends only with its state machine
+		var err error
+		report, err = g.a.archiveOf(w, staging.Backup, false, capture)
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return report, err
+	case <-watched.Done():
+	}
+	if mayWrite.Swap(false) {
+		return service.SnapshotReport{}, context.Cause(watched)
+	}
+	err := <-done
+	return report, err
+}
+
+// stallSnapshot restarts a timer with each write.
+type stallSnapshot struct {
+	fsm.Snapshot
+	timer *time.Timer
+}
+
+func (s stallSnapshot) WriteTo(w io.Writer) (int64, error) {
+	return s.Snapshot.WriteTo(stallWriter{w, s.timer})
+}
+
+type stallWriter struct {
+	w     io.Writer
+	timer *time.Timer
+}
+
+func (s stallWriter) Write(b []byte) (int, error) {
+	s.timer.Reset(backupStallMax)
+	return s.w.Write(b)
 }

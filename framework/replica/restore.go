@@ -1,10 +1,14 @@
 package replica
 
 import (
+	"bytes"
 	"cmp"
 	"context"
 	"crypto/rand"
+	"crypto/sha256"
+	"encoding/binary"
 	"fmt"
+	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
@@ -32,7 +36,7 @@ import (
 // The result is the state with which the restored history begins. The group's status cannot tell that,
 // because commands or another restore may have followed.
 func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool) (service.Token, error) {
-	entry, err := g.restoreEntry(ctx, hash, onlyEmpty)
+	entry, err := restoreEntry(ctx, g, hash, onlyEmpty)
 	if err != nil {
 		return service.Token{}, err
 	}
@@ -40,7 +44,7 @@ func (g *Group) RestoreStaged(ctx context.Context, hash [32]byte, onlyEmpty bool
 	return r.Token, err
 }
 
-func (g *Group) restoreEntry(ctx context.Context, hash [32]byte, onlyEmpty bool) (none codec.Restore, _ error) {
+func restoreEntry(ctx context.Context, g *Group, hash [32]byte, onlyEmpty bool) (none codec.Restore, _ error) {
 	if _, number, _, _ := g.a.progress.Get(); onlyEmpty && number > 0 {
 		return none, hasData(number)
 	}
@@ -250,4 +254,108 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 		return loadFailure{err}
 	}
 	return nil
+}
+
+// A Restore is an operator's request to replace a group's state by a backup. Its methods are for the leader.
+type Restore struct {
+	Options service.RestoreOptions
+	// Report is complete after Commit.
+	Report service.SnapshotReport
+	source string // the group that the backup is of; "" for imported data
+}
+
+// Stage is [Group.StageRestore] with the options. It refuses another group's backup before it stores any of it.
+func (r *Restore) Stage(ctx context.Context, g *Group, backup io.Reader) (hash [32]byte, err error) {
+	var head bytes.Buffer
+	info, err := statefile.ReadMeta(io.TeeReader(backup, &head))
+	if err != nil {
+		return hash, stagingError(err)
+	}
+	r.source = info.Group
+	if err := r.checkSource(g); err != nil {
+		return hash, err
+	}
+	how := onGroupsMachine
+	if r.Options.AnyVersion {
+		how = whateverItsVersion
+	}
+	hash, r.Report, err = g.a.stage(ctx, io.MultiReader(&head, backup), how)
+	return hash, err
+}
+
+// checkSource goes by names, because a group that is created again, or in another cluster, has another id.
+func (r *Restore) checkSource(g *Group) error {
+	switch name, named := g.cfg.Identity.Name, r.Options.FromGroup; {
+	case named != "" && r.source == "":
+		return engine.ErrConflict.Because("the backup has imported data, and is not of group %.200q; nothing was changed", named)
+	case named != "" && named != r.source:
+		return engine.ErrConflict.Because("the backup is of group %.200q, not of %.200q; nothing was changed", r.source, named)
+	case named == "" && r.source != "" && r.source != name && !r.Options.OnlyEmpty && hasExecuted(g.a.shared):
+		return engine.ErrConflict.Because("the backup is of group %.200q, and group %q has data; nothing was changed. "+
+			"If you mean this backup, add --from-group %.200[1]s (API: from_group)", r.source, name)
+	}
+	return nil
+}
+
+// Commit is [Group.RestoreStaged], but first saves the state that it discards. It returns ErrConflict if it cannot,
+// unless the options accept that.
+func (r *Restore) Commit(ctx context.Context, g *Group, hash [32]byte) (err error) {
+	var out discarded
+	if r.Options.OnlyEmpty {
+		out.begins, err = g.RestoreStaged(ctx, hash, true)
+	} else {
+		out, err = r.replace(ctx, g, hash)
+	}
+	if err != nil {
+		return err
+	}
+	r.Report.Number, r.Report.History, r.Report.Position = out.begins.Number, out.begins.History, g.Status().Applied
+	r.Report.Kept, r.Report.KeptNumber, r.Report.NotKept = out.path, out.number, out.notSaved
+	return nil
+}
+
+func (r *Restore) replace(ctx context.Context, g *Group, hash [32]byte) (discarded, error) {
+	entry, err := restoreEntry(ctx, g, hash, false)
+	if err != nil {
+		return discarded{}, err
+	}
+	return discard{
+		entry: entry, name: beforeRestoreName, acceptLoss: r.Options.AcceptLoss,
+		check:      func() error { return r.checkSource(g) }, // the group may have got its first command meanwhile
+		checkSaved: func() error { return checkRoomToLoad(ctx, g.a.shared, hash) },
+	}.commit(ctx, g)
+}
+
+// checkRoomToLoad refuses a saved state that has taken the disk which a durable state machine needs for the backup.
+func checkRoomToLoad(ctx context.Context, s *shared, hash [32]byte) error {
+	if opened, _ := s.handle.OpenedAs(); !opened.Capabilities.Durable {
+		return nil
+	}
+	if trial, _ := s.staged.LastTrial(hash); checkSpaceForBackup(ctx, s, trial.StateBytes) != nil {
+		return engine.ErrNoRoom.Because("the backup would not fit on the disk beside that file")
+	}
+	return nil
+}
+
+// The id of a restored history tells which backup it began with: its first half is random, and the second is a hash of
+// that and of the backup's point in its own history. So a restore that is run again can tell its own work from other
+// data, and the group stores nothing for that. The payload's hash would not do, because two plays of one log can write
+// different bytes.
+
+// historyAfter replaces the second half of an id.
+func historyAfter(id engine.UUID, backup *statefile.Info) engine.UUID {
+	const half = len(id) / 2
+	point := append(id[:half:half], backup.History[:]...)
+	point = binary.LittleEndian.AppendUint64(point, backup.Number)
+	point = binary.LittleEndian.AppendUint64(point, uint64(backup.Time))
+	sum := sha256.Sum256(point)
+	copy(id[half:], sum[:])
+	return id
+}
+
+// BeganWith reports whether a group's history began with the restore of a backup. It returns false if the group has
+// ever had a forced recovery, if an earlier release has restored it, or if the backup cannot be read.
+func BeganWith(history engine.UUID, backup io.Reader) bool {
+	_, info, err := statefile.ReadHead(backup)
+	return err == nil && historyAfter(history, &info) == history
 }

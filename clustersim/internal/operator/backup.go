@@ -76,24 +76,24 @@ func (o *Operator) checkRestore(group string, saved moment, restored ledger.ID) 
 }
 
 // checkSaved checks that the file of a restore or a revert has every acknowledged command of the history that it has ended.
-func (o *Operator) checkSaved(group string, begun ledger.ID, file string, lastNumber uint64) {
-	l := o.w.Ledger
+func checkSaved(w *world.World, group string, begun ledger.ID, file string, lastNumber uint64) {
+	l := w.Ledger
 	all := l.Histories(group)
 	i := slices.Index(all, begun)
 	if file == "" || i < 1 || l.Identity(all[i-1]) != l.Identity(begun) {
 		return
 	}
 	if acknowledged := l.Acknowledged(all[i-1]); acknowledged > lastNumber {
-		o.w.Fail(DiscardIsSaved, "%s has acknowledged command %d, and %s ends with %d", group, acknowledged, file, lastNumber)
+		w.Fail(DiscardIsSaved, "%s has acknowledged command %d, and %s ends with %d", group, acknowledged, file, lastNumber)
 	}
 }
 
 // restoreInto restores a group's backup, also if the present state cannot be saved: groups in memory and on full disks get restores too.
-func (o *Operator) restoreInto(ctx context.Context, cl *client.Client, group, from string, file io.Reader) (*pb.SnapshotReport, error) {
-	o.w.Ledger.Expect(ledger.Restore, group)
+func restoreInto(ctx context.Context, w *world.World, cl *client.Client, group, from string, file io.Reader) (*pb.SnapshotReport, error) {
+	w.Ledger.Expect(ledger.Restore, group)
 	report, err := cl.Group(group).Restore(ctx, file, client.RestoreOptions{FromGroup: from, AcceptLoss: true})
 	if begun, none := engine.ParseUUID(report.GetHistory()); none == nil {
-		o.checkSaved(group, begun, report.GetKept(), report.GetKeptNumber())
+		checkSaved(w, group, begun, report.GetKept(), report.GetKeptNumber())
 	}
 	return report, err
 }
@@ -127,7 +127,7 @@ func (o *Operator) saveAndRestoreGroup(ctx context.Context, r *rand.Rand) {
 	ctx, interrupt := context.WithTimeout(ctx, plan.OneOf(r, time.Hour, time.Hour, plan.Spread(r, time.Millisecond, 200*time.Millisecond)))
 	defer interrupt()
 	_ = o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
-		report, err := o.restoreInto(ctx, cl, to, from, &file)
+		report, err := restoreInto(ctx, w, cl, to, from, &file)
 		if history, none := engine.ParseUUID(report.GetHistory()); none == nil {
 			o.checkRestore(to, saved, history)
 		} else if client.HappenedOf(err) == client.Maybe {
@@ -225,7 +225,7 @@ func (b *clusterBackup) Restore(ctx context.Context, group string, from io.Reade
 	report, err := b.Node.Restore(ctx, group, from, o)
 	if err == nil && b.process.Alive() {
 		b.o.checkRestore(group, b.saved[group], report.History)
-		b.o.checkSaved(group, report.History, report.Kept, report.KeptNumber)
+		checkSaved(b.o.w, group, report.History, report.Kept, report.KeptNumber)
 	}
 	return report, err
 }

@@ -146,7 +146,7 @@ func (v *overlap) run(ctx context.Context, upgradeFirst bool) {
 
 func (v *overlap) restore() command {
 	return commandf(func(ctx context.Context, cl *client.Client) error {
-		report, err := v.restoreInto(ctx, cl, v.group, v.group, &v.file)
+		report, err := restoreInto(ctx, v.w, cl, v.group, v.group, &v.file)
 		if history, none := engine.ParseUUID(report.GetHistory()); none == nil {
 			v.restored, v.notTried = &moment{history, report.GetNumber()}, report.GetNotTried()
 			v.checkRestore(v.group, v.saved, history)

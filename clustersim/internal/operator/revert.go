@@ -51,7 +51,7 @@ func (o *Operator) upgradeAndRevert(ctx context.Context, r *rand.Rand, s *pb.Gro
 		o.w.Ledger.Expect(ledger.Restore, group)
 		back, err = cl.Group(group).RevertWith(ctx, to, client.RevertOptions{AcceptLoss: true})
 		if err == nil {
-			o.checkSaved(group, engine.UUID(back.GetBegins().GetHistory()), back.GetKept(), back.GetKeptNumber())
+			checkSaved(o.w, group, engine.UUID(back.GetBegins().GetHistory()), back.GetKept(), back.GetKeptNumber())
 		}
 		return err
 	}, "group revert %s", group)))

@@ -30,16 +30,8 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 	if err != nil {
 		return none, err
 	}
-	if o.From != "" && o.From != m.Machine {
-		return none, engine.ErrConflict.Because("group %q runs %s, not %.200s; nothing was changed",
-			info.Name, buildName(m.Machine), buildName(o.From))
-	}
-	if m.UpgradedAt == 0 {
-		return none, engine.ErrConflict.Because("group %q has never been upgraded, so there is nothing to revert", info.Name)
-	}
-	if o.From == "" && !o.DryRun { // after a deploy that has failed, it would undo the one before
-		return none, engine.ErrInvalid.Because("a revert must name the build to leave, with --from (API: from_machine); nothing was changed. "+
-			"Group %q runs %s", info.Name, buildName(m.Machine))
+	if err := checkFrom(info.Name, m, o); err != nil {
+		return none, err
 	}
 	rest := slices.DeleteFunc(others.MemberIDs(s.Membership), func(id engine.NodeID) bool { return id == co.cfg.ID })
 	sources := append([]engine.NodeID{co.cfg.ID}, rest...)
@@ -90,6 +82,20 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 		"The file does not move with a replica. "+
 		"'diarchy deploy --back BUILD' changes the build alone, and 'diarchy group snapshot restore' loads a backup",
 		info.Name, buildName(m.Machine), strings.Join(reasons, "; "))
+}
+
+// checkFrom refuses a revert that does not name the group's last upgrade.
+func checkFrom(group string, m service.MachineStatus, o service.RevertOptions) error {
+	switch {
+	case o.From != "" && o.From != m.Machine:
+		return engine.ErrConflict.Because("group %q runs %s, not %.200s; nothing was changed", group, buildName(m.Machine), buildName(o.From))
+	case m.UpgradedAt == 0:
+		return engine.ErrConflict.Because("group %q has never been upgraded, so there is nothing to revert", group)
+	case o.From == "" && !o.DryRun: // after a deploy that has failed, it would undo the one before
+		return engine.ErrInvalid.Because("a revert must name the build to leave, with --from (API: from_machine); nothing was changed. "+
+			"Group %q runs %s", group, buildName(m.Machine))
+	}
+	return nil
 }
 
 func buildName(machine string) string { return strings.TrimPrefix(machine, service.DeployedPrefix) }

@@ -347,7 +347,7 @@ func (s withoutKey) Open(ctx context.Context, key string) (io.ReadCloser, error)
 	return s.Store.Open(ctx, key)
 }
 
-func TestARestoreOfTheCatalogueAloneLeavesNoGroupWaiting_extended(t *testing.T) {
+func TestARestoreOfTheCatalogueAloneLeavesItsGroupsWaiting_extended(t *testing.T) {
 	onEachEngine(t, testPace, func(t *testing.T, r *rig) {
 		m := backup.Moment{Archive: r.archive()}
 		r.image()
@@ -356,7 +356,9 @@ func TestARestoreOfTheCatalogueAloneLeavesNoGroupWaiting_extended(t *testing.T) 
 		_, err := backup.RestoreUntil(r.ctx, fresh.node(), m, backup.RestoreOptions{Only: []string{service.SystemGroup}, TempDir: t.TempDir()})
 		r.must(err)
 		fresh.rest()
-		fresh.propose("a")
+		if fresh.has("awaits-restore") == "" {
+			t.Error("the empty group does not await its data")
+		}
 	})
 }
 

@@ -68,6 +68,23 @@ type Outcome struct {
 	Played *service.PlayReport `json:"played,omitempty"`
 }
 
+// CheckOutcomes returns nil only if each group was verified, or restored from the backup, now or by an earlier run.
+func CheckOutcomes(out []Outcome) error {
+	count := map[string]int{}
+	for _, g := range out {
+		count[g.Result]++
+	}
+	var errs []error
+	if n := count[Failed]; n > 0 {
+		errs = append(errs, fmt.Errorf("%d of %d groups failed", n, len(out)))
+	}
+	if n := count[Kept]; n > 0 {
+		errs = append(errs, fmt.Errorf("%d of %d groups have other data, and were not restored: "+
+			"replace it with --confirm GROUP, or leave them out with --group", n, len(out)))
+	}
+	return errors.Join(errs...)
+}
+
 // Restore gives a cluster the groups of a backup. It first checks the whole file. Then it restores
 // each group that is missing or has never executed a command. It keeps groups with data, even if
 // they got the data during the call, and replaces only those in Replace. So after an interrupted

@@ -27,7 +27,7 @@ var larger = map[string]int{
 	"framework/replica.shared":              65,
 	"raftengine.replica":                    83,
 	"server.Server":                         152,
-	"server.rpc":                            74,
+	"server.rpc":                            73,
 	"storage/journal.Journal":               89,
 	"vsrengine.replica":                     121,
 	"vsrengine/vsr.Replica":                 277,
