@@ -202,6 +202,9 @@ type Capabilities struct {
 	// They then have the same time, and so the same Entry.ID and Entry.Rand, and a skip of the tick drops them all.
 	// It is only a hint: every machine must handle all of Batch.Notices.
 	BatchedNotices bool
+	// RejectionsChangeState: a rejected command may change the state on purpose, as to count failed logins. Without it,
+	// 'diarchy plugin verify' takes such a change for a bug. A node ignores it.
+	RejectionsChangeState bool
 }
 
 // A Batch is a sequence of consecutive committed commands, in log order.

@@ -35,7 +35,8 @@ reach the same state: with commands in batches or one by one, after a restore fr
 snapshot, after a restore over another state, and after being killed midway. The processes
 run with different clocks, time zones, locales, host names, directories, files and
 networks, as far as this system allows. Invalid commands must not crash the state machine, and
-its memory must not keep growing. If PATH is the directory of a Go program, a failure is
+its memory must not keep growing. A rejected command must leave a state in memory unchanged,
+unless the state machine declares otherwise. If PATH is the directory of a Go program, a failure is
 reported with the likely cause and the source lines.
 
 The commands are the state machine's own examples, or those of --corpus, or otherwise
@@ -49,8 +50,7 @@ upgraded midway. A script that fails is shortened, and written to a file for --s
 
 The exit code is 0 if the state machine is safe to replicate. It is 1 if a check failed, or if the
 state machine refused nearly all commands, which proves nothing. Warnings name source lines that
-could make replicas on different computers differ, although no check failed on this one,
-and rejected commands that have changed the state.
+could make replicas on different computers differ, although no check failed on this one.
 They change the exit code only with --fail-on-warnings.`
 
 const pluginVerifyExamples = `  diarchy plugin verify ./orders

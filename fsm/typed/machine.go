@@ -42,8 +42,9 @@ type Config[S any] struct {
 	// It must be cheap.
 	Size func(s *S) int64
 
-	// QueriesIgnoreTime is that of [fsm.Capabilities].
-	QueriesIgnoreTime bool
+	// QueriesIgnoreTime and RejectionsChangeState are those of [fsm.Capabilities].
+	QueriesIgnoreTime     bool
+	RejectionsChangeState bool
 }
 
 // A Machine is an [fsm.Machine] that keeps an S in memory. Embed it to add an optional interface, such as [fsm.RoomFreer].
@@ -112,7 +113,7 @@ func (m *Machine[S]) Open(context.Context) (fsm.Opened, error) {
 		Name: c.Name, Version: c.Version, Commands: c.Commands, Queries: c.Queries, Invariant: m.invariant, SnapshotCopies: 1,
 		Capabilities: fsm.Capabilities{
 			Ticks: m.hasTimers, Events: true, Callers: true, CanonicalSnapshots: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
-			TypedCalls: true, BatchedNotices: m.onNotice == nil,
+			TypedCalls: true, BatchedNotices: m.onNotice == nil, RejectionsChangeState: c.RejectionsChangeState,
 		},
 	}
 	if c.Next != nil {

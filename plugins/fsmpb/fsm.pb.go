@@ -446,8 +446,11 @@ type Capabilities struct {
 	// batched_notices: the machine has callers, and asks for several notices in one tick. It is only
 	// a hint: every machine must handle all notices of a tick.
 	BatchedNotices bool `protobuf:"varint,24,opt,name=batched_notices,json=batchedNotices,proto3" json:"batched_notices,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	// rejections_change_state: a rejected command may change the state on purpose. Without it,
+	// 'diarchy plugin verify' takes such a change for a bug. A node ignores it.
+	RejectionsChangeState bool `protobuf:"varint,25,opt,name=rejections_change_state,json=rejectionsChangeState,proto3" json:"rejections_change_state,omitempty"`
+	unknownFields         protoimpl.UnknownFields
+	sizeCache             protoimpl.SizeCache
 }
 
 func (x *Capabilities) Reset() {
@@ -616,6 +619,13 @@ func (x *Capabilities) GetTypedCalls() bool {
 func (x *Capabilities) GetBatchedNotices() bool {
 	if x != nil {
 		return x.BatchedNotices
+	}
+	return false
+}
+
+func (x *Capabilities) GetRejectionsChangeState() bool {
+	if x != nil {
+		return x.RejectionsChangeState
 	}
 	return false
 }
@@ -2928,7 +2938,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\xdd\x04\n" +
+	"\x06IMPORT\x10\x04\"\x95\x05\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2953,7 +2963,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\ttake_over\x18\x14 \x01(\bR\btakeOver\x12\x1f\n" +
 	"\vtyped_calls\x18\x17 \x01(\bR\n" +
 	"typedCalls\x12'\n" +
-	"\x0fbatched_notices\x18\x18 \x01(\bR\x0ebatchedNotices\"\x7f\n" +
+	"\x0fbatched_notices\x18\x18 \x01(\bR\x0ebatchedNotices\x126\n" +
+	"\x17rejections_change_state\x18\x19 \x01(\bR\x15rejectionsChangeState\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +

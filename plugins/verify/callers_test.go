@@ -48,7 +48,7 @@ var hotelFaults = map[string]struct{ check, detail string }{
 	"parses":    {"unusual-values", "taken"},
 	"null":      {"unusual-values", "nil pointer"},
 	"overflows": {"unusual-values", "fewer than none"},
-	"counts":    {"rejections", `is rejected with "taken"`},
+	"counts":    {"rejections", `is rejected with "taken", but it has changed the state`},
 	"drops":     {"dropped-errors", "(*verify_test.receipt).Err"},
 	"ported":    {"dropped-errors", "Options.EncodeResult"},
 	"none":      {},
@@ -58,6 +58,7 @@ func init() {
 	for fault := range hotelFaults {
 		roles["hotel-"+fault] = newHotel(fault)
 	}
+	roles["hotel-means-it"] = newHotel("means-it")
 }
 
 func (h *hotel) book(fault string, b booking) (receipt, error) {
@@ -71,7 +72,7 @@ func (h *hotel) book(fault string, b booking) (receipt, error) {
 	s := slot{b.Name[:min(len(b.Name), 12)], at}
 	if slices.Contains(h.Booked, s) {
 		switch fault {
-		case "counts":
+		case "counts", "means-it":
 			h.Guests++
 		case "drops":
 			return receipt{Err: errors.New("taken")}, nil
@@ -85,7 +86,7 @@ func (h *hotel) book(fault string, b booking) (receipt, error) {
 
 func newHotel(fault string) fsm.Machine {
 	config := typed.Config[hotel]{
-		Name: "hotel",
+		Name: "hotel", RejectionsChangeState: fault == "means-it",
 		Commands: fsm.Draw(func(r *rand.Rand) []byte {
 			return book.MustEncode(booking{fmt.Sprint(r.Uint64()), "2030-01-05T09:00:00Z", new(2)})
 		}),
@@ -138,11 +139,8 @@ func TestFaultsThatExamplesHideAreFound_extended(t *testing.T) {
 			t.Parallel()
 			o := verify.Options{Commands: 300, Seed: 1, Only: []string{want.check}}
 			result, verdict := verify.Failed, verify.Unfit
-			switch want.check {
-			case "":
+			if want.check == "" {
 				o.Only, result, verdict = []string{"unusual-values", "rejections", "dropped-errors"}, verify.OK, verify.Passed
-			case "rejections":
-				result, verdict = verify.Differs, verify.Passed
 			}
 			r := run(t, []string{roleKey + "=hotel-" + fault}, o)
 			for _, c := range r.Checks {

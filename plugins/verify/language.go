@@ -14,6 +14,8 @@ import (
 type language struct {
 	// examples is where an author writes example commands.
 	examples string
+	// meansRejections is how an author declares Capabilities.RejectionsChangeState.
+	meansRejections string
 	// remedies replace the general ones.
 	remedies map[cause]string
 	// listsCommands: its library refuses an unknown command with the names of all (see commands.go).
@@ -25,6 +27,8 @@ type language struct {
 var (
 	inGo = &language{
 		examples: "the field Commands of the state machine's Config, or of fsm.Opened if it has none",
+
+		meansRejections: "set RejectionsChangeState in the state machine's Config, Options or Capabilities",
 		remedies: map[cause]string{
 			theClock:  "use c.When() for the time of a command",
 			timeZone:  "c.When() is in UTC; do not convert it to another time zone",
@@ -36,6 +40,8 @@ var (
 	inPython = &language{
 		examples: "the method example_command", listsCommands: true,
 		fixed: []string{"PYTHONHASHSEED=0", "TZ=UTC0"},
+
+		meansRejections: "add 'rejections_change_state = True' to the class",
 		remedies: map[cause]string{
 			theClock:  "use self.entry.when in the command, and read no clock in a module's body, a default value or a thread",
 			chance:    "use self.entry.random and self.entry.new_id() in the command, draw nothing in a module's body, do not use id(), and sort a set before you iterate",
@@ -46,6 +52,8 @@ var (
 	}
 	inTypeScript = &language{
 		examples: "the method exampleCommand", listsCommands: true,
+
+		meansRejections: "add 'override readonly rejectionsChangeState = true' to the class",
 		remedies: map[cause]string{
 			theClock:  "use this.entry.when in the command, and read no clock in a module's body or a field's first value",
 			chance:    "use this.entry.random and this.entry.newId() in the command, and draw nothing in a module's body or a field's first value",
@@ -56,7 +64,10 @@ var (
 		},
 	}
 	// inAnother is for scripts that speak the protocol themselves.
-	inAnother = &language{examples: "the call Examples of docs/reference/plugin-protocol.md"}
+	inAnother = &language{
+		examples:        "the call Examples of docs/reference/plugin-protocol.md",
+		meansRejections: "announce capabilities.rejections_change_state",
+	}
 )
 
 // languageOf looks at a program's file.

@@ -16,8 +16,9 @@ import (
 
 const rejections = "rejections"
 
-// errRejectionChanged is only a warning: a machine may mean to count failed logins.
 var errRejectionChanged = errors.New("it has changed the state, and a rejection undoes nothing: validate first")
+
+var errUnequal = fmt.Errorf("%w: equal states write different snapshots", fsmtest.ErrNotApplicable)
 
 // withRepeats adds the commands that are most often rejected: unusual ones, and second attempts.
 func withRepeats(random *rand.Rand, list [][]byte) (all [][]byte) {
@@ -32,8 +33,10 @@ func checkRejections(ctx context.Context, v *verifier, list [][]byte) (string, e
 	switch {
 	case v.opened.Capabilities.Durable:
 		return "", fmt.Errorf("%w: the state is not in memory", fsmtest.ErrNotApplicable)
+	case v.opened.Capabilities.RejectionsChangeState:
+		return "", fmt.Errorf("%w: the state machine declares that rejections change its state", fsmtest.ErrNotApplicable)
 	case v.unequal:
-		return "", fmt.Errorf("%w: equal states write different snapshots", fsmtest.ErrNotApplicable)
+		return "", errUnequal
 	}
 	m, err := v.processes.startOpened(ctx, plain)
 	if err != nil {
@@ -47,7 +50,11 @@ func checkRejections(ctx context.Context, v *verifier, list [][]byte) (string, e
 	for i, command := range list {
 		rejection, err := w.send(ctx, command)
 		if err == nil && rejection != "" {
-			err = fmt.Errorf("%s is rejected with %.200q, but %w", script.Shown(command), rejection, errRejectionChanged)
+			if !w.writesAlike(ctx) {
+				return "", errUnequal
+			}
+			err = fmt.Errorf("%s is rejected with %.200q, but %w. If that is meant, %s (an older SDK needs 'diarchy plugin renew' first)",
+				script.Shown(command), rejection, errRejectionChanged, v.processes.language.meansRejections)
 		}
 		if err != nil {
 			return "", &fsmtest.Failure{Given: uint64(i + 1), Err: err}
@@ -80,6 +87,18 @@ func (w *stateWatcher) calibrate(ctx context.Context) error {
 		return fmt.Errorf("%w: even an invalid command changes the snapshot", fsmtest.ErrNotApplicable)
 	}
 	return nil
+}
+
+// writesAlike reports whether the present state always gives the same snapshot. Only then does another snapshot
+// prove another state. A small map in Go keeps its order in seven of eight tries, so a few would not do.
+func (w *stateWatcher) writesAlike(ctx context.Context) bool {
+	const tries = 200
+	for range tries {
+		if again, err := snapshotOf(ctx, w.m); err != nil || !bytes.Equal(again, w.state) {
+			return false
+		}
+	}
+	return true
 }
 
 // send returns the text of the command's rejection, if the command has also changed the state.

@@ -147,8 +147,7 @@ type Result string
 const (
 	OK     Result = "ok"
 	Failed Result = "failed"
-	// Differs: two versions answer differently, or a rejected command has changed the state. Either may be meant, so
-	// it does not change the verdict.
+	// Differs: two versions answer differently. That may be meant, so it does not change the verdict.
 	Differs Result = "differs"
 	// Absent: the machine does not have the feature that the check tests.
 	Absent Result = "absent"
@@ -344,9 +343,6 @@ func (v *verifier) explain(ctx context.Context, c check, list [][]byte, err erro
 		for _, command := range list {
 			out.Shrunk = append(out.Shrunk, command)
 		}
-	}
-	if errors.Is(err, errRejectionChanged) {
-		out.Result = Differs
 	}
 	out.Detail, out.Causes = err.Error(), v.withSuspects(v.causesOf(ctx, c, list, whole))
 	if d := new(fsmtest.Divergence); errors.As(err, &d) {

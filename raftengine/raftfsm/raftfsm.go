@@ -45,6 +45,9 @@ type Options struct {
 	// See [fsm.Capabilities].
 	CanonicalSnapshots bool
 
+	// RejectionsChangeState says that Apply may change the state on purpose, and then return an error. See [fsm.Capabilities].
+	RejectionsChangeState bool
+
 	// Commands and Queries generate examples for 'diarchy plugin verify' and 'diarchy compare'. See [fsm.Draw].
 	Commands, Queries fsm.Examples
 
@@ -95,7 +98,7 @@ func (m *machine) Open(ctx context.Context) (fsm.Opened, error) {
 	}
 	return fsm.Opened{
 		Name: m.o.Name, Version: m.o.Version, Commands: m.o.Commands, Queries: m.o.Queries,
-		Capabilities: fsm.Capabilities{CanonicalSnapshots: m.o.CanonicalSnapshots},
+		Capabilities: fsm.Capabilities{CanonicalSnapshots: m.o.CanonicalSnapshots, RejectionsChangeState: m.o.RejectionsChangeState},
 	}, nil
 }
 

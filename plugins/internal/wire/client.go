@@ -164,6 +164,8 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 			CanonicalSnapshots: r.GetCapabilities().GetCanonicalSnapshots(),
 			TypedCalls:         r.GetCapabilities().GetTypedCalls(),
 			BatchedNotices:     r.GetCapabilities().GetBatchedNotices(),
+
+			RejectionsChangeState: r.GetCapabilities().GetRejectionsChangeState(),
 		},
 	}, nil
 }

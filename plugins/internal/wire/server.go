@@ -92,7 +92,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			KeepsValues: o.Capabilities.KeepsValues,
 			Waiting:     o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers, TakeOver: o.TakeOver != nil,
 			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil, TypedCalls: o.Capabilities.TypedCalls,
-			BatchedNotices: o.Capabilities.BatchedNotices,
+			BatchedNotices: o.Capabilities.BatchedNotices, RejectionsChangeState: o.Capabilities.RejectionsChangeState,
 		},
 	}, nil
 }

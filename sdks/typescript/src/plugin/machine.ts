@@ -40,6 +40,8 @@ export abstract class Machine {
   readonly version: string = "1";
   /** No query depends on the time, so the group need not commit a tick for it. */
   readonly queriesIgnoreTime: boolean = false;
+  /** A refused command may change the state on purpose, as to count failed logins. Otherwise that is taken for a bug. */
+  readonly rejectionsChangeState: boolean = false;
   /** Your classes with instances in the state, such as `{ Job }`. A restore runs no constructor, and sets no `#` field. */
   readonly classes: Classes = {};
 
@@ -136,7 +138,7 @@ export abstract class Machine {
   onClose?(): void;
 }
 
-const SETTINGS = new Set(["name", "version", "queriesIgnoreTime", "classes"]);
+const SETTINGS = new Set(["name", "version", "queriesIgnoreTime", "rejectionsChangeState", "classes"]);
 
 /** The fields that a snapshot has. */
 export function stateOf(machine: Machine): Record<string, unknown> {

@@ -61,6 +61,7 @@ export class Service {
       invariant: has("invariant"),
       quota: has("stateBytes"),
       queriesIgnoreTime: machine.queriesIgnoreTime,
+      rejectionsChangeState: machine.rejectionsChangeState,
       events: true,
       callers: true,
       batchedNotices: !has("onNotice"),

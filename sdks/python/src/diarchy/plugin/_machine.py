@@ -61,6 +61,7 @@ class Machine:
     name: ClassVar[str] = ""
     version: ClassVar[str] = "1"
     queries_ignore_time: ClassVar[bool] = False
+    rejections_change_state: ClassVar[bool] = False  # on purpose, as to count failed logins
 
     _is_sql: ClassVar[bool] = False
     _outputs: list[Output] | None = None  # of the command or tick that is being executed

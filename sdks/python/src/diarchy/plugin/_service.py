@@ -57,6 +57,7 @@ class Service:
             invariant=has("invariant"),
             quota=has("state_bytes"),
             queries_ignore_time=machine.queries_ignore_time,
+            rejections_change_state=machine.rejections_change_state,
             events=True,
             callers=True,
             batched_notices=not has("on_notice"),
