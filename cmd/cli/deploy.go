@@ -26,6 +26,10 @@ const deployLong = `Build a state machine, sign it, send it to the nodes, and ma
 PATH is a project in Go, Python or TypeScript, or a built file. It may also be a signed build from
 'diarchy plugin sign' or 'diarchy plugin fetch', which is sent unchanged and needs no --key.
 
+Before a build is signed, its example commands run on this computer, unless --skip-verify is given.
+It is refused if they show that it is not deterministic, or that a rejected command changes its
+state. If they cannot run here, the command says so and goes on.
+
 A group that does not exist is created; if another group runs the program, that needs --create,
 because the name may be misspelt. An existing group is upgraded as by 'diarchy group upgrade',
 after a trial on its state, and one that is halted goes on with the new build. If anything fails,

@@ -18,6 +18,7 @@ import (
 	"github.com/spf13/cobra"
 	"golang.org/x/mod/module"
 
+	"github.com/diarchy/diarchy/cmd/cli/internal/preflight"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/internal/app/library"
 	"github.com/diarchy/diarchy/internal/base/files/glob"
@@ -30,6 +31,7 @@ import (
 type buildFlags struct {
 	name, version string
 	systems       []string
+	skipVerify    bool
 }
 
 func (f *buildFlags) add(cmd *cobra.Command) {
@@ -37,6 +39,7 @@ func (f *buildFlags) add(cmd *cobra.Command) {
 	fs.StringVar(&f.name, "name", "", "the program's name in the signers file (default: that of the project, its main package in Go, or the file)")
 	fs.StringVar(&f.version, "version", "", "the version in the build's name (default: the one in the project's source)")
 	fs.StringSliceVar(&f.systems, "system", nil, "also build a project in Go for this system, such as linux/arm64; may be repeated")
+	fs.BoolVar(&f.skipVerify, "skip-verify", false, "do not run the state machine's examples on this computer before the build is signed")
 }
 
 // A builder collects the files of a build.
@@ -103,7 +106,7 @@ func checkBuildable(path string) error {
 	return nil
 }
 
-// make builds what is at a path. Equal sources and tools give an equal build, in any directory.
+// make builds what is at a path, and verifies it. Equal sources and tools give an equal build, in any directory.
 func (f *buildFlags) make(ctx context.Context, path string, systems []string, say func(string, ...any)) (*unsigned, error) {
 	path, err := filepath.Abs(path)
 	if err != nil {
@@ -142,6 +145,9 @@ func (f *buildFlags) make(ctx context.Context, path string, systems []string, sa
 	b.Name, b.Version = cmp.Or(f.name, pluginName(b.Name)), cmp.Or(f.version, b.Version)
 	if f.name != "" || b.dirName == b.Name {
 		b.dirName = ""
+	}
+	if err == nil && !f.skipVerify {
+		err = preflight.Check{Build: b.Build, Content: b.content, Source: shellQuoted(path), Interpreter: interpreterFor, Say: say}.Run(ctx)
 	}
 	return &b.unsigned, err
 }

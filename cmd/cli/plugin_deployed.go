@@ -27,7 +27,11 @@ cluster. 'diarchy deploy FILE' then ships exactly these bytes to any cluster who
 the key, and needs no key itself.
 
 PATH is a project in Go, Python or TypeScript, or a built file. A project in Go is compiled for
-Linux on this computer's processor, or for each --system.`
+Linux on this computer's processor, or for each --system.
+
+The state machine first runs its example commands on this computer, unless --skip-verify is given.
+It is not signed if they show that it is not deterministic, or that a rejected command changes
+its state. If they cannot run here, the command says so and goes on.`
 
 func pluginSignCommand() *cobra.Command {
 	var build buildFlags
@@ -200,14 +204,8 @@ func (f *pluginFlags) deployedSpec(ctx context.Context, path, dir string) (s plu
 		return s, err
 	}
 	s = plugins.Spec{Name: b.Name, Path: filepath.Join(dir, b.Name), SHA256: file.SHA256}
-	for _, language := range interpretedLanguages {
-		if language.name == b.Language {
-			interpreter, err := language.interpreter(ctx)
-			if err != nil {
-				return s, err
-			}
-			s.Interpreter = programs.Command(b.Language, interpreter)
-		}
+	if s.Interpreter, err = interpreterFor(ctx, b.Language); err != nil {
+		return s, err
 	}
 	if err := os.MkdirAll(dir, 0o700); err != nil {
 		return s, err

@@ -7,6 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
+	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/sdks/python"
 	"github.com/diarchy/diarchy/sdks/typescript"
 )
@@ -51,6 +52,17 @@ func languageOf(dir string) (interpreted, bool) {
 		}
 	}
 	return interpreted{}, false
+}
+
+// interpreterFor returns the command that runs a build's program on this computer, or nil for a native one.
+func interpreterFor(ctx context.Context, language string) ([]string, error) {
+	for _, l := range interpretedLanguages {
+		if l.name == language {
+			path, err := l.interpreter(ctx)
+			return programs.Command(language, path), err
+		}
+	}
+	return nil, nil
 }
 
 // build writes a project's program, and returns it. Without an interpreter it finds one.

@@ -30,37 +30,50 @@ func withRepeats(random *rand.Rand, list [][]byte) (all [][]byte) {
 
 // checkRejections compares the snapshots before and after each rejected command.
 func checkRejections(ctx context.Context, v *verifier, list [][]byte) (string, error) {
-	switch {
-	case v.opened.Capabilities.Durable:
-		return "", fmt.Errorf("%w: the state is not in memory", fsmtest.ErrNotApplicable)
-	case v.opened.Capabilities.RejectionsChangeState:
-		return "", fmt.Errorf("%w: the state machine declares that rejections change its state", fsmtest.ErrNotApplicable)
-	case v.unequal:
-		return "", errUnequal
+	if err := v.whyRejectionsAreSkipped(); err != nil {
+		return "", err
 	}
 	m, err := v.processes.startOpened(ctx, plain)
 	if err != nil {
 		return "", err
 	}
 	defer m.Close()
+	return "", v.watchRejections(ctx, m, list)
+}
+
+// whyRejectionsAreSkipped returns a fsmtest.ErrNotApplicable, or nil if the check applies.
+func (v *verifier) whyRejectionsAreSkipped() error {
+	switch {
+	case v.opened.Capabilities.Durable:
+		return fmt.Errorf("%w: the state is not in memory", fsmtest.ErrNotApplicable)
+	case v.opened.Capabilities.RejectionsChangeState:
+		return fmt.Errorf("%w: the state machine declares that rejections change its state", fsmtest.ErrNotApplicable)
+	case v.unequal:
+		return errUnequal
+	}
+	return nil
+}
+
+// watchRejections needs a machine that has executed nothing.
+func (v *verifier) watchRejections(ctx context.Context, m openedMachine, list [][]byte) error {
 	w := stateWatcher{m: m}
 	if err := w.calibrate(ctx); err != nil {
-		return "", err
+		return err
 	}
 	for i, command := range list {
 		rejection, err := w.send(ctx, command)
 		if err == nil && rejection != "" {
 			if !w.writesAlike(ctx) {
-				return "", errUnequal
+				return errUnequal
 			}
 			err = fmt.Errorf("%s is rejected with %.200q, but %w. If that is meant, %s (an older SDK needs 'diarchy plugin renew' first)",
 				script.Shown(command), rejection, errRejectionChanged, v.processes.language.meansRejections)
 		}
 		if err != nil {
-			return "", &fsmtest.Failure{Given: uint64(i + 1), Err: err}
+			return &fsmtest.Failure{Given: uint64(i + 1), Err: err}
 		}
 	}
-	return "", nil
+	return nil
 }
 
 // A stateWatcher sends one command at a time. Its time stands still, so only that command can change the state.

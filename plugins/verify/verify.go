@@ -15,6 +15,7 @@
 // that is killed. shrink.go and corpus.go handle the lists of commands. scripts.go has the
 // checks of invariants and upgrades. language.go has the advice for each language, and commands.go
 // finds the commands that were not sent. values.go, rejections.go and dropped.go have one check each.
+// short.go has the short form that runs before a build is signed.
 package verify
 
 import (
