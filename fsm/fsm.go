@@ -195,6 +195,9 @@ type Capabilities struct {
 	// replicas were restored on the way. The host then compares hashes of snapshots, and may quarantine a replica
 	// whose hash differs. So leave it unset in doubt. It says nothing about pages, or about a [Handover].
 	CanonicalSnapshots bool
+	// Fingerprints is for a machine without CanonicalSnapshots. It heeds [WantsFingerprint], and makes the same
+	// promise for its fingerprints.
+	Fingerprints bool
 	// TypedCalls: each command and query is a JSON object {"NAME": ARGUMENTS}, whose NAME alone selects what is executed.
 	// Access rules can then allow single commands and queries. A wrapper that interprets requests itself must clear it.
 	TypedCalls bool

@@ -263,6 +263,9 @@ func (m *instance) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	if fsm.WantsPages(ctx) {
 		w.x = &m.process.pages
 	}
+	if released := w.released; fsm.WantsFingerprint(ctx) {
+		w.released = func(int64) { released(0) } // its size says nothing about the memory that a snapshot needs
+	}
 	return w, nil
 }
 

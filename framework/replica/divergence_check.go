@@ -182,7 +182,7 @@ func (s *shared) whyNotCheckable(es *engine.Status) error {
 
 func (s *shared) whyNotHashed(can *fsm.Capabilities, es *engine.Status) error {
 	switch {
-	case !can.CanonicalSnapshots:
+	case !can.CanonicalSnapshots && !can.Fingerprints:
 		return errCheckNotPromised
 	case len(es.Membership.Members) < 2:
 		return errCheckAlone
@@ -251,7 +251,11 @@ func (dv *divergenceDetector) captureFor(run *checkRun) error {
 			dv.queue.Notify() // a snapshot may have waited for the slot
 		}
 	}
-	state, err := dv.snapshots.timedSnapshot(dv.ctx)
+	ctx := dv.ctx
+	if run.can.Fingerprints {
+		ctx = fsm.WithFingerprint(ctx)
+	}
+	state, err := dv.snapshots.timedSnapshot(ctx)
 	if err == nil {
 		run.state, run.release = state, release
 		return nil

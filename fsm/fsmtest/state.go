@@ -7,16 +7,18 @@ import (
 	"errors"
 	"fmt"
 
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
 )
 
 // A state is everything that can be observed of a machine from outside. A field is nil
 // if the machine does not support it.
 type state struct {
-	digest   []byte
-	snapshot []byte
-	queries  [][]byte
-	answers  []answer
+	digest      []byte
+	snapshot    []byte
+	fingerprint []byte
+	queries     [][]byte
+	answers     []answer
 	// isCanonical: the machine has Capabilities.CanonicalSnapshots.
 	isCanonical bool
 }
@@ -32,6 +34,11 @@ func (s *subject) observe() (state, error) {
 	}
 	if st.snapshot, err = s.snapshot(); err != nil {
 		return st, err
+	}
+	if s.opened.Capabilities.Fingerprints {
+		if st.fingerprint, err = s.fingerprint(); err != nil {
+			return st, err
+		}
 	}
 	for _, q := range s.rig.queries() {
 		a, supported, err := s.ask(q, s.index, s.time)
@@ -60,6 +67,20 @@ func (s *subject) digest() (digest []byte, err error) {
 	return digest, err
 }
 
+func (s *subject) fingerprint() ([]byte, error) {
+	var snapshot fsm.Snapshot
+	err := s.call("Snapshot for a fingerprint", func(ctx context.Context) (err error) {
+		snapshot, err = s.m.Snapshot(fsm.WithFingerprint(ctx))
+		return err
+	})
+	if err != nil {
+		return nil, err
+	}
+	var b bytes.Buffer
+	err = s.write(snapshot, &b)
+	return b.Bytes(), err
+}
+
 // comparesSnapshot reports whether an equal state must have the same snapshot.
 func (r *rig) comparesSnapshot(s state) bool { return s.isCanonical || !r.o.SnapshotsDiffer }
 
@@ -84,6 +105,9 @@ func (r *rig) sameState(a, b state) error {
 				"or clear that capability", err)
 		}
 		return err
+	}
+	if !bytes.Equal(a.fingerprint, b.fingerprint) {
+		return fmt.Errorf("the fingerprints differ: %.32x and %.32x", a.fingerprint, b.fingerprint)
 	}
 	if !bytes.Equal(a.digest, b.digest) {
 		return fmt.Errorf("the digests differ: %x and %x", a.digest, b.digest)

@@ -449,8 +449,11 @@ type Capabilities struct {
 	// rejections_change_state: a rejected command may change the state on purpose. Without it,
 	// 'diarchy plugin verify' takes such a change for a bug. A node ignores it.
 	RejectionsChangeState bool `protobuf:"varint,25,opt,name=rejections_change_state,json=rejectionsChangeState,proto3" json:"rejections_change_state,omitempty"`
-	unknownFields         protoimpl.UnknownFields
-	sizeCache             protoimpl.SizeCache
+	// fingerprints: the machine heeds SnapshotRequest.fingerprint, and makes the promise of
+	// canonical_snapshots for what it then writes. It is ignored beside canonical_snapshots.
+	Fingerprints  bool `protobuf:"varint,26,opt,name=fingerprints,proto3" json:"fingerprints,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Capabilities) Reset() {
@@ -626,6 +629,13 @@ func (x *Capabilities) GetBatchedNotices() bool {
 func (x *Capabilities) GetRejectionsChangeState() bool {
 	if x != nil {
 		return x.RejectionsChangeState
+	}
+	return false
+}
+
+func (x *Capabilities) GetFingerprints() bool {
+	if x != nil {
+		return x.Fingerprints
 	}
 	return false
 }
@@ -1781,7 +1791,9 @@ type SnapshotRequest struct {
 	Handover bool `protobuf:"varint,1,opt,name=handover,proto3" json:"handover,omitempty"`
 	// pages: write a plain SQLite file instead of the rows. Equal states need not give equal
 	// bytes. It needs capabilities.sql.
-	Pages         bool `protobuf:"varint,2,opt,name=pages,proto3" json:"pages,omitempty"`
+	Pages bool `protobuf:"varint,2,opt,name=pages,proto3" json:"pages,omitempty"`
+	// fingerprint: write a hash of the state instead of the state. It needs capabilities.fingerprints.
+	Fingerprint   bool `protobuf:"varint,3,opt,name=fingerprint,proto3" json:"fingerprint,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1826,6 +1838,13 @@ func (x *SnapshotRequest) GetHandover() bool {
 func (x *SnapshotRequest) GetPages() bool {
 	if x != nil {
 		return x.Pages
+	}
+	return false
+}
+
+func (x *SnapshotRequest) GetFingerprint() bool {
+	if x != nil {
+		return x.Fingerprint
 	}
 	return false
 }
@@ -2938,7 +2957,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\x95\x05\n" +
+	"\x06IMPORT\x10\x04\"\xb9\x05\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2964,7 +2983,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\vtyped_calls\x18\x17 \x01(\bR\n" +
 	"typedCalls\x12'\n" +
 	"\x0fbatched_notices\x18\x18 \x01(\bR\x0ebatchedNotices\x126\n" +
-	"\x17rejections_change_state\x18\x19 \x01(\bR\x15rejectionsChangeState\"\x7f\n" +
+	"\x17rejections_change_state\x18\x19 \x01(\bR\x15rejectionsChangeState\x12\"\n" +
+	"\ffingerprints\x18\x1a \x01(\bR\ffingerprints\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
@@ -3061,10 +3081,11 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x10CheckFileRequest\"b\n" +
 	"\x0eCheckFileReply\x12\x1a\n" +
 	"\bfindings\x18\x01 \x03(\tR\bfindings\x124\n" +
-	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"C\n" +
+	"\afailure\x18\x02 \x01(\v2\x1a.diarchy.plugin.v1.FailureR\afailure\"e\n" +
 	"\x0fSnapshotRequest\x12\x1a\n" +
 	"\bhandover\x18\x01 \x01(\bR\bhandover\x12\x14\n" +
-	"\x05pages\x18\x02 \x01(\bR\x05pages\"\xb5\x01\n" +
+	"\x05pages\x18\x02 \x01(\bR\x05pages\x12 \n" +
+	"\vfingerprint\x18\x03 \x01(\bR\vfingerprint\"\xb5\x01\n" +
 	"\rSnapshotReply\x12\x1a\n" +
 	"\bcaptured\x18\x01 \x01(\bR\bcaptured\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x10\n" +

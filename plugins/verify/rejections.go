@@ -107,7 +107,7 @@ func (w *stateWatcher) calibrate(ctx context.Context) error {
 func (w *stateWatcher) writesAlike(ctx context.Context) bool {
 	const tries = 200
 	for range tries {
-		if again, err := snapshotOf(ctx, w.m); err != nil || !bytes.Equal(again, w.state) {
+		if again, err := comparedStateOf(ctx, w.m); err != nil || !bytes.Equal(again, w.state) {
 			return false
 		}
 	}
@@ -135,7 +135,7 @@ func (w *stateWatcher) apply(ctx context.Context, b fsm.Batch) (fsm.Result, erro
 	results := resultsFor(b)
 	err := applyInTime(ctx, w.m, b, results)
 	if err == nil {
-		w.state, err = snapshotOf(ctx, w.m)
+		w.state, err = comparedStateOf(ctx, w.m)
 	}
 	return results[0], err
 }

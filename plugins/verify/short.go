@@ -105,7 +105,8 @@ func (v *verifier) compareTwoRuns(ctx context.Context) error {
 		return err
 	}
 	v.unequal = !bytes.Equal(one.snapshot, other.snapshot)
-	if !bytes.Equal(one.digest, other.digest) || v.unequal && v.opened.Capabilities.CanonicalSnapshots {
+	can := v.opened.Capabilities
+	if !bytes.Equal(one.digest, other.digest) || v.unequal && (can.CanonicalSnapshots || can.Fingerprints) {
 		return notDeterministic(fmt.Sprintf("the same %d commands have left two processes in different states", len(v.commands)))
 	}
 	return nil
@@ -133,6 +134,6 @@ func (v *verifier) runOnce(ctx context.Context, where place, after func([]fsm.En
 			return s, err
 		}
 	}
-	s.snapshot, err = snapshotOf(ctx, m)
+	s.snapshot, err = comparedStateOf(ctx, m)
 	return s, unlessUnsupported(err)
 }

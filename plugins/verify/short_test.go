@@ -16,7 +16,7 @@ import (
 )
 
 func init() {
-	for _, where := range []string{"state", "digest", "snapshot", "query", "crash"} {
+	for _, where := range []string{"state", "digest", "fingerprint", "snapshot", "query", "crash"} {
 		roles["pid-in-"+where] = showsPID{where: where}
 	}
 }
@@ -30,7 +30,7 @@ type showsPID struct {
 
 func (m showsPID) Open(context.Context) (fsm.Opened, error) {
 	return fsm.Opened{
-		Capabilities: fsm.Capabilities{CanonicalSnapshots: m.where == "state", Digest: m.where == "digest"},
+		Capabilities: fsm.Capabilities{CanonicalSnapshots: m.where == "state", Digest: m.where == "digest", Fingerprints: m.where == "fingerprint"},
 		Commands:     fsm.Draw(func(*rand.Rand) []byte { return []byte("go") }),
 	}, nil
 }
@@ -47,8 +47,8 @@ func (showsPID) Query(context.Context, fsm.Query) ([]byte, error) {
 }
 func (showsPID) Digest(context.Context) ([]byte, error) { return fmt.Append(nil, os.Getpid()), nil }
 
-func (m showsPID) Snapshot(context.Context) (fsm.Snapshot, error) {
-	if m.where == "state" || m.where == "snapshot" {
+func (m showsPID) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
+	if m.where == "state" || m.where == "snapshot" || fsm.WantsFingerprint(ctx) {
 		return fsm.SnapshotJSON(os.Getpid())
 	}
 	return fsm.SnapshotJSON(0)
@@ -69,6 +69,7 @@ func TestShortRefusesOnlyWhatItHasSeen(t *testing.T) {
 		"events in any order":  {served.Env("barrier-events"), true, "not deterministic"},
 		"another state":        {role("pid-in-state"), true, "in different states"},
 		"another digest":       {role("pid-in-digest"), true, "in different states"},
+		"another fingerprint":  {role("pid-in-fingerprint"), true, "in different states"},
 		"no promise of bytes":  {role("pid-in-snapshot"), false, "<nil>"},
 		"only a query differs": {role("pid-in-query"), false, "<nil>"},
 		"a rejection changes":  {role("hotel-counts"), true, `is rejected with "taken"`},

@@ -211,6 +211,14 @@ func unlessUnsupported(err error) error {
 	return err
 }
 
+// comparedStateOf returns what replicas would hash: the fingerprint, or else the snapshot.
+func comparedStateOf(ctx context.Context, m openedMachine) ([]byte, error) {
+	if m.opened.Capabilities.Fingerprints {
+		ctx = fsm.WithFingerprint(ctx)
+	}
+	return snapshotOf(ctx, m)
+}
+
 func snapshotOf(ctx context.Context, m fsm.Machine) ([]byte, error) {
 	s, err := m.Snapshot(ctx)
 	if err != nil {

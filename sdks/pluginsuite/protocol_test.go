@@ -32,16 +32,17 @@ func TestManyTimers_typescript(t *testing.T)         { inTypeScript.manyTimers(t
 func TestEdgesOfTheProtocol_python(t *testing.T)     { inPython.edges(t, "use self.entry") }
 func TestEdgesOfTheProtocol_typescript(t *testing.T) { inTypeScript.edges(t, "use this.entry") }
 
-func TestSnapshotsInMemoryAreCanonical_python(t *testing.T)        { inPython.promises(t, true) }
-func TestSnapshotsInMemoryAreNotCanonical_typescript(t *testing.T) { inTypeScript.promises(t, false) }
+func TestSnapshotsInMemoryAreCanonical_python(t *testing.T)      { inPython.promises(t, true) }
+func TestStatesInMemoryHaveFingerprints_typescript(t *testing.T) { inTypeScript.promises(t, false) }
 
 // promises checks what a machine in memory says of its snapshots and requests. The ledger has its own format for
 // snapshots and commands, and the queue for queries.
-func (l language) promises(t *testing.T, byDefault bool) {
+func (l language) promises(t *testing.T, isCanonical bool) {
 	t.Parallel()
-	for project, want := range map[string]bool{l.queue: byDefault, l.ledger: false} {
+	for project, isCompared := range map[string]bool{l.queue: true, l.ledger: false} {
 		_, o := open(t, factory(t, l.packed(t, project)))
-		if o.Capabilities.CanonicalSnapshots != want || o.CheckFile != nil || o.Capabilities.TypedCalls {
+		can := o.Capabilities
+		if can.CanonicalSnapshots != (isCompared && isCanonical) || can.Fingerprints != (isCompared && !isCanonical) || o.CheckFile != nil || can.TypedCalls {
 			t.Errorf("%s has the capabilities %+v", project, o.Capabilities)
 		}
 		if handlesNotices := project == l.queue; o.Capabilities.BatchedNotices == handlesNotices {

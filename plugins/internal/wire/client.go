@@ -149,24 +149,8 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 		Select:    c.selects(r.GetCapabilities().GetSql()),
 		CheckFile: c.checkFile(r.GetCapabilities().GetCheckFile()),
 		TakeOver:  c.takeOver(r.GetCapabilities().GetTakeOver()),
-		Capabilities: fsm.Capabilities{
-			Digest:  r.GetCapabilities().GetDigest(),
-			Durable: r.GetCapabilities().GetDurable(),
-			Ticks:   r.GetCapabilities().GetTicks(),
-			Events:  r.GetCapabilities().GetEvents(),
-			Callers: r.GetCapabilities().GetCallers(),
-			Waiting: r.GetCapabilities().GetWaiting(),
-			SQL:     r.GetCapabilities().GetSql(),
 
-			KeepsValues:        r.GetCapabilities().GetKeepsValues(),
-			LateTimers:         r.GetCapabilities().GetLateTimers(),
-			QueriesIgnoreTime:  r.GetCapabilities().GetQueriesIgnoreTime(),
-			CanonicalSnapshots: r.GetCapabilities().GetCanonicalSnapshots(),
-			TypedCalls:         r.GetCapabilities().GetTypedCalls(),
-			BatchedNotices:     r.GetCapabilities().GetBatchedNotices(),
-
-			RejectionsChangeState: r.GetCapabilities().GetRejectionsChangeState(),
-		},
+		Capabilities: capabilitiesOf(r.GetCapabilities()),
 	}, nil
 }
 

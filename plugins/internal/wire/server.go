@@ -93,6 +93,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			Waiting:     o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers, TakeOver: o.TakeOver != nil,
 			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil, TypedCalls: o.Capabilities.TypedCalls,
 			BatchedNotices: o.Capabilities.BatchedNotices, RejectionsChangeState: o.Capabilities.RejectionsChangeState,
+			Fingerprints: o.Capabilities.Fingerprints,
 		},
 	}, nil
 }
@@ -228,6 +229,9 @@ func (s *Server) Snapshot(q *fsmpb.SnapshotRequest, stream grpc.ServerStreamingS
 	}
 	if q.GetPages() {
 		ctx = fsm.WithPages(ctx)
+	}
+	if q.GetFingerprint() {
+		ctx = fsm.WithFingerprint(ctx)
 	}
 	snap, err := s.capture(ctx)
 	if err != nil {

@@ -18,7 +18,7 @@ func (c *Client) Snapshot(ctx context.Context) (fsm.Snapshot, error) {
 	_, handover := fsm.HandoverOf(ctx)
 	life, end := context.WithCancel(c.life)
 	stop := context.AfterFunc(ctx, end)
-	s, err := c.capture(life, end, &fsmpb.SnapshotRequest{Handover: handover, Pages: fsm.WantsPages(ctx)})
+	s, err := c.capture(life, end, &fsmpb.SnapshotRequest{Handover: handover, Pages: fsm.WantsPages(ctx), Fingerprint: fsm.WantsFingerprint(ctx)})
 	switch stopped := stop(); {
 	case stopped && err == nil:
 		return s, nil

@@ -8,9 +8,10 @@ import { Notice } from "./calls.js";
 import { crash, isOrdinary } from "./crash.js";
 import { Entry, NO_BYTES, type Output } from "./entry.js";
 import { described, failure } from "./failure.js";
+import { fingerprint } from "./fingerprint.js";
 import { duringHandover } from "./handover.js";
 import { asBuffer, request as toRequest } from "./json.js";
-import { Machine, type Step } from "./machine.js";
+import { Machine, stateOf, type Step } from "./machine.js";
 import { releaseMemory, reportMemory, SNAPSHOT_COPIES } from "./memory.js";
 import { Random } from "./random.js";
 import { runnerOf, type Runner } from "./runner.js";
@@ -51,6 +52,7 @@ export class Service {
     this.#directory = request.dir || undefined;
     const limits = { commandBytes: Number(request.commandBytes), resultBytes: Number(request.resultBytes) };
     const host = machine.onOpen?.({ directory: this.#directory, ...limits }) ?? NO_BYTES;
+    const base = Machine.prototype;
     const capabilities = {
       digest: has("digest"),
       durable: has("onCommit"),
@@ -65,13 +67,12 @@ export class Service {
       events: true,
       callers: true,
       batchedNotices: !has("onNotice"),
-      typedCalls: machine.onCommand === Machine.prototype.onCommand && machine.onQuery === Machine.prototype.onQuery,
+      typedCalls: machine.onCommand === base.onCommand && machine.onQuery === base.onQuery,
       sql: sql !== undefined,
       keepsValues: sql !== undefined,
       waiting: sql !== undefined,
-      // A state in memory is saved with the identity of its objects. A constant of the module that is in it twice is one object,
-      // or two if a restore came between. So sound replicas can write different bytes.
-      canonicalSnapshots: sql !== undefined,
+      canonicalSnapshots: sql !== undefined, // fingerprint.ts says why a state in memory has none
+      fingerprints: !sql && !has("onCommit") && machine.snapshot === base.snapshot && machine.restore === base.restore,
       checkFile: sql !== undefined,
       takeOver: sql !== undefined && this.#directory !== undefined,
       lateTimers: sql !== undefined && this.#runner.hasTimers,
@@ -83,7 +84,7 @@ export class Service {
       host,
       lane: true,
       laneQueries: true,
-      snapshotCopies: sql || has("onCommit") || machine.snapshot !== Machine.prototype.snapshot ? 0 : SNAPSHOT_COPIES,
+      snapshotCopies: sql || has("onCommit") || machine.snapshot !== base.snapshot ? 0 : SNAPSHOT_COPIES,
       readers: sql !== undefined,
       interpreter: `Node ${process.versions.node}${sql ? `, ${sql.version}` : ""}`,
       waiting: sql?.waiting() ?? [],
@@ -197,7 +198,7 @@ export class Service {
   }
 
   async *snapshot(
-    { handover, pages }: pb.SnapshotRequest,
+    request: pb.SnapshotRequest,
     signal: AbortSignal,
   ): AsyncIterable<MessageInitShape<typeof pb.SnapshotReplySchema>> {
     this.#checkAlive();
@@ -205,7 +206,9 @@ export class Service {
     let parts;
     try {
       const { sql } = this.#runner;
-      parts = sql ? await sql.capture(pages, signal) : duringHandover(handover, [], () => this.#runner.snapshot());
+      if (sql) parts = await sql.capture(request.pages, signal);
+      else if (request.fingerprint) parts = [fingerprint(stateOf(this.#machine), this.#machine.classes)];
+      else parts = duringHandover(request.handover, [], () => this.#runner.snapshot());
     } catch (error) {
       yield { failure: failure(error), intact: true };
       return;

@@ -61,7 +61,7 @@ export function readFields(snapshot: Buffer): Fields {
 const STRANGERS = new WeakMap<object, string>();
 
 /** The tags of objects that are nothing but a prototype and fields. */
-function prototypes(classes: Classes): [string, object | null][] {
+export function prototypes(classes: Classes): [string, object | null][] {
   const own = Object.entries(classes).map(([name, { prototype }]): [string, object] => {
     const base = BUILT_IN.find((each) => prototype === each.prototype || prototype instanceof each);
     if (base)
