@@ -51,7 +51,7 @@ func TestReleasedDataOpens(t *testing.T) {
 				passesReleasedLock(t, addr)
 			}
 			must(t, "upgrade", "finish", "--addr", addr)
-			must(t, "group", "snapshot", "restore", "raft-wal", dir+"/backup", "--confirm", "raft-wal", "--addr", addr)
+			must(t, "group", "snapshot", "restore", "raft-wal", dir+"/backup", "--from-group", "vsr", "--confirm", "raft-wal", "--addr", addr)
 			holdsReleased(t, addr, "raft-wal", "changed 32")
 			if next := send(t, addr, "PUT", "raft-wal", "key-10", "newer", nil).Get("Diarchy-Index"); len(next) != 16 {
 				t.Errorf("after the restore a command has number %s, not the microseconds since 1970", next)
