@@ -2,6 +2,7 @@ package journal_test
 
 import (
 	"bytes"
+	"log/slog"
 	"maps"
 	"slices"
 	"strings"
@@ -373,6 +374,73 @@ func TestFirstFileAfterALostEndGetsAWitness(t *testing.T) {
 		defer l.close()
 		if !found.State.Unplaced {
 			t.Errorf("the end is known: %+v", found.Report)
+		}
+	})
+}
+
+// The log is idle when its file is full, so the witness names all records before the next file, and none in it.
+func TestFileThatBeginsAtAWitnessGetsItsOwn(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := killBusyLog(t, 13, 64<<10)
+		l.open()
+		l.store(l.chain.run(1, 100)...)
+		time.Sleep(time.Second) // the mark takes the last block
+		l.store(l.chain.run(1, 100)...)
+		left := l.fs.Clone()
+		l.close()
+		if err := left.Remove("r/log/0000000000010000.seg"); err != nil {
+			t.Fatal(err)
+		}
+		o := l.onDisk(left)
+		found := o.open()
+		defer o.close()
+		if !found.State.Unplaced {
+			t.Errorf("the end is known: %v", ops(&found.State))
+		}
+	})
+}
+
+func TestFileThatHasGrownHidesNoLaterOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := killBusyLog(t, 20, 64<<10)
+		l.fs.Put(seg0, append(l.fs.Bytes(seg0), make([]byte, 2*blockBytes)...))
+		found := l.open()
+		defer l.close()
+		if found.State.Unplaced || found.Report.Records != 20 {
+			t.Errorf("found %v", ops(&found.State))
+		}
+	})
+}
+
+func TestOpeningLogsOnlyTheFirstDamagedRecords(t *testing.T) {
+	for damaged, lines := range map[int]int{10: 10, 13: 11} {
+		w := write(t, 100, 14).closed()
+		for i := range damaged {
+			w.flip(i, inBody)
+		}
+		var log strings.Builder
+		w.o.conf.Logger = slog.New(slog.NewTextHandler(&log, nil))
+		w.o.open()
+		w.o.close()
+		if got := strings.Count(log.String(), "damaged"); got != lines {
+			t.Errorf("%d damaged records: %d lines, want %d", damaged, got, lines)
+		}
+	}
+}
+
+func TestTornWriteAtTheEndOfAFileLosesNoEnd(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		l := killBusyLog(t, 13, 64<<10)
+		l.open()
+		l.store(l.chain.run(1, 5000)...) // it takes the file's last two blocks
+		left := l.fs.Clone()
+		l.close()
+		left.Flip(l.last, 15*blockBytes, 1)
+		o := l.onDisk(left)
+		found := o.open()
+		defer o.close()
+		if found.State.Unplaced || found.Report.Torn != 1 {
+			t.Errorf("found %v, report %+v", ops(&found.State), found.Report)
 		}
 	})
 }

@@ -2,11 +2,14 @@ package journal_test
 
 import (
 	"bytes"
+	"strings"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"testing/synctest"
 	"time"
 
+	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
 )
@@ -123,4 +126,94 @@ func (n *node) applyBacklog() {
 	if err := n.log.Close(); err != nil {
 		n.t.Fatal(err)
 	}
+}
+
+// An error that may pass must not turn into a lost end, or into a log without the backlog's entries.
+func TestOpenFailsIfItCannotApplyTheBacklog(t *testing.T) {
+	for _, kind := range []memfs.Kind{memfs.Open, memfs.Write} {
+		synctest.Test(t, func(t *testing.T) {
+			n := busyNode(t)
+			defer n.close()
+			left := n.crashed()
+			for range 2 { // when the shared log opens, and when the journal does
+				left.fs.Fail(kind, firstSegmentOfNode, syscall.EIO)
+			}
+			left.openLog(2)
+			if j, _, err := journal.Open(left.owners[0].conf); err == nil {
+				_ = j.Close()
+				t.Errorf("it opens after an error of kind %v", kind)
+			}
+			_ = left.log.Close()
+			left.expectWhole("when the disk works again")
+		})
+	}
+}
+
+// Without the attachment in the boot file, an opening would not look for the entry in the shared log.
+func TestEntryIsNotDurableIfTheJournalCannotAttach(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode(t, 1)
+		n.openLog(1)
+		o := n.owners[0]
+		o.open()
+		defer n.close()
+		var isAttaching atomic.Bool
+		n.fs.Hook(func(op memfs.Op) error {
+			if op.Kind == memfs.Write && op.Off == 0 && strings.HasSuffix(op.Name, "groups/0/boot") {
+				isAttaching.Store(true)
+				return syscall.EIO
+			}
+			return nil
+		})
+		for range 10 {
+			ticket := o.append(n.chains[0].run(1, 100)...)
+			synctest.Wait()
+			if isAttaching.Load() {
+				o.until("the journal fails", func() bool { return o.failed != nil && o.durable < ticket })
+				return
+			}
+		}
+		t.Error("the journal has not tried to attach")
+	})
+}
+
+// nodeWithAFullSegment returns a running node whose journal 0 has deferred writes up to the last byte of its first segment.
+func nodeWithAFullSegment(t *testing.T) *node {
+	n := newNode(t, 2)
+	n.logBytes = 4 << 20
+	n.open()
+	n.attach()
+	o := n.owners[0]
+	for left := int(o.conf.SegmentBytes) - blockBytes - int(o.j.Stats().Bytes); left > 0; {
+		size := left
+		if size > 32<<10 {
+			size = 16 << 10
+		}
+		o.store(n.chains[0].run(1, size-markSize-prefixSize-headerSize)...)
+		left -= size
+	}
+	synctest.Wait()
+	return n
+}
+
+func TestBacklogOfTwoSegments(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := nodeWithAFullSegment(t)
+		defer n.close()
+		n.write(2)
+		left := n.crashed()
+		left.expectWhole("after a power cut")
+		if size := len(left.fs.Bytes(firstSegmentOfNode)); size != int(n.owners[0].conf.SegmentBytes) {
+			t.Errorf("the first segment has %d bytes", size)
+		}
+	})
+}
+
+func TestMarkInTheNextSegmentDoesNotHideAFailedWrite(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		n := nodeWithAFullSegment(t)
+		n.fs.Fail(memfs.Write, firstSegmentOfNode, syscall.EIO)
+		n.close()
+		n.onDisk(n.fs).expectWhole("after the failure")
+	})
 }
