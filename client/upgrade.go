@@ -17,8 +17,10 @@ type UpgradeOptions struct {
 	// that command's number is at least AcceptFrom. The refusal names the earliest, and so does a dry run.
 	Replay     bool
 	AcceptFrom uint64
-	// RefuseDowngrade gives CodeInvalid if the new machine reports a lower version than the running one. Hashes, dates and
-	// names have no order. A node may ignore it until [Client.Version] lists clientpb.FeatureRefuseDowngrade.
+	// AllowDowngrade accepts that a migration may run twice. Without it, the error has CodeInvalid if the new machine
+	// reports a version that has written the group's state before, or a lower one.
+	AllowDowngrade bool
+	// Deprecated: It has no effect. A downgrade is refused unless AllowDowngrade is set.
 	RefuseDowngrade bool
 }
 
@@ -29,7 +31,8 @@ func (g *Group) UpgradeWith(ctx context.Context, machine string, o UpgradeOption
 		call = pb.DiarchyClient.TryUpgrade
 	}
 	return unary(ctx, g.c, true, &pb.UpgradeRequest{
-		Group: g.name, Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom, RefuseDowngrade: o.RefuseDowngrade,
+		Group: g.name, Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom,
+		AllowDowngrade: o.AllowDowngrade, RefuseDowngrade: !o.AllowDowngrade,
 	}, call)
 }
 
@@ -38,7 +41,9 @@ func (g *Group) UpgradeAtWith(ctx context.Context, at uint64, machine string, o 
 	if o.DryRun || o.Replay {
 		return &Error{Code: pb.CodeInvalid, Happened: No, Message: "an upgrade at a halted command has no dry run and no replay; nothing was changed"}
 	}
-	q := &pb.ResolveRequest{Group: g.name, At: at, Upgrade: machine, DropFields: o.DropFields, RefuseDowngrade: o.RefuseDowngrade}
+	q := &pb.ResolveRequest{
+		Group: g.name, At: at, Upgrade: machine, DropFields: o.DropFields, AllowDowngrade: o.AllowDowngrade, RefuseDowngrade: !o.AllowDowngrade,
+	}
 	_, err := unary(ctx, g.c, false, q, pb.DiarchyClient.Resolve)
 	return err
 }

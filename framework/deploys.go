@@ -64,7 +64,7 @@ func (n *Node) Revert(ctx context.Context, group string, o service.RevertOptions
 
 var _ service.Upgrader = (*Node)(nil)
 
-// RefusesDowngrades reports whether all nodes honor service.UpgradeOptions.RefuseDowngrade. Once true, it stays so.
+// RefusesDowngrades reports whether every leader refuses a lower version, at least if it is asked to. Once true, it stays so.
 func (n *Node) RefusesDowngrades() bool {
 	return n.views.Get().State.FeatureLevel() >= level.RefusedDowngrades
 }

@@ -31,7 +31,8 @@ func (n *Node) ResolveDropping(ctx context.Context, group string, r service.Reso
 		func(p *peer.Peer) (struct{}, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			_, err := p.Resolve(ctx, &peerpb.ResolveRequest{
-				Group: t.Info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields, AcceptLoss: r.AcceptLoss, RefuseDowngrade: r.RefuseDowngrade,
+				Group: t.Info.ID[:], At: r.At, Skip: r.Skip, Upgrade: r.Upgrade, DropFields: fields, AcceptLoss: r.AcceptLoss,
+				AllowDowngrade: r.AllowDowngrade, RefuseDowngrade: !r.AllowDowngrade,
 			})
 			return struct{}{}, p.CallError(err, true, sent.Load())
 		})

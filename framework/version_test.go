@@ -15,6 +15,7 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/raftengine"
+	"github.com/diarchy/diarchy/vsrengine"
 )
 
 // The restore goes through every node, so it is also forwarded to the leader.
@@ -75,15 +76,17 @@ func (m *versionedNotes) Apply(ctx context.Context, b fsm.Batch, results []fsm.R
 	return m.notes.Apply(ctx, b, results)
 }
 
+func offerVersionedNotes(c *framework.NodeConfig) {
+	c.Machines = func(_, machine string) (fsm.Factory, error) {
+		_, version, _ := strings.Cut(machine, "@")
+		return func(context.Context) (fsm.Machine, error) { return &versionedNotes{version: version}, nil }, nil
+	}
+}
+
 // withVersion2 starts three nodes, whose group "orders" runs version 2. "all" waits until each replica has a version and a state.
 func withVersion2(t *testing.T) (r *rig, nodes []*rigNode, all func(version, state string)) {
 	r = newRig(t, newSharedWorld().driver())
-	r.tune = func(c *framework.NodeConfig) {
-		c.Machines = func(_, machine string) (fsm.Factory, error) {
-			_, version, _ := strings.Cut(machine, "@")
-			return func(context.Context) (fsm.Machine, error) { return &versionedNotes{version: version}, nil }, nil
-		}
-	}
+	r.tune = offerVersionedNotes
 	nodes = r.form(3)
 	_, err := nodes[0].CreateGroup(r.ctx(time.Minute), service.GroupSpec{Name: "orders", Machine: "plugin:notes@2", Replicas: 3})
 	r.must(err)
@@ -105,44 +108,108 @@ func isRefusedDowngrade(err error) bool {
 	return errors.Is(err, engine.ErrInvalid) && engine.HappenedOf(err) == engine.No && strings.Contains(err.Error(), `version "1" is older than version "2"`)
 }
 
-func TestDowngradeIsRefusedOnRequest(t *testing.T) {
+func TestDowngradeIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, nodes, all := withVersion2(t)
 		for _, n := range nodes {
 			for _, o := range []service.UpgradeOptions{{}, {DryRun: true}} {
-				o.RefuseDowngrade = true
 				if _, err := n.UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@1", o); !isRefusedDowngrade(err) {
 					t.Fatalf("through %s with %+v: %v", n.name, o, err)
 				}
 			}
 		}
 		all("2", "running")
-		for _, to := range []struct {
-			version string
-			refuse  bool
-		}{{"1", false}, {"10", true}, {"9071523", true}, {"4071523", true}} {
-			_, err := nodes[0].UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@"+to.version, service.UpgradeOptions{RefuseDowngrade: to.refuse})
-			r.must(err)
-			all(to.version, "running")
+		for _, n := range nodes {
+			for _, version := range []string{"1", "2"} {
+				_, err := n.UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@"+version, service.UpgradeOptions{AllowDowngrade: true})
+				r.must(err)
+				all(version, "running")
+			}
 		}
 	})
 }
 
-func TestDowngradeOfAHaltedGroupIsRefusedOnRequest(t *testing.T) {
+func TestDowngradeOfAHaltedGroupIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, nodes, all := withVersion2(t)
 		_, _ = nodes[0].Propose(r.ctx(15*time.Second), "orders", service.Command{Data: []byte("deadly")})
 		all("2", "halted")
-		back := service.Resolution{At: 2, Upgrade: "plugin:notes@1", RefuseDowngrade: true}
+		back := service.Resolution{At: 2, Upgrade: "plugin:notes@1"}
 		for _, n := range nodes {
 			if err := n.ResolveDropping(r.ctx(time.Minute), "orders", back, nil); !isRefusedDowngrade(err) {
 				t.Fatalf("through %s: %v", n.name, err)
 			}
 		}
-		back.RefuseDowngrade = false
+		back.AllowDowngrade = true
 		r.must(nodes[0].ResolveDropping(r.ctx(time.Minute), "orders", back, nil))
 		all("1", "running")
+		if _, err := nodes[0].UpgradeWith(r.ctx(time.Minute), "orders", "plugin:notes@2", service.UpgradeOptions{}); !isRefusedReturn(err) {
+			t.Errorf("forward again: %v", err)
+		}
 	})
+}
+
+func isRefusedReturn(err error) bool {
+	return errors.Is(err, engine.ErrInvalid) && strings.Contains(err.Error(), "has written the group's state before")
+}
+
+// The versions have no order, so only the group's memory can refuse one.
+func TestGroupRemembersItsWriters(t *testing.T) {
+	for name, driver := range map[string]engine.Driver{"raft": raftengine.Driver(), "vsr": vsrengine.Driver()} {
+		t.Run(name, func(t *testing.T) {
+			synctest.Test(t, func(t *testing.T) { rememberWriters(t, newRig(t, driver)) })
+		})
+	}
+}
+
+func rememberWriters(t *testing.T, r *rig) {
+	r.tune = offerVersionedNotes
+	nodes := r.form(3)
+	n, ctx := nodes[0], r.ctx(time.Hour)
+	_, err := n.CreateGroup(ctx, service.GroupSpec{Name: "orders", Machine: "plugin:notes@red", Replicas: 3})
+	r.must(err)
+	upgrade := func(version string) {
+		t.Helper()
+		_, err := n.UpgradeWith(ctx, "orders", "plugin:notes@"+version, service.UpgradeOptions{})
+		r.must(err)
+	}
+	expectRefused := func(when string, want ...string) {
+		t.Helper()
+		var got []string
+		for _, version := range []string{"red", "green", "blue"} {
+			if _, err := n.UpgradeWith(ctx, "orders", "plugin:notes@"+version, service.UpgradeOptions{DryRun: true}); isRefusedReturn(err) {
+				got = append(got, version)
+			} else {
+				r.must(err)
+			}
+		}
+		if !slices.Equal(got, want) {
+			t.Fatalf("%s, %q are refused, and not %q", when, got, want)
+		}
+	}
+	r.read(n, "orders")
+	upgrade("blue")
+	upgrade("red")
+	r.propose(n, "orders", "first")
+	expectRefused("after upgrades without data")
+	upgrade("green")
+	var archive bytes.Buffer
+	_, err = n.Backup(ctx, "orders", &archive)
+	r.must(err)
+	upgrade("blue")
+	expectRefused("after two upgrades", "red", "green")
+	_, err = n.Revert(ctx, "orders", service.RevertOptions{From: "plugin:notes@blue"})
+	r.must(err)
+	expectRefused("after a revert", "red")
+
+	_, err = n.CreateGroup(ctx, service.GroupSpec{Name: "copy", Machine: "plugin:notes@green", Replicas: 3})
+	r.must(err)
+	r.read(n, "copy")
+	_, err = n.Restore(ctx, "copy", &archive, service.RestoreOptions{})
+	r.must(err)
+	if _, err := n.UpgradeWith(ctx, "copy", "plugin:notes@red", service.UpgradeOptions{}); !isRefusedReturn(err) {
+		t.Errorf("after a restore into another group: %v", err)
+	}
 }
 
 // leisurelyNotes takes time for each batch.

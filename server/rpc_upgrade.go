@@ -16,7 +16,7 @@ func (p *rpc) TryUpgrade(ctx context.Context, m *pb.UpgradeRequest) (*pb.Upgrade
 }
 
 func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun bool) (*pb.UpgradeResponse, error) {
-	o := service.UpgradeOptions{DropFields: m.DropFields, DryRun: dryRun, Replay: m.Replay, AcceptFrom: m.AcceptFrom, RefuseDowngrade: m.RefuseDowngrade}
+	o := service.UpgradeOptions{DropFields: m.DropFields, DryRun: dryRun, Replay: m.Replay, AcceptFrom: m.AcceptFrom, AllowDowngrade: m.AllowDowngrade}
 	rep, err := p.opt.upgrader.UpgradeWith(ctx, m.Group, m.Machine, o)
 	if err != nil {
 		return nil, toConnect(err)
@@ -36,7 +36,7 @@ func (p *rpc) upgradeMachine(ctx context.Context, m *pb.UpgradeRequest, dryRun b
 }
 
 func (p *rpc) Resolve(ctx context.Context, m *pb.ResolveRequest) (*pb.ResolveResponse, error) {
-	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade, AcceptLoss: m.AcceptLoss, RefuseDowngrade: m.RefuseDowngrade}
+	r := service.Resolution{At: m.At, Skip: m.Skip, Upgrade: m.Upgrade, AcceptLoss: m.AcceptLoss, AllowDowngrade: m.AllowDowngrade}
 	return &pb.ResolveResponse{}, toConnect(p.opt.upgrader.ResolveDropping(ctx, m.Group, r, m.DropFields))
 }
 

@@ -6979,11 +6979,13 @@ type UpgradeRequest struct {
 	// With replay: the answers from this command on may differ from those that clients got.
 	// With 0 none may.
 	AcceptFrom uint64 `protobuf:"varint,5,opt,name=accept_from,json=acceptFrom,proto3" json:"accept_from,omitempty"`
-	// Fail if the new state machine reports a lower version than the running one. Hashes, dates
-	// and names have no order. A node or a leader of an earlier release ignores this field.
+	// Only for leaders of feature level 9, which refuse a lower version only if this is set.
 	RefuseDowngrade bool `protobuf:"varint,6,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// Switch although the new state machine reports a version that has written the group's state
+	// before, or a lower one. A migration may then run twice, at this upgrade or a later one.
+	AllowDowngrade bool `protobuf:"varint,7,opt,name=allow_downgrade,json=allowDowngrade,proto3" json:"allow_downgrade,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *UpgradeRequest) Reset() {
@@ -7054,6 +7056,13 @@ func (x *UpgradeRequest) GetAcceptFrom() uint64 {
 func (x *UpgradeRequest) GetRefuseDowngrade() bool {
 	if x != nil {
 		return x.RefuseDowngrade
+	}
+	return false
+}
+
+func (x *UpgradeRequest) GetAllowDowngrade() bool {
+	if x != nil {
+		return x.AllowDowngrade
 	}
 	return false
 }
@@ -8270,8 +8279,10 @@ type ResolveRequest struct {
 	AcceptLoss bool `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	// As in UpgradeRequest.
 	RefuseDowngrade bool `protobuf:"varint,7,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// As in UpgradeRequest.
+	AllowDowngrade bool `protobuf:"varint,8,opt,name=allow_downgrade,json=allowDowngrade,proto3" json:"allow_downgrade,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *ResolveRequest) Reset() {
@@ -8349,6 +8360,13 @@ func (x *ResolveRequest) GetAcceptLoss() bool {
 func (x *ResolveRequest) GetRefuseDowngrade() bool {
 	if x != nil {
 		return x.RefuseDowngrade
+	}
+	return false
+}
+
+func (x *ResolveRequest) GetAllowDowngrade() bool {
+	if x != nil {
+		return x.AllowDowngrade
 	}
 	return false
 }
@@ -12626,7 +12644,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x0fTransferRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x17\n" +
 	"\ato_node\x18\x02 \x01(\tR\x06toNode\"\x12\n" +
-	"\x10TransferResponse\"\xc5\x01\n" +
+	"\x10TransferResponse\"\xee\x01\n" +
 	"\x0eUpgradeRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x1f\n" +
@@ -12635,7 +12653,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x06replay\x18\x04 \x01(\bR\x06replay\x12\x1f\n" +
 	"\vaccept_from\x18\x05 \x01(\x04R\n" +
 	"acceptFrom\x12)\n" +
-	"\x10refuse_downgrade\x18\x06 \x01(\bR\x0frefuseDowngrade\"\xb4\x01\n" +
+	"\x10refuse_downgrade\x18\x06 \x01(\bR\x0frefuseDowngrade\x12'\n" +
+	"\x0fallow_downgrade\x18\a \x01(\bR\x0eallowDowngrade\"\xb4\x01\n" +
 	"\x0fUpgradeResponse\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\x12\x16\n" +
@@ -12722,7 +12741,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
 	"\aoutcome\x18\x03 \x01(\tR\aoutcome\x12\x16\n" +
-	"\x06detail\x18\x04 \x01(\tR\x06detail\"\xd1\x01\n" +
+	"\x06detail\x18\x04 \x01(\tR\x06detail\"\xfa\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
@@ -12732,7 +12751,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"dropFields\x12\x1f\n" +
 	"\vaccept_loss\x18\x06 \x01(\bR\n" +
 	"acceptLoss\x12)\n" +
-	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\"\x11\n" +
+	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\x12'\n" +
+	"\x0fallow_downgrade\x18\b \x01(\bR\x0eallowDowngrade\"\x11\n" +
 	"\x0fResolveResponse\"+\n" +
 	"\x13TakeSnapshotRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"\xb4\x03\n" +

@@ -37,8 +37,8 @@ the old build keeps serving. The exit code is 1 if the build fails its trial.
 Without --timeout, an upgrade may take as long as it makes progress. Run the command again to
 finish an interrupted one.
 
-A build that reports a lower version than the running one is refused without --allow-downgrade,
-because the next upgrade could run a migration twice. Hashes and dates are never refused.
+A version that has written the group's state before, or a lower one, needs --allow-downgrade,
+also with --back, because a migration could run twice. SQLite needs no flag.
 
 Each node runs a build only if its deploy.signers_file allows the key for the program's name.
 --key is a private SSH key, or the public half of one in ssh-agent. 'diarchy dev' needs none.
@@ -51,13 +51,13 @@ same trial; 'diarchy group revert' also returns to the earlier state. --sign-aga
 the signature of another key, if the file of --signers allows its old one.`
 
 type deployFlags struct {
-	group, key                string
-	history, back, signAgain  bool
-	allowDowngrade, mayCreate bool
-	build                     buildFlags
-	upgrade                   client.UpgradeOptions
-	spec                      func(name string) (*pb.GroupSpec, error)
-	forNewGroups              []string // the names of the flags behind "spec"
+	group, key               string
+	history, back, signAgain bool
+	mayCreate                bool
+	build                    buildFlags
+	upgrade                  client.UpgradeOptions
+	spec                     func(name string) (*pb.GroupSpec, error)
+	forNewGroups             []string // the names of the flags behind "spec"
 }
 
 func deployCommand() *cobra.Command {
@@ -75,7 +75,6 @@ func deployCommand() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			f.upgrade.RefuseDowngrade = !f.back && !f.allowDowngrade
 			return follow(cmd, func(ctx context.Context, t *target) (err error) {
 				d := &deployment{deployFlags: f, cmd: cmd, t: t}
 				if isPattern(f.group) {
@@ -100,7 +99,6 @@ func deployCommand() *cobra.Command {
 	fs.StringVar(&f.key, "key", "", keyUsage)
 	fs.BoolVar(&f.history, "history", false, "list who has deployed which builds")
 	fs.BoolVar(&f.back, "back", false, "return to the build that ran before, or to BUILD")
-	fs.BoolVar(&f.allowDowngrade, "allow-downgrade", false, "deploy PATH even if its version is lower than the running one")
 	fs.BoolVar(&f.signAgain, "sign-again", false, "sign BUILD, which the cluster has, with --key")
 	oldSignersFlag(cmd)
 	return targetFlags(cmd)
@@ -367,14 +365,13 @@ func (d *deployment) switchTo(ctx context.Context, machine string) error {
 	}
 	m, name := leadingMachine(s), buildName(machine)
 	at, runs := m.GetHalted().GetNumber(), cmp.Or(m.GetRuns(), d.have.Machine)
-	from := departure{group: d.group, version: m.GetVersion(), back: d.back}
 	switch {
 	case at != 0 && runs == machine:
 		return fmt.Errorf("group %s is halted because command %d crashes this very build: mend it, or see 'diarchy group resolve --help'", d.group, at)
 	case at != 0 && d.upgrade.Replay:
 		return usagef("group %s is halted at command %d, where --replay cannot begin: deploy without it, or first skip the command with 'diarchy group resolve'", d.group, at)
 	case at != 0 && !d.upgrade.DryRun:
-		return d.resume(ctx, from, at, machine)
+		return d.resume(ctx, at, machine)
 	case runs == machine && d.have.Machine == machine:
 		if err := d.awaitServing(ctx, machine); err != nil {
 			return err
@@ -383,20 +380,14 @@ func (d *deployment) switchTo(ctx context.Context, machine string) error {
 	case at != 0:
 		d.say("group %s is halted at command %d, which a dry run does not try", d.group, at)
 	}
-	if err := d.guardOnEarlierNodes(ctx, from, machine); err != nil {
-		return err
-	}
 	d.say("trying %s on the state of group %s", name, d.group)
 	value := d.outcome(machine, !d.upgrade.DryRun)
 	value["plugin"] = name
-	return upgradeGroup(ctx, d.cmd, d.t, from, machine, d.upgrade, value)
+	return upgradeGroup(ctx, d.cmd, d.t, d.group, machine, d.upgrade, value)
 }
 
 // resume makes a machine execute the command at which the group is halted.
-func (d *deployment) resume(ctx context.Context, from departure, at uint64, machine string) error {
-	if err := d.guardOnEarlierNodes(ctx, from, machine); err != nil {
-		return err
-	}
+func (d *deployment) resume(ctx context.Context, at uint64, machine string) error {
 	d.say("group %s is halted at command %d: trying %s on its state and that command", d.group, at, buildName(machine))
 	if err := d.t.Group(d.group).UpgradeAtWith(ctx, at, machine, d.upgrade); err != nil {
 		return failedTrial(err)
@@ -404,9 +395,7 @@ func (d *deployment) resume(ctx context.Context, from departure, at uint64, mach
 	if err := d.awaitServing(ctx, machine); err != nil {
 		return err
 	}
-	value, warnings := d.outcome(machine, true), from.warnings(d.t.runningVersion(ctx, d.group), false)
-	value["warnings"] = warnings
-	return done(d.cmd, value, "%s", withWarnings(fmt.Sprintf("group %s runs %s, from command %d on", d.group, buildName(machine), at), warnings))
+	return done(d.cmd, d.outcome(machine, true), "group %s runs %s, from command %d on", d.group, buildName(machine), at)
 }
 
 func oldSignersFlag(cmd *cobra.Command) {

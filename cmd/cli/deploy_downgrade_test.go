@@ -28,8 +28,7 @@ import (
 // All wallets count euros in version 1, and convert them to cents in any other.
 const (
 	refusedDowngrade = `version "1" is older than version "2".*--allow-downgrade.*nothing was changed`
-	migratesAgain    = `WARNING: [^\n]*may run a migration again[^\n]*developing/rollback[^\n]*diarchy group revert wallet' does not help now`
-	wouldMigrate     = `WARNING: [^\n]*may run a migration again[^\n]*use 'diarchy group revert wallet' instead`
+	refusedReturn    = `has written the group's state before.*--allow-downgrade.*nothing was changed`
 )
 
 type wallet struct{ Amount int }
@@ -51,24 +50,9 @@ func walletInGo(version string) fsm.Machine {
 		}))
 }
 
-// earlierNode stands for a node or a leader of a release that does not know the request's field.
-type earlierNode struct{ *framework.Node }
-
-func (earlierNode) RefusesDowngrades() bool { return false }
-
-func (n earlierNode) UpgradeWith(ctx context.Context, group, machine string, o service.UpgradeOptions) (service.UpgradeReport, error) {
-	o.RefuseDowngrade = false
-	return n.Node.UpgradeWith(ctx, group, machine, o)
-}
-
-func (n earlierNode) ResolveDropping(ctx context.Context, group string, r service.Resolution, fields []string) error {
-	r.RefuseDowngrade = false
-	return n.Node.ResolveDropping(ctx, group, r, fields)
-}
-
-// withWalletInGo runs a test on a node of this release and on an earlier one. Its group has 700 cents in version 2.
+// withWalletInGo runs a test on a group that has 700 cents in version 2.
 // A build reports the version that ends its name, so "stale_1" has a name without an order.
-func withWalletInGo(t *testing.T, test func(m *mall, isEarlier bool)) {
+func withWalletInGo(t *testing.T, test func(m *mall)) {
 	dir := tempHere(t)
 	keygen(t, filepath.Join(dir, "key"), "")
 	write(t, filepath.Join(dir, "shop"), fakeProgram)
@@ -87,73 +71,51 @@ func withWalletInGo(t *testing.T, test func(m *mall, isEarlier bool)) {
 			},
 		},
 	}
-	for name, isEarlier := range map[string]bool{"this release": false, "earlier release": true} {
-		t.Run(name, func(t *testing.T) {
-			synctest.Test(t, func(t *testing.T) {
-				m := &mall{t: t, dir: dir, rig: noderig.New(t)}
-				p, err := m.rig.Launch(config, streamnet.NewFaults(), func(n *framework.Node) service.Service {
-					if isEarlier {
-						return earlierNode{n}
-					}
-					return n
-				})
-				if err != nil {
-					t.Fatal(err)
-				}
-				defer p.Kill()
-				m.rig.Form()
-				m.node, m.addr = p.Node, p.Info.ClientAddr
-				eventually.True(t, "the cluster has its level", p.Node.RefusesDowngrades)
-				m.deploy("1", "--group wallet --replicas 1", "created group")
-				m.expect(`propose wallet {"pay":{"Amount":7}}`, `\b7\n`)
-				m.unwarned(m.deploy("2", "--group wallet", "runs"))
-				test(m, isEarlier)
-			})
-		})
-	}
-}
-
-// unwarned fails if a command's output has a warning, and returns its progress.
-func (m *mall) unwarned(out, progress string) string {
-	m.t.Helper()
-	if strings.Contains(out, "WARNING") {
-		m.t.Errorf("a warning:\n%s", out)
-	}
-	return progress
-}
-
-func TestOlderBuildIsRefusedInGo_extended(t *testing.T) {
-	withWalletInGo(t, func(m *mall, isEarlier bool) {
-		for _, flags := range []string{"--group wallet", "--group wallet --dry-run", "--group wal*"} {
-			m.deploy("stale_1", flags, "failure: .*"+refusedDowngrade)
+	synctest.Test(t, func(t *testing.T) {
+		m := &mall{t: t, dir: dir, rig: noderig.New(t)}
+		p, err := m.rig.Launch(config, streamnet.NewFaults(), func(n *framework.Node) service.Service { return n })
+		if err != nil {
+			t.Fatal(err)
 		}
-		m.deploy("2", "--group wallet", "nothing to do")
-		m.expect(`propose wallet {"pay":{"Amount":0}}`, `\b700\n`)
-		if said := m.unwarned(m.deploy("10", "--group wallet", "runs")); strings.Contains(said, "with a dry run") != isEarlier {
-			m.t.Errorf("only an earlier release needs a dry run:\n%s", said)
-		}
-		for _, hashOrDate := range []string{"9071523", "4071523", "31.12.2026", "4.1.2027"} {
-			m.unwarned(m.deploy(hashOrDate, "--group wallet", "runs"))
-		}
-		m.expect("deploy --back --group wallet", migratesAgain)
+		defer p.Kill()
+		m.rig.Form()
+		m.node, m.addr = p.Node, p.Info.ClientAddr
+		eventually.True(t, "the cluster has its level", p.Node.RefusesDowngrades)
+		m.deploy("1", "--group wallet --replicas 1", "created group")
+		m.expect(`propose wallet {"pay":{"Amount":7}}`, `\b7\n`)
+		m.deploy("2", "--group wallet", "runs")
+		test(m)
 	})
 }
 
-func TestIntendedDowngradeWarns(t *testing.T) {
-	withWalletInGo(t, func(m *mall, _ bool) {
-		m.deploy("1", "--group wallet --allow-downgrade --dry-run -o json", `"warnings": \[[^\]]*may run a migration again`)
-		m.deploy("1", "--group wallet --allow-downgrade", migratesAgain)
-		m.unwarned(m.expect("deploy --back --group wallet", "runs")) // to version 2
-		m.expect("deploy --back --group wallet", migratesAgain)
-		m.unwarned(m.expect("group upgrade wallet --plugin wallet@2", "runs"))
-		m.expect("group upgrade wallet --plugin wallet@1 --dry-run", wouldMigrate)
-		m.expect("group upgrade wallet --plugin wallet@1", migratesAgain)
-		m.expect("group revert wallet --from plugin:wallet@1 --confirm wallet", "wallet@2")
+func TestOlderBuildIsRefusedInGo(t *testing.T) {
+	withWalletInGo(t, func(m *mall) {
+		for _, flags := range []string{"--group wallet", "--group wallet --dry-run", "--group wal*"} {
+			m.deploy("stale_1", flags, "failure: .*"+refusedDowngrade)
+		}
+		for _, line := range []string{"deploy --back --group wallet", "group upgrade wallet --plugin wallet@1"} {
+			m.expect(line, "failure: .*"+refusedDowngrade)
+		}
+		m.deploy("stale_2", "--group wallet", "runs") // another build of the same version
+		m.deploy("2027.1", "--group wallet", "runs")
+		m.deploy("2027.2", "--group wallet", "runs")
+		m.deploy("2027.1", "--group wallet", "failure: .*"+refusedReturn)
+		m.expect(`propose wallet {"pay":{"Amount":0}}`, `\b700\n`)
+	})
+}
+
+func TestIntendedDowngrade(t *testing.T) {
+	withWalletInGo(t, func(m *mall) {
+		m.expect("deploy --back --group wallet --allow-downgrade", "version 1")
+		m.deploy("2", "--group wallet", "failure: .*"+refusedReturn)
+		m.expect(`propose wallet {"pay":{"Amount":0}}`, `\b700\n`)
+		m.deploy("2", "--group wal* --allow-downgrade", "1 upgraded")
+		m.expect("group upgrade wallet --plugin wallet@1 --allow-downgrade", "version 1")
 	})
 }
 
 func TestOlderBuildOnAHaltedGroup(t *testing.T) {
-	withWalletInGo(t, func(m *mall, _ bool) {
+	withWalletInGo(t, func(m *mall) {
 		halt := func() {
 			m.expect(`propose wallet {"pay":{"Amount":-1}} --timeout 5s`, "failure: ")
 			eventually.True(m.t, "the group has halted", func() bool {
@@ -163,10 +125,11 @@ func TestOlderBuildOnAHaltedGroup(t *testing.T) {
 		}
 		halt()
 		m.deploy("stale_1", "--group wallet", "failure: .*"+refusedDowngrade)
-		m.expect("deploy --back --group wallet", "from command 2 on\n"+migratesAgain)
-		m.unwarned(m.deploy("2", "--group wallet", "runs"))
+		m.expect("deploy --back --group wallet --allow-downgrade", "from command 2 on\n")
+		m.deploy("2", "--group wallet --allow-downgrade", "runs")
 		halt()
-		m.expect("group resolve wallet --at 3 --upgrade wallet@1", migratesAgain)
+		m.expect("group resolve wallet --at 3 --upgrade wallet@1", "failure: .*"+refusedDowngrade)
+		m.expect("group resolve wallet --at 3 --upgrade wallet@1 --allow-downgrade", "switches to")
 	})
 }
 
@@ -271,5 +234,6 @@ func refuseOlderBuild(t *testing.T, language, file, source, engine string, insta
 	expect(1, refusedDowngrade, deploy("1")...)
 	expect(0, "nothing to do", deploy("2")...)
 	expect(0, `^700\n`, "propose", "wallet", `{"pay":{"amount":0}}`)
-	expect(0, migratesAgain, deploy("1", "--allow-downgrade")...)
+	expect(0, "version 1", deploy("1", "--allow-downgrade")...)
+	expect(1, refusedReturn, deploy("2")...)
 }

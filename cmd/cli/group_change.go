@@ -7,6 +7,7 @@ import (
 
 	"github.com/spf13/cobra"
 
+	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/text/bytesize"
@@ -275,7 +276,7 @@ func groupRebuildCommand() *cobra.Command {
 func groupResolveCommand() *cobra.Command {
 	var at uint64
 	var skip, acceptLoss bool
-	var drop []string
+	var o client.UpgradeOptions
 	var plugin string
 	cmd := &cobra.Command{
 		Use: "resolve GROUP --at N {--skip | --upgrade NAME@VERSION}", Short: "Unblock a group halted by a command that crashes its state machine",
@@ -299,7 +300,7 @@ func groupResolveCommand() *cobra.Command {
 			}
 			if plugin != "" {
 				return upgrading(cmd, args[0], func(ctx context.Context, t *target) error {
-					return resolveByUpgrade(ctx, cmd, t, args[0], at, plugin, drop)
+					return resolveByUpgrade(ctx, cmd, t, args[0], at, plugin, o)
 				})
 			}
 			return call(cmd, func(ctx context.Context, t *target) error {
@@ -316,7 +317,7 @@ func groupResolveCommand() *cobra.Command {
 		},
 	}
 	cmd.Flags().Uint64Var(&at, "at", 0, "number of the command ('group status' shows it)")
-	dropFieldFlag(cmd, &drop)
+	trialFlags(cmd, &o)
 	cmd.Flags().BoolVar(&skip, "skip", false, "continue without the command")
 	cmd.Flags().BoolVar(&acceptLoss, "i-accept-loss", false, "skip although the command may have been acknowledged")
 	cmd.Flags().StringVar(&plugin, "upgrade", "", "execute the command with this version of the state machine: NAME@VERSION of a plugin block")

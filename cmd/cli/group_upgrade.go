@@ -44,8 +44,7 @@ func groupUpgradeCommand() *cobra.Command {
 				return usagef("--accept-from needs --replay")
 			}
 			return upgrading(cmd, args[0], func(ctx context.Context, t *target) error {
-				from := departure{group: args[0], version: t.runningVersion(ctx, args[0])}
-				return upgradeGroup(ctx, cmd, t, from, "plugin:"+plugin, o, map[string]any{"group": args[0], "plugin": plugin})
+				return upgradeGroup(ctx, cmd, t, args[0], "plugin:"+plugin, o, map[string]any{"group": args[0], "plugin": plugin})
 			})
 		},
 	}
@@ -58,6 +57,12 @@ func upgradeFlags(cmd *cobra.Command, o *client.UpgradeOptions) {
 	cmd.Flags().BoolVar(&o.DryRun, "dry-run", false, "only try the new version on a copy of the state and the recent commands")
 	cmd.Flags().BoolVar(&o.Replay, "replay", false, "last resort: let the new version execute the log since the last snapshot, in place of getting the state")
 	cmd.Flags().Uint64Var(&o.AcceptFrom, "accept-from", 0, "with --replay: the number of the first command whose result may differ")
+	trialFlags(cmd, o)
+}
+
+// trialFlags adds the flags that accept what a trial would refuse.
+func trialFlags(cmd *cobra.Command, o *client.UpgradeOptions) {
+	cmd.Flags().BoolVar(&o.AllowDowngrade, "allow-downgrade", false, "go back to an earlier or lower version, although a migration may then run twice")
 	dropFieldFlag(cmd, &o.DropFields)
 }
 
@@ -72,19 +77,12 @@ func failedTrial(err error) error {
 
 // upgradeGroup upgrades a group, or tries to, and prints how that went. It adds to the value for JSON, whose
 // "group" and "plugin" are the names to print.
-func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, from departure, machine string, o client.UpgradeOptions, value map[string]any) error {
-	group := from.group
+func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, group, machine string, o client.UpgradeOptions, value map[string]any) error {
 	up, err := t.Group(group).UpgradeWith(ctx, machine, o)
-	if err == nil && o.DryRun && o.RefuseDowngrade {
-		err = from.refuse(up.GetVersion())
-	}
 	if err != nil {
 		return failedTrial(err)
 	}
 	warnings := up.GetTrial().GetWarnings()
-	if !up.GetTrial().GetMigrated() { // a database records which migrations have run
-		warnings = append(warnings, from.warnings(up.GetVersion(), o.DryRun)...)
-	}
 	names, untried := t.nodeNames(ctx), []string{}
 	for _, id := range up.GetUntried() {
 		untried = append(untried, names(id))
@@ -117,14 +115,11 @@ func upgradeGroup(ctx context.Context, cmd *cobra.Command, t *target, from depar
 }
 
 // resolveByUpgrade makes a plugin execute the command at which a group is halted.
-func resolveByUpgrade(ctx context.Context, cmd *cobra.Command, t *target, group string, at uint64, plugin string, drop []string) error {
-	from := departure{group: group, version: t.runningVersion(ctx, group)}
-	if err := t.Group(group).UpgradeAtDropping(ctx, at, "plugin:"+plugin, drop...); err != nil {
+func resolveByUpgrade(ctx context.Context, cmd *cobra.Command, t *target, group string, at uint64, plugin string, o client.UpgradeOptions) error {
+	if err := t.Group(group).UpgradeAtWith(ctx, at, "plugin:"+plugin, o); err != nil {
 		return failedTrial(err)
 	}
-	warnings := from.warnings(t.runningVersion(ctx, group), false)
-	return done(cmd, map[string]any{"group": group, "at": at, "plugin": plugin, "warnings": warnings},
-		"%s", withWarnings(fmt.Sprintf("group %s switches to %s at command %d", group, plugin, at), warnings))
+	return done(cmd, map[string]any{"group": group, "at": at, "plugin": plugin}, "group %s switches to %s at command %d", group, plugin, at)
 }
 
 func showUpgradeTrial(cmd *cobra.Command, up *pb.UpgradeResponse, replayed bool, warnings []string, value map[string]any) error {

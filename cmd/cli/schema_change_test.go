@@ -61,7 +61,7 @@ func TestSchemaChange_long(t *testing.T) {
 		expect(0, "1 of 1", upgrade+"2 --dry-run")
 		kept := expect(0, `kept in \w+:(.*)`, upgrade+"2")
 		expect(0, `"amount":2`, `propose orders {"take":{"item":"apples","count":1}}`+at)
-		expect(0, "version 1", upgrade+"1 --drop-field *")
+		expect(0, "version 1", upgrade+"1 --drop-field * --allow-downgrade")
 		expect(0, "", "group snapshot restore orders "+kept+" --confirm orders"+at)
 		expect(0, `"count":3`, `query orders {"stock":{"item":"apples"}}`+at)
 	}

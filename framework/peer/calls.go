@@ -153,7 +153,8 @@ func (p *Peer) UpgradeGroupWith(ctx context.Context, group engine.UUID, machine 
 	}
 	ctx, sent := WatchSent(ctx)
 	reply, err := call(ctx, &peerpb.MachineRequest{
-		Group: group[:], Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom, RefuseDowngrade: o.RefuseDowngrade,
+		Group: group[:], Machine: machine, DropFields: o.DropFields, Replay: o.Replay, AcceptFrom: o.AcceptFrom,
+		AllowDowngrade: o.AllowDowngrade, RefuseDowngrade: !o.AllowDowngrade,
 	})
 	if err != nil {
 		return rep, p.CallError(err, !o.DryRun, sent.Load())

@@ -2871,10 +2871,12 @@ type MachineRequest struct {
 	AcceptFrom uint64 `protobuf:"varint,6,opt,name=accept_from,json=acceptFrom,proto3" json:"accept_from,omitempty"`
 	// For a trial with replay: the position of the snapshot from which the machine starts.
 	ReplayAfter uint64 `protobuf:"varint,7,opt,name=replay_after,json=replayAfter,proto3" json:"replay_after,omitempty"`
-	// As in service.UpgradeOptions. Only a request to the leader has it.
+	// The opposite of allow_downgrade, for a leader of feature level 9.
 	RefuseDowngrade bool `protobuf:"varint,8,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
-	unknownFields   protoimpl.UnknownFields
-	sizeCache       protoimpl.SizeCache
+	// As in service.UpgradeOptions. Only a request to the leader has it.
+	AllowDowngrade bool `protobuf:"varint,9,opt,name=allow_downgrade,json=allowDowngrade,proto3" json:"allow_downgrade,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *MachineRequest) Reset() {
@@ -2959,6 +2961,13 @@ func (x *MachineRequest) GetReplayAfter() uint64 {
 func (x *MachineRequest) GetRefuseDowngrade() bool {
 	if x != nil {
 		return x.RefuseDowngrade
+	}
+	return false
+}
+
+func (x *MachineRequest) GetAllowDowngrade() bool {
+	if x != nil {
+		return x.AllowDowngrade
 	}
 	return false
 }
@@ -3297,14 +3306,16 @@ func (x *TakeStateRequest) GetGroup() []byte {
 }
 
 type ResolveRequest struct {
-	state           protoimpl.MessageState `protogen:"open.v1"`
-	Group           []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	At              uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
-	Skip            bool                   `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
-	Upgrade         string                 `protobuf:"bytes,4,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
-	DropFields      []string               `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
-	AcceptLoss      bool                   `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
-	RefuseDowngrade bool                   `protobuf:"varint,7,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
+	state      protoimpl.MessageState `protogen:"open.v1"`
+	Group      []byte                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	At         uint64                 `protobuf:"varint,2,opt,name=at,proto3" json:"at,omitempty"`
+	Skip       bool                   `protobuf:"varint,3,opt,name=skip,proto3" json:"skip,omitempty"`
+	Upgrade    string                 `protobuf:"bytes,4,opt,name=upgrade,proto3" json:"upgrade,omitempty"`
+	DropFields []string               `protobuf:"bytes,5,rep,name=drop_fields,json=dropFields,proto3" json:"drop_fields,omitempty"`
+	AcceptLoss bool                   `protobuf:"varint,6,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	// As in MachineRequest.
+	RefuseDowngrade bool `protobuf:"varint,7,opt,name=refuse_downgrade,json=refuseDowngrade,proto3" json:"refuse_downgrade,omitempty"`
+	AllowDowngrade  bool `protobuf:"varint,8,opt,name=allow_downgrade,json=allowDowngrade,proto3" json:"allow_downgrade,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
 }
@@ -3384,6 +3395,13 @@ func (x *ResolveRequest) GetAcceptLoss() bool {
 func (x *ResolveRequest) GetRefuseDowngrade() bool {
 	if x != nil {
 		return x.RefuseDowngrade
+	}
+	return false
+}
+
+func (x *ResolveRequest) GetAllowDowngrade() bool {
+	if x != nil {
+		return x.AllowDowngrade
 	}
 	return false
 }
@@ -4126,7 +4144,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x02op\x18\x02 \x01(\rR\x02op\x12\x12\n" +
 	"\x04node\x18\x03 \x01(\tR\x04node\x12\x19\n" +
 	"\bbased_on\x18\x04 \x01(\x04R\abasedOn\x12\x14\n" +
-	"\x05force\x18\x05 \x01(\bR\x05force\"\xf8\x01\n" +
+	"\x05force\x18\x05 \x01(\bR\x05force\"\xa1\x02\n" +
 	"\x0eMachineRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x18\n" +
 	"\amachine\x18\x02 \x01(\tR\amachine\x12\x0e\n" +
@@ -4137,7 +4155,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\vaccept_from\x18\x06 \x01(\x04R\n" +
 	"acceptFrom\x12!\n" +
 	"\freplay_after\x18\a \x01(\x04R\vreplayAfter\x12)\n" +
-	"\x10refuse_downgrade\x18\b \x01(\bR\x0frefuseDowngrade\"<\n" +
+	"\x10refuse_downgrade\x18\b \x01(\bR\x0frefuseDowngrade\x12'\n" +
+	"\x0fallow_downgrade\x18\t \x01(\bR\x0eallowDowngrade\"<\n" +
 	"\fMachineReply\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x18\n" +
 	"\aversion\x18\x02 \x01(\tR\aversion\":\n" +
@@ -4154,7 +4173,7 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04step\x18\x02 \x01(\fR\x04step\"(\n" +
 	"\x10TakeStateRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\fR\x05group\"\xd1\x01\n" +
+	"\x05group\x18\x01 \x01(\fR\x05group\"\xfa\x01\n" +
 	"\x0eResolveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x0e\n" +
 	"\x02at\x18\x02 \x01(\x04R\x02at\x12\x12\n" +
@@ -4164,7 +4183,8 @@ const file_framework_peerpb_peer_proto_rawDesc = "" +
 	"dropFields\x12\x1f\n" +
 	"\vaccept_loss\x18\x06 \x01(\bR\n" +
 	"acceptLoss\x12)\n" +
-	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\":\n" +
+	"\x10refuse_downgrade\x18\a \x01(\bR\x0frefuseDowngrade\x12'\n" +
+	"\x0fallow_downgrade\x18\b \x01(\bR\x0eallowDowngrade\":\n" +
 	"\x0ePayloadRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\fR\x05group\x12\x12\n" +
 	"\x04hash\x18\x02 \x01(\fR\x04hash\"\x82\x01\n" +

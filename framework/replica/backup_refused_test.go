@@ -51,7 +51,7 @@ func TestForeignBackupsAreRefused(t *testing.T) {
 	for want, archive := range map[string][]byte{
 		`the backup is of machine "ledger", the group's machine is "sum"`: foreignArchive(t, "ledger", 100),
 		"backup of format 9; this version reads format 1":                 bytes.Replace(valid, []byte(`"format": 1`), []byte(`"format": 9`), 1),
-		"snapshot of format 9; this version reads format 6":               bytes.Replace(valid, []byte(snapshotMagic+"\x01"), []byte(snapshotMagic+"\x09"), 1),
+		"snapshot of format 9; this version reads format 7":               bytes.Replace(valid, []byte(snapshotMagic+"\x01"), []byte(snapshotMagic+"\x09"), 1),
 		"not a backup": []byte(strings.Repeat("PK\x03\x04", 1000)),
 	} {
 		_, _, err := r.g.StageRestore(context.Background(), bytes.NewReader(archive))

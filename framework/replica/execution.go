@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/machine/versions"
 )
 
 // execution is the state machine that the applier runs, and how far it has got. It is what the applier has in common
@@ -44,6 +45,7 @@ type replicatedState struct {
 	time      int64
 	history   engine.UUID // id of the history according to the log; users get another id (historyOf)
 	active    statefile.ActiveMachine
+	writers   versions.Writers // may lack the running version; see upgrade.go
 	sessions  *sessions.Table
 	keys      *keys.Table
 	consumers consumers.Table

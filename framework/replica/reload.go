@@ -8,6 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/fsmhandle"
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/keys"
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
@@ -15,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/sessions"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/machine/reuse"
 )
@@ -148,6 +150,9 @@ func (a *applier) restoreNewest(disk service.Room) (engine.Position, error) {
 	if err := a.checkMachineName(&p.Info); err != nil {
 		return 0, err
 	}
+	if err := checkReplacedPlugin(&p.Info, &a.opened); err != nil && !a.isPlayback() {
+		return 0, err
+	}
 	if a.machineStoredTo, err = a.machinePosition(); err != nil {
 		a.log.Warn("the machine's own data is not used", "err", err)
 	}
@@ -199,6 +204,7 @@ func (a *applier) machinePosition() (engine.Position, error) {
 func (a *applier) adoptState(info *statefile.Info, at engine.Position) error {
 	a.st.number, a.st.time, a.st.active = info.Number, info.Time, info.Active
 	a.setLevel(max(a.st.level, info.Level))
+	a.st.adoptWriters(info)
 	a.st.skippedAt, a.st.switchedAt = info.SkippedAt, info.SwitchedAt
 	a.addSkipped(info.Skipped...)
 	a.setHistory(info.History)
@@ -225,6 +231,20 @@ func (a *applier) setHistory(agreed engine.UUID) {
 func (a *applier) checkMachineName(info *statefile.Info) error {
 	if info.MachineName != a.opened.Name {
 		return engine.ErrInvalid.Because("the snapshot is of machine %q, the group's machine is %q", info.MachineName, a.opened.Name)
+	}
+	return nil
+}
+
+// checkReplacedPlugin keeps a replica's snapshot from a plugin whose file was replaced by an earlier version. No trial has
+// seen that change. Snapshots of lower levels load as they always have. So does one for a state machine inside the node,
+// whose versions mix during a rolling restart.
+func checkReplacedPlugin(snapshot *statefile.Info, opened *fsm.Opened) error {
+	if snapshot.Level < level.FormerWriters || snapshot.Number == 0 || opened.Capabilities.SQL || !fsmhandle.BuildOf(opened).IsPlugin() {
+		return nil
+	}
+	if err := snapshot.FormerWriters.With(snapshot.MachineVersion).CheckNext(opened.Version); err != nil {
+		return fmt.Errorf("the plugin was replaced: %w. Put version %q back and restart the node. To go back all the same, "+
+			"then give this build a block of its own, and use 'diarchy group upgrade --allow-downgrade'", err, snapshot.MachineVersion)
 	}
 	return nil
 }

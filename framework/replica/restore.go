@@ -224,6 +224,7 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 	if a.st.level >= level.NumbersJump {
 		a.st.number = numberAfterLoss(a.st.number, clock)
 	}
+	a.st.adoptWriters(&p.Info)
 	if a.st.level >= level.TimeReturns && a.st.time > clock+int64(restoreSetsBack) {
 		a.st.time = clock
 	}

@@ -47,7 +47,7 @@ func (sn *snapshotter) capture(ctx context.Context, handover bool) (*statefile.P
 		Number: sn.st.number, Time: sn.st.time, History: sn.st.history, Active: sn.st.active,
 		MachineName: sn.opened.Name, MachineVersion: sn.opened.Version, Digest: digest, Sessions: table,
 		Skipped: sn.st.skipped, SkippedAt: sn.st.skippedAt, SwitchedAt: sn.st.switchedAt, Limits: sn.st.limits, Keys: sn.st.keys.Capture(),
-		Consumers: sn.st.consumers.Capture(),
+		Consumers: sn.st.consumers.Capture(), FormerWriters: sn.st.writers.Before(sn.opened.Version),
 	}}, sn.at, nil
 }
 

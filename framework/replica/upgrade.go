@@ -9,7 +9,9 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 // A group switches to another state machine at one place of its log, in two steps.
@@ -165,6 +167,7 @@ func (a *applier) activate(s *candidate, dir string, before *capturedMachine) {
 	previous, kept := a.machine, &keptState{since: s.active.Since, done: make(chan struct{})}
 	a.kept.Store(kept)
 	a.machineDir, a.machineGotTo = dir, a.at
+	a.st.addWriter(a.opened.Version)
 	a.machine, a.opened, a.st.active, a.snapshots.unsupported = s.Machine, s.Opened, s.active, false
 	a.noteCapabilities()
 	a.endUnanswerable(s.active.Since)
@@ -182,4 +185,22 @@ func (a *applier) activate(s *candidate, dir string, before *capturedMachine) {
 		remove()
 	})
 	a.changed()
+}
+
+// A group remembers which versions of its state machine have written its state, so that a leader's trial can refuse to go
+// back to one. The list belongs to the state: a restore or a revert replaces it by the backup's. No entry of the log is
+// executed differently because of it.
+
+// addWriter is called before another version takes the state over.
+func (st *replicatedState) addWriter(version string) {
+	if st.level >= level.FormerWriters && st.number > 0 {
+		st.writers = st.writers.With(version)
+	}
+}
+
+// adoptWriters is called when a snapshot or a backup has become the state.
+func (st *replicatedState) adoptWriters(info *statefile.Info) {
+	if st.writers = info.FormerWriters; info.Number > 0 || info.IsImport() {
+		st.addWriter(info.MachineVersion)
+	}
 }

@@ -135,7 +135,7 @@ func (t Trial) on(g *Group, to codec.Successor, progress *trial.Progress) *trial
 	running, _ := m.handle.OpenedAs()
 	return &trial.Trial{
 		To: to, CompareFields: t.CompareFields, UpgradeOptions: t.UpgradeOptions, Progress: progress,
-		Launcher: m.launcher, StateBytes: m.stateBytes(to), PassesFiles: instance.CanPassFiles(&running), Running: running.Version,
+		Launcher: m.launcher, StateBytes: m.stateBytes(to), PassesFiles: instance.CanPassFiles(&running), Running: running,
 		Recent: m.tail.Newest, Select: g.inspector.RunStatement,
 		TryHalted: func(ctx context.Context, next script.Player, w *statefile.PayloadWriter) error {
 			return t.tryHalted(ctx, m, next.Machine, next.Opened.Capabilities, w)

@@ -312,6 +312,6 @@ type Resolution struct {
 	// AcceptLoss allows a skip without proof that no client has been told of the command, as while
 	// a member does not answer. An acknowledged write may then be lost.
 	AcceptLoss bool
-	// RefuseDowngrade is for Upgrade, and as in UpgradeOptions.
-	RefuseDowngrade bool
+	// AllowDowngrade is for Upgrade, and as in UpgradeOptions.
+	AllowDowngrade bool
 }

@@ -26,9 +26,9 @@ type UpgradeOptions struct {
 	// command AcceptFrom on; with 0 none may.
 	Replay     bool
 	AcceptFrom uint64
-	// RefuseDowngrade makes the trial fail with ErrInvalid if the new fsm.Opened.Version is lower than the running one.
-	// Hashes, dates and names have no order. Only the leader checks, and one of an earlier release does not.
-	RefuseDowngrade bool
+	// AllowDowngrade accepts that a migration may run twice. Without it, the trial fails with ErrInvalid if the new
+	// fsm.Opened.Version has written the group's state before, or is lower than one that has.
+	AllowDowngrade bool
 }
 
 // A TrialReport says how the new version has fared with a copy of the leader's state.

@@ -158,6 +158,8 @@ const (
 
 	// QuotedKeys: every leader removes the quotes around an idempotency key.
 	QuotedKeys = 10
+	// FormerWriters: snapshots have the versions of the state machine that have written the state before the present one.
+	FormerWriters = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins

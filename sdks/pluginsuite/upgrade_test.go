@@ -119,8 +119,9 @@ func (l language) waysOut(t *testing.T, s spoiler, engine string) {
 	upgrade("migrating", client.UpgradeOptions{}, "")
 
 	upgrade("larger", client.UpgradeOptions{}, "")
-	upgrade("first", client.UpgradeOptions{}, "--drop-field")
-	upgrade("first", client.UpgradeOptions{DropFields: []string{"sales"}}, "")
+	upgrade("first", client.UpgradeOptions{}, "--allow-downgrade")
+	upgrade("first", client.UpgradeOptions{AllowDowngrade: true}, "--drop-field")
+	upgrade("first", client.UpgradeOptions{AllowDowngrade: true, DropFields: []string{"sales"}}, "")
 
 	_, err = g.TakeSnapshot(ctx)
 	check(t, err)

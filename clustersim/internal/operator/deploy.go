@@ -36,7 +36,7 @@ func deploy(group string, bundle []byte, machine string) command {
 	return commandf(func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.Group(group).PutProgram(ctx, bytes.NewReader(bundle))
 		if err == nil {
-			_, err = cl.Group(group).Upgrade(ctx, machine)
+			_, err = cl.Group(group).UpgradeWith(ctx, machine, eitherWay)
 		}
 		return err
 	}, "deploy %s --group %s", machine, group)
@@ -64,18 +64,25 @@ func (o *Operator) deployPrograms(ctx context.Context, r *rand.Rand) {
 // deployStale deploys a version below all others, as 'diarchy deploy' does without --allow-downgrade.
 func (o *Operator) deployStale(ctx context.Context, r *rand.Rand) {
 	s := o.anyGroup(ctx, r)
-	if !o.isOwn(s) {
+	bundle, machine := world.Deployer.Bundle(world.ProgramName, "0", world.Genuine)
+	if !o.isOwn(s) || s.GetInfo().GetSpec().GetMachine() == machine {
 		return
 	}
-	bundle, machine := world.Deployer.Bundle(world.ProgramName, "0", world.Genuine)
+	var after *pb.GroupStatusResponse
 	err := o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.Group(nameOf(s)).PutProgram(ctx, bytes.NewReader(bundle))
 		if err == nil {
-			_, err = cl.Group(nameOf(s)).UpgradeWith(ctx, machine, client.UpgradeOptions{RefuseDowngrade: true})
+			err = write(ctx, cl, s.GetInfo(), pause) // an empty group takes any version
+		}
+		if err == nil {
+			_, err = cl.Group(nameOf(s)).Upgrade(ctx, machine)
+		}
+		if err == nil {
+			after, err = status(ctx, cl, nameOf(s))
 		}
 		return err
 	}, "deploy %s --group %s", machine, nameOf(s)))
-	if err == nil {
+	if err == nil && after.GetInfo().GetId() == s.GetInfo().GetId() { // otherwise it was created again meanwhile
 		o.w.Fail(StaleBuildNeverRuns, "%s runs %s", nameOf(s), machine)
 	} else if client.CodeOf(err) == pb.CodeInvalid {
 		o.w.Count(staleRefused)

@@ -106,6 +106,9 @@ func (o *Operator) isOwn(s *pb.GroupStatusResponse) bool {
 	return !configured && slices.Contains(o.w.Ledger.Groups(), nameOf(s))
 }
 
+// eitherWay lets a group change between the ledger's versions, which have no migrations.
+var eitherWay = client.UpgradeOptions{AllowDowngrade: true}
+
 func (o *Operator) upgradeMachine(ctx context.Context, r *rand.Rand) {
 	s := o.anyGroup(ctx, r)
 	if !o.isOwn(s) {
@@ -116,7 +119,7 @@ func (o *Operator) upgradeMachine(ctx context.Context, r *rand.Rand) {
 		to = ledger.OldMachine
 	}
 	o.count("a machine is upgraded", o.finish(ctx, r, commandf(func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Group(nameOf(s)).Upgrade(ctx, to)
+		_, err := cl.Group(nameOf(s)).UpgradeWith(ctx, to, eitherWay)
 		return err
 	}, "group upgrade %s to %s", nameOf(s), to)))
 }

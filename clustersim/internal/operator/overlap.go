@@ -157,7 +157,7 @@ func (v *overlap) restore() command {
 
 func (v *overlap) upgrade() command {
 	return commandf(func(ctx context.Context, cl *client.Client) (err error) {
-		v.upgraded, err = cl.Group(v.group).Upgrade(ctx, v.machine)
+		v.upgraded, err = cl.Group(v.group).UpgradeWith(ctx, v.machine, eitherWay)
 		return err
 	}, "group upgrade %s to %s", v.group, v.machine)
 }

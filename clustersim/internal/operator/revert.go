@@ -42,7 +42,7 @@ func (o *Operator) upgradeAndRevert(ctx context.Context, r *rand.Rand, s *pb.Gro
 		to = ledger.OldMachine
 	}
 	if o.run(ctx, r, commandf(func(ctx context.Context, cl *client.Client) (err error) {
-		up, err = cl.Group(group).Upgrade(ctx, to)
+		up, err = cl.Group(group).UpgradeWith(ctx, to, eitherWay)
 		return err
 	}, "group upgrade %s to %s", group, to)) != nil || !world.Sleep(ctx, plan.Spread(r, 10*time.Millisecond, 2*time.Second)) {
 		return up, nil

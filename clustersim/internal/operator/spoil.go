@@ -148,7 +148,7 @@ func (s *spoiling) upgrade() string {
 		s.w.Ledger.Expect(ledger.Replay, s.Group)
 	}
 	err := s.insist(commandf(func(ctx context.Context, cl *client.Client) error {
-		_, err := cl.Group(s.Group).UpgradeWith(ctx, to, client.UpgradeOptions{Replay: !s.HandsOver})
+		_, err := cl.Group(s.Group).UpgradeWith(ctx, to, client.UpgradeOptions{Replay: !s.HandsOver, AllowDowngrade: true})
 		return err
 	}, "group upgrade %s to %s, replay: %v", s.Group, to, !s.HandsOver))
 	if err != nil {

@@ -58,7 +58,7 @@ func (s *Server) CheckStates(ctx context.Context, q *peerpb.CheckStatesRequest) 
 // Resolve implements peerpb.PeerServer.
 func (s *Server) Resolve(ctx context.Context, q *peerpb.ResolveRequest) (*peerpb.Empty, error) {
 	return &peerpb.Empty{}, s.with(q.Group, func(g *replica.Group) error {
-		r := service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade, AcceptLoss: q.AcceptLoss, RefuseDowngrade: q.RefuseDowngrade}
+		r := service.Resolution{At: q.At, Skip: q.Skip, Upgrade: q.Upgrade, AcceptLoss: q.AcceptLoss, AllowDowngrade: q.AllowDowngrade}
 		return s.cfg.Rollout.Resolve(ctx, engine.UUID(q.Group), g, r, q.DropFields)
 	})
 }

@@ -75,7 +75,7 @@ func (s *Server) upgrade(ctx context.Context, q *peerpb.MachineRequest, dryRun b
 		if err != nil {
 			return nil, err
 		}
-		o := service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun, Replay: q.Replay, AcceptFrom: q.AcceptFrom, RefuseDowngrade: q.RefuseDowngrade}
+		o := service.UpgradeOptions{DropFields: q.DropFields, DryRun: dryRun, Replay: q.Replay, AcceptFrom: q.AcceptFrom, AllowDowngrade: q.AllowDowngrade}
 		return reportReply(s.cfg.Rollout.Upgrade(ctx, t.Info, g, q.Machine, o))
 	})
 }
@@ -86,7 +86,7 @@ func (s *Server) TryMachine(ctx context.Context, q *peerpb.MachineRequest) (*pee
 		if err := s.admitOnMember(ctx, engine.UUID(q.Group), q.Machine); err != nil {
 			return nil, err
 		}
-		o := service.UpgradeOptions{DropFields: q.DropFields, Replay: q.Replay}
+		o := service.UpgradeOptions{DropFields: q.DropFields, Replay: q.Replay, AllowDowngrade: true} // the leader has decided that
 		opened, _, err := replica.Trial{Machine: q.Machine, At: q.At, ReplayAfter: engine.Position(q.ReplayAfter), UpgradeOptions: o}.Run(ctx, g)
 		return &peerpb.MachineReply{Name: opened.Name, Version: opened.Version}, err
 	})

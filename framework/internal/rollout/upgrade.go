@@ -175,7 +175,7 @@ func (co *Coordinator) Resolve(ctx context.Context, id engine.UUID, g *replica.G
 		return err
 	}
 	if r.Upgrade != "" {
-		o := service.UpgradeOptions{DropFields: drop, RefuseDowngrade: r.RefuseDowngrade}
+		o := service.UpgradeOptions{DropFields: drop, AllowDowngrade: r.AllowDowngrade}
 		if _, err := co.tryMachine(ctx, id, g, replica.Trial{Machine: r.Upgrade, At: r.At, UpgradeOptions: o}); err != nil {
 			return err
 		}

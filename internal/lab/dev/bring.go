@@ -39,10 +39,10 @@ func (cl *Cluster) Bring(ctx context.Context, group, label string) (changed stri
 		return "", nil
 	case m.GetState() == "halted":
 		changed = fmt.Sprintf("has executed command %d, which had halted it, with %s", m.GetHalted().GetNumber(), label)
-		_, err = leader.RPC().Resolve(ctx, &pb.ResolveRequest{Group: group, At: m.GetHalted().GetNumber(), Upgrade: machine})
+		_, err = leader.RPC().Resolve(ctx, &pb.ResolveRequest{Group: group, At: m.GetHalted().GetNumber(), Upgrade: machine, AllowDowngrade: true})
 	default:
 		changed = "was upgraded to " + label
-		_, err = leader.RPC().Upgrade(ctx, &pb.UpgradeRequest{Group: group, Machine: machine})
+		_, err = leader.RPC().Upgrade(ctx, &pb.UpgradeRequest{Group: group, Machine: machine, AllowDowngrade: true})
 	}
 	if e, ok := errors.AsType[*connect.Error](err); ok {
 		err = errors.New(e.Message())

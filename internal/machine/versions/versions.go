@@ -6,7 +6,6 @@ package versions
 
 import (
 	"cmp"
-	"fmt"
 	"regexp"
 	"strconv"
 	"strings"
@@ -43,16 +42,6 @@ func asSemantic(version string) string {
 	}
 	stage := cmp.Or(map[string]string{"a": "alpha", "b": "beta"}[m[3]], m[3])
 	return m[1] + cmp.Or(m[2], ".0") + "-" + stage + "." + m[4]
-}
-
-// RefuseDowngrade returns the error for a downgrade that nobody has asked for, or nil for any other change.
-func RefuseDowngrade(from, to string) error {
-	if !IsDowngrade(from, to) {
-		return nil
-	}
-	return fmt.Errorf("version %q is older than version %q, which the group runs, so the next upgrade could run a migration twice. "+
-		"Deploy the current sources, or add --allow-downgrade; "+
-		"unless the group is halted, 'diarchy group revert' returns to the earlier data too", to, from)
 }
 
 // isLower departs from Semantic Versioning twice. People mean "rc10" to follow "rc9", which it compares as text. And

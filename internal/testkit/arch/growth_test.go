@@ -35,7 +35,7 @@ var larger = map[string]int{
 
 	"client":                       44,
 	"clustersim/internal/operator": 48,
-	"cmd/cli":                      106,
+	"cmd/cli":                      105,
 	"compare":                      52,
 	"framework/enginetest":         41,
 	"framework/health":             42,

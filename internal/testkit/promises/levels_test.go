@@ -78,6 +78,7 @@ func sharedFormats(t *testing.T) (out []string) {
 		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatRecovered"},
 		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatQuota"},
 		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatCallers"},
+		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatWriters"},
 		{"session flag", "framework/replica/internal/sessions/encoding.go", "sessionCaller"},
 		{"entry of eras", "framework/eras/reports.go", "sealPrefix"},
 		{"entry of eras", "framework/eras/reports.go", "beginData"},

@@ -9,6 +9,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/machine/versions"
 )
 
 // Info is a group's replicated state, except for the machine's state.
@@ -31,6 +32,8 @@ type Info struct {
 	Limits    codec.Limits
 	Keys      [][]byte // as keys.Table.Capture returns them
 	Consumers [][]byte // as consumers.Table.Capture does
+	// FormerWriters have written the state before MachineVersion. There are none below level.FormerWriters.
+	FormerWriters versions.Writers
 }
 
 // IsImport reports whether the state comes from outside any group. A group writes its table of sessions even if that is empty.
@@ -73,12 +76,20 @@ func (p *Info) append(b []byte) []byte {
 		b = binary.AppendUvarint(p.Limits.Append(b), uint64(len(p.Keys)))
 		b = binary.AppendUvarint(b, uint64(len(p.Consumers)))
 	}
+	if p.version() >= FormatWriters {
+		b = binary.AppendUvarint(b, uint64(len(p.FormerWriters)))
+		for _, v := range p.FormerWriters {
+			b = codec.AppendBytes(b, []byte(v))
+		}
+	}
 	return b
 }
 
 // version is the oldest format that can hold the description at its level.
 func (p *Info) version() uint16 {
 	switch {
+	case len(p.FormerWriters) > 0:
+		return FormatWriters
 	case p.Limits.At != 0 || len(p.Keys)+len(p.Consumers) > 0:
 		return FormatKeys
 	case p.Level < level.InSnapshots:
@@ -118,6 +129,11 @@ func (p *Info) read(b []byte, version uint16) error {
 	if version >= FormatKeys {
 		p.Limits = d.Limits()
 		p.Keys, p.Consumers = makePieces(&d), makePieces(&d)
+	}
+	if version >= FormatWriters {
+		for range d.Count(1) {
+			p.FormerWriters = append(p.FormerWriters, string(d.Bytes()))
+		}
 	}
 	if !d.Ended() {
 		return codec.Damaged("the snapshot's description")

@@ -23,7 +23,7 @@ import (
 //	8 bytes   magic "DIARCHYP"
 //	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too,
 //	          4 with its quota too, 5 with its calls and the position of its newest event too,
-//	          6 with its limits, idempotency keys and consumers too
+//	          6 with its limits, idempotency keys and consumers too, 7 with its former writers too
 //	chunks    4 bytes length, 4 bytes CRC-32C of the bytes, then the bytes
 //	end       4 bytes zero, 4 bytes CRC-32C over all chunk checksums
 //
@@ -31,7 +31,7 @@ import (
 //
 //	4 bytes   length of the description, little-endian
 //	          the description (Info)
-//	          in format 6, each piece of Info.Keys and Info.Consumers after 4 bytes with its length
+//	          from format 6 on, each piece of Info.Keys and Info.Consumers after 4 bytes with its length
 //	          the machine's own bytes, to the end
 const (
 	payloadMagic    = "DIARCHYP"
@@ -41,6 +41,7 @@ const (
 	FormatQuota     = 4
 	FormatCallers   = 5
 	FormatKeys      = 6
+	FormatWriters   = 7
 	ChunkBytes      = 256 << 10
 	InfoBytesMax    = 1 << 30
 	// keyBytesMax is well above what the highest limits.keys needs.
@@ -124,8 +125,8 @@ func OpenPayload(r io.Reader) (*PayloadReader, error) {
 		return nil, codec.Damaged("this is not a snapshot of a group")
 	}
 	version := binary.LittleEndian.Uint16(head[len(payloadMagic):])
-	if version < FormatFirst || version > FormatKeys {
-		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, FormatKeys)
+	if version < FormatFirst || version > FormatWriters {
+		return nil, fmt.Errorf("snapshot of format %d; this version reads format %d: use a newer release", version, FormatWriters)
 	}
 	p := &PayloadReader{chunks: &chunkReader{r: br}}
 	var err error

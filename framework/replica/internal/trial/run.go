@@ -16,7 +16,6 @@ import (
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
-	"github.com/diarchy/diarchy/internal/machine/versions"
 )
 
 // A run has the machines and the findings of one attempt at a Trial.
@@ -74,7 +73,7 @@ func (r *run) check(ctx context.Context) (err error) {
 	}
 	r.pause.Copy = time.Since(began)
 	// Before the state is loaded: an older version may fail at that too, with advice that leads past this mistake.
-	if err := versions.RefuseDowngrade(r.Running, r.next.Opened.Version); err != nil && r.RefuseDowngrade {
+	if err := r.checkVersion(); err != nil {
 		return err
 	}
 	if err := r.loadAndCompare(ctx); err != nil {
@@ -90,6 +89,19 @@ func (r *run) check(ctx context.Context) (err error) {
 		r.rehearse(ctx)
 	}
 	return r.TryHalted(ctx, r.next.Player, &r.state)
+}
+
+// checkVersion refuses a version with which a migration could run twice. A database records which of its own have run.
+func (r *run) checkVersion() error {
+	state := &r.state.Info
+	if r.AllowDowngrade || state.Number == 0 || r.Running.Capabilities.SQL && r.next.Opened.Capabilities.SQL {
+		return nil
+	}
+	if err := state.FormerWriters.With(r.Running.Version).CheckNext(r.next.Opened.Version); err != nil {
+		return fmt.Errorf("%w. If all migrations skip data that is converted already, add --allow-downgrade (API: allow_downgrade). "+
+			"For the other ways back, see 'diarchy explain developing/rollback'", err)
+	}
+	return nil
 }
 
 // loadAndCompare gives the state to the new version, with the checks of values.go that apply.

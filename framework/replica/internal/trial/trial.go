@@ -29,9 +29,9 @@ type Trial struct {
 	Progress *Progress
 
 	Launcher    *instance.Launcher
-	StateBytes  int64  // 0 if unknown
-	PassesFiles bool   // the running version can take part in a takeover
-	Running     string // the fsm.Opened.Version of the running version
+	StateBytes  int64      // 0 if unknown
+	PassesFiles bool       // the running version can take part in a takeover
+	Running     fsm.Opened // of the running version
 	// Recent returns at most so many of the newest commands.
 	Recent func(int) []fsm.Entry
 	// Select runs a statement on the running version.
