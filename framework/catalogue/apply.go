@@ -341,7 +341,7 @@ func (s *State) create(c Command) (any, error) {
 		return nil, err
 	}
 	g := Group{GroupInfo: service.GroupInfo{GroupSpec: spec, ID: c.ID, Placed: placed, Level: s.Level}, Founders: slices.Clone(placed)}
-	g.RestoreFirst = restoreFirst
+	g.RestoreFirst, g.Recreated = restoreFirst, s.UsedNames.has(spec.Name)
 	if s.FeatureLevel() >= level.CreatedNumbers {
 		g.Created = s.Number
 	}
@@ -397,6 +397,9 @@ func (s *State) destroy(c Command) error {
 			s.Forgotten = max(s.Forgotten, s.Destroyed[0].Created, 1)
 		}
 		s.Destroyed = slices.Delete(s.Destroyed, 0, 1)
+	}
+	if s.FeatureLevel() >= level.UsedNames {
+		s.UsedNames = s.UsedNames.with(g.Name)
 	}
 	placed := g.Placed
 	s.Programs = slices.DeleteFunc(s.Programs, func(p Program) bool { return p.Group == g.Name })

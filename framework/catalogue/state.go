@@ -42,6 +42,8 @@ type State struct {
 	// Forgotten is the highest Created of the tombstones that were dropped because there were
 	// too many. It is 0 if no tombstone was dropped. See MayBeDestroyed.
 	Forgotten uint64 `json:"forgotten,omitempty"`
+	// UsedNames has the names of destroyed groups, from level.UsedNames on.
+	UsedNames usedNames `json:"used_names,omitzero"`
 	// Departed has the latest nodes that have left for good, the oldest first.
 	Departed []engine.NodeID `json:"departed,omitempty"`
 	// Expired has the latest nodes that were dropped because they were dead, the oldest first. None is in Nodes. See expire.go.

@@ -149,7 +149,7 @@ func unknownEntry(at engine.Position, err error) error {
 // caller gets an answer, but the machine does not execute the command.
 func (a *applier) admit(h *codec.Header, data []byte, at engine.Position) {
 	a.st.advanceTime(h.Time)
-	b, number := &a.batch, a.st.number+1
+	b, number := &a.batch, a.cfg.numberAfter(a.st.number, h.Time)
 	local := h.Origin == a.origin && h.Ref != 0
 	hasSession := h.Session.ID != (service.SessionID{})
 	if local || hasSession || h.HasKey() {
@@ -167,6 +167,9 @@ func (a *applier) admit(h *codec.Header, data []byte, at engine.Position) {
 			b.unexecuted += len(data) + service.EntryOverhead
 			return
 		}
+	}
+	if a.cfg.jumpsAfter(a.st.number) {
+		a.tail.BeginAt(number)
 	}
 	a.st.number, b.positions = number, append(b.positions, at)
 	e := extend(&b.entries)

@@ -244,7 +244,7 @@ func (a *applier) switchMachine(d poison.Decision) error {
 // state. There is nothing to test if the state machine is not halted at the command t.At.
 func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, can fsm.Capabilities, w *statefile.PayloadWriter) error {
 	stop := s.life().Halt()
-	if stop == nil || stop.Restore || stop.Number != t.At || w.Info.Number+1 != t.At {
+	if stop == nil || stop.Restore || stop.Number != t.At {
 		return nil
 	}
 	entries, _, err := s.consensus.entries(stop.Position, 1)
@@ -259,6 +259,13 @@ func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, can fsm.
 	data, err := codec.DecodeEntry(entries[i].Data, &h)
 	if err != nil {
 		return err
+	}
+	next := w.Info.Number + 1
+	if !stop.Tick {
+		next = s.cfg.numberAfter(w.Info.Number, h.Time)
+	}
+	if next != t.At {
+		return nil
 	}
 	b := fsm.Batch{Time: max(w.Info.Time, h.Time), Host: w.Host, Notices: stop.Notices}
 	late := 0

@@ -60,7 +60,7 @@ func (s *shared) describeExport(at, committed engine.Position, first *statefile.
 	return &statefile.ExportHead{
 		Group: c.Identity.Name, GroupID: c.Identity.ID, Incarnation: c.Identity.Incarnation, SnapshotReport: rep,
 		First: at, Last: max(rep.Position, committed, s.queue.Committed()), Active: first.Active.Name,
-		FirstMachine: c.MachineName, FirstQuota: c.FirstQuota, CreatedLevel: c.CreatedLevel, Limits: c.Limits,
+		FirstMachine: c.MachineName, FirstQuota: c.FirstQuota, CreatedLevel: c.CreatedLevel, Limits: c.Limits, Recreated: c.Recreated,
 	}
 }
 

@@ -74,6 +74,8 @@ type GroupConfig struct {
 	CreatedLevel int
 	// RestoreFirst makes the replica refuse commands and reads until the group has had a restore.
 	RestoreFirst bool
+	// Recreated makes the numbers jump at the first command (numbers.go). It must be the same on all replicas.
+	Recreated    bool
 	NodeLevel    int
 	ClusterLevel func() int
 	Streams      engine.Streams

@@ -22,6 +22,9 @@ import (
 // stopped. So the replicas of a recovered group take no commands until the log has a
 // codec.ControlRecovered for the group's present incarnation.
 //
+// A group that has the name of a destroyed one jumps too. It needs no entry for that, because its first command has a clock.
+// Until then its number is 0, so it counts as empty.
+//
 // The jump cannot cover commands that the survivors hold without knowing whether they are committed.
 // These must keep their numbers, because they may have been acknowledged, and later commands may
 // name these numbers. If a lost leader had replaced them, their numbers are given out twice.
@@ -34,6 +37,17 @@ const jumpMax = 1 << 52
 // that the group knows of, and the leader's clock in Unix nanoseconds.
 func numberAfterLoss(known uint64, clock int64) uint64 {
 	return max(known, uint64(min(max(clock/int64(time.Microsecond), 0), jumpMax)))
+}
+
+// jumpsAfter reports whether the command after a number gets its own from the clock.
+func (c *GroupConfig) jumpsAfter(last uint64) bool { return last == 0 && c.Recreated }
+
+// numberAfter returns the number of the next command, whose header has the given clock.
+func (c *GroupConfig) numberAfter(last uint64, clock int64) uint64 {
+	if c.jumpsAfter(last) {
+		last = numberAfterLoss(last, clock)
+	}
+	return last + 1
 }
 
 var errRenumbering = engine.ErrNotLeader.Because("the group was recovered, and this replica takes commands only when a leader has executed its log; retry")

@@ -74,7 +74,8 @@ func (p *Playback) playTo(until service.Until) (builds []service.MachineBuild, _
 			if !slices.Contains(builds, b) {
 				builds = append(builds, b)
 			}
-			err = p.nextCommands(func(taken int) bool { return taken < a.pace.limit() && p.wants(until, taken) })
+			mayJump := a.cfg.jumpsAfter(a.st.number) // then nobody knows the numbers of the following commands yet
+			err = p.nextCommands(func(taken int) bool { return !mayJump && taken < a.pace.limit() && p.wants(until, taken) })
 		}
 		if err != nil {
 			return nil, fmt.Errorf("the log can be played up to %s, and fails after it: %w", reached, err)
@@ -84,7 +85,7 @@ func (p *Playback) playTo(until service.Until) (builds []service.MachineBuild, _
 	case p.nextErr != nil && p.nextErr != io.EOF:
 		return nil, p.nextErr
 	case until.Number != nil && a.st.number != *until.Number:
-		return nil, fmt.Errorf("the log has no command %d: the nearest is %d, and numbers jump at a restore or a recovery", *until.Number, a.st.number)
+		return nil, fmt.Errorf("the log has no command %d: the nearest is %d, and numbers jump at a restore or a recovery, and in a recreated group", *until.Number, a.st.number)
 	}
 	return builds, nil
 }

@@ -167,7 +167,7 @@ func (x *Export) Play(ctx context.Context, c PlaybackConfig) (*Playback, error) 
 	cfg := &GroupConfig{
 		Identity: engine.GroupIdentity{ID: head.GroupID, Incarnation: head.Incarnation, Name: head.Group},
 		Limits:   head.Limits, FirstQuota: head.FirstQuota, CreatedLevel: head.CreatedLevel, MachineName: head.FirstMachine, Machines: c.Machines,
-		Queues: QueueLimits{TailBytes: 1}, Snapshots: SnapshotPolicy{BytesPerSec: math.MaxInt64},
+		Recreated: head.Recreated, Queues: QueueLimits{TailBytes: 1}, Snapshots: SnapshotPolicy{BytesPerSec: math.MaxInt64},
 	}
 	cfg.Machine = func(ctx context.Context) (fsm.Machine, error) { // only if it is needed: it may be long gone
 		factory, err := c.Machines(head.FirstMachine)
@@ -255,8 +255,8 @@ func (p *Playback) Next() (note string, err error) {
 	case a.crashes.guard.Decisions()[at].Restore:
 		note = "the group has skipped " + a.crashes.guard.Decisions()[at].What()
 	case slices.Contains(st.skippedAt, uint64(at)):
-		note = "the group has skipped " + service.CommandOrTick(number+1, st.number == number)
-	case st.number > number+1:
+		note = "the group has skipped " + service.CommandOrTick(max(number+1, st.number), st.number == number)
+	case st.number > number+1 && p.next.Kind == engine.KindControl:
 		note = fmt.Sprintf("the group is recovered, and the numbers go on after %d", st.number)
 	case st.digests.Judged != judged:
 		p.compareDigests()

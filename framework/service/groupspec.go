@@ -236,6 +236,8 @@ type GroupInfo struct {
 	FirstLimits Limits `json:"first_limits,omitzero"`
 	// RestoreFirst says that the group was created with ForRestore. It stays set after the restore.
 	RestoreFirst bool `json:"restore_first,omitempty"`
+	// Recreated says that an earlier group may have had this name. The number of the first command then comes from the leader's clock.
+	Recreated bool `json:"recreated,omitempty"`
 	// Eras is zero until the group first switches its engine.
 	Eras
 }

@@ -160,6 +160,8 @@ const (
 	QuotedKeys = 10
 	// FormerWriters: snapshots have the versions of the state machine that have written the state before the present one.
 	FormerWriters = 10
+	// UsedNames: the catalogue has the names of destroyed groups, and the numbers of a new group with such a name jump.
+	UsedNames = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -63,6 +63,7 @@ func (r *recovery) export(ctx context.Context, draft string, w io.Writer) (rep s
 		Identity: engine.GroupIdentity{ID: g.ID, Incarnation: r.record.Group.Incarnation, Name: g.Name},
 		Engine:   eras.Alone(r.c.Engines[g.Engine], g.Incarnation), Era: g.Era, Durability: g.Durability, EngineOptions: g.Options,
 		CreatedLevel: g.Level, NodeLevel: r.node.Format, MachineName: g.OriginalMachine(), Limits: g.OriginalLimits(), FirstQuota: g.OriginalQuota(),
+		Recreated: g.Recreated,
 	}, w)
 }
 

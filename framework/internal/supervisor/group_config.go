@@ -45,7 +45,7 @@ func (r *Replica) config(record datadir.Record, fsys storage.FS, dir string) (re
 	return replica.GroupConfig{
 		Cluster: r.cfg.Identity.Cluster(), Durability: info.Durability, Gone: r.cfg.Gossip.Gone, Disk: r.cfg.Room.DiskStatus, Shortages: shortages, MayGrow: mayGrow, SnapshotFits: snapshotFits,
 		Identity: engine.GroupIdentity{ID: id, Incarnation: info.Incarnation, Name: info.Name},
-		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap, RestoreFirst: info.RestoreFirst,
+		Self:     r.cfg.ID, FS: fsys, Dir: dir, Bootstrap: bootstrap, RestoreFirst: info.RestoreFirst, Recreated: info.Recreated,
 		CreatedLevel: info.Level, NodeLevel: r.cfg.Identity.Level(), ClusterLevel: func() int { return r.cfg.Views.Get().State.FeatureLevel() },
 		Engine: driver, Era: info.Era, Switching: info.Switch != nil, MembersFrozen: func() bool { return r.Info().Switch != nil }, EngineOptions: info.Options,
 		Machine: machine, MachineName: info.OriginalMachine(), Limits: info.OriginalLimits(), FirstQuota: info.OriginalQuota(), Streams: r.cfg.Streams,

@@ -49,6 +49,7 @@ type ExportHead struct {
 	FirstQuota   int64          `json:"first_quota"`
 	CreatedLevel int            `json:"created_level"`
 	Limits       service.Limits `json:"limits"`
+	Recreated    bool           `json:"recreated,omitempty"`
 	// Runs is set in the parts of a continuous backup: it is what their writer ran. Earlier releases ignore it.
 	Runs *service.MachineBuild `json:"runs,omitempty"`
 }

@@ -31,6 +31,7 @@ type Buffer struct {
 	next   uint64
 	// The command after the newest recovery would have had the number jumpedFrom, and has jumpedTo.
 	jumpedFrom, jumpedTo uint64
+	first                uint64 // the number of the group's first command, if that is known and not 1
 }
 
 type block struct {
@@ -169,6 +170,13 @@ func (t *Buffer) Jump(from, to uint64) {
 	t.jumpedFrom, t.jumpedTo = from, to
 }
 
+// BeginAt records that the group's first command has another number than 1.
+func (t *Buffer) BeginAt(number uint64) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	t.first = number
+}
+
 // BeforeJump returns the number of the last command before the newest jump, or nil if there was none.
 func (t *Buffer) BeforeJump() *uint64 {
 	t.mu.Lock()
@@ -185,6 +193,9 @@ func (t *Buffer) PastJump(next uint64) uint64 {
 	defer t.mu.Unlock()
 	if next == t.jumpedFrom {
 		return t.jumpedTo
+	}
+	if next == 1 {
+		return max(next, t.first)
 	}
 	return next
 }
