@@ -132,7 +132,7 @@ func TestGroupReturnsToTheStateBeforeAnUpgrade(t *testing.T) {
 		_, err = n.Restore(r.ctx(time.Minute), "notes", bytes.NewReader(backup), service.RestoreOptions{})
 		r.must(err)
 		upgrade("plugin:notes@same", "none")
-		all, _ := filepath.Glob(filepath.Join(filepath.Dir(kept), "*.backup"))
+		all, _ := filepath.Glob(filepath.Join(filepath.Dir(kept), "before-upgrade-*.backup"))
 		if _, err := os.Stat(kept); len(all) != 2 || !errors.Is(err, os.ErrNotExist) {
 			t.Errorf("after three upgrades, the replica keeps %v", all)
 		}
