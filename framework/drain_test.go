@@ -106,6 +106,9 @@ func TestDrainNeedsAnotherNode(t *testing.T) {
 		r.create(nodes[0], "last", 3)
 		r.drainAll(nodes[0], service.DrainRequest{Node: "n3", Shrink: true})
 		r.propose(nodes[1], "notes", "on two replicas")
+		if _, err := nodes[0].DrainNode(r.ctx(10*time.Second), service.DrainRequest{Node: "n3", Cancel: true}); !errors.Is(err, ErrNoSuchNode) {
+			t.Errorf("cancel a drain that has ended: %v", err)
+		}
 	})
 }
 

@@ -211,6 +211,14 @@ func checkMembershipByName(t *testing.T, r *rig) {
 	if err := spare.ChangeMembership(r.ctx(time.Second), "notes", ChangeRequest{Op: Promote, Node: "n9"}); !errors.Is(err, ErrNoSuchNode) {
 		t.Fatalf("promote an unknown node: %v", err)
 	}
+	for op, err := range map[string]error{ // as from a variable that is not set
+		"remove":  spare.ChangeMembership(r.ctx(5*time.Second), "notes", ChangeRequest{Op: Remove}),
+		"replace": spare.Replace(r.ctx(5*time.Second), "notes", "", leader.name, false),
+	} {
+		if !errors.Is(err, ErrNoSuchNode) {
+			t.Fatalf("%s a node without a name: %v", op, err)
+		}
+	}
 	if err := spare.Transfer(r.ctx(5*time.Second), "notes", spare.name); err != nil {
 		t.Fatal(err)
 	}

@@ -280,6 +280,7 @@ func TestCommands(t *testing.T) {
 		{"kv delete --prefix '' --group orders", 2, `--all removes all keys`},
 		{"kv delete --all old/ --group orders", 2, `takes no KEY`},
 		{"kv delete --prefix old/ --revision 1 --group orders", 2, `for a single key`},
+		{"kv delete b --revision 0 --group orders", 2, `--revision is 0`},
 		{"kv delete --prefix old/ --group orders", 0, `^keys deleted: 1\n$`},
 		{"kv put a 1", 0, `^revision`}, // without a group's name, because there is only one key-value group
 		{"propose orders 'add n 5'", 0, `^5 \(revision \d+\)\n$`},

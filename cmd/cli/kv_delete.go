@@ -46,6 +46,8 @@ func kvDeleteCommand() *cobra.Command {
 				return deletePrefix(cmd, key)
 			case revision > 0:
 				return change(cmd, kv.DeleteIf(key, revision))
+			case cmd.Flags().Changed("revision"):
+				return usagef("--revision is 0, which no key has: give the key's revision, or leave the flag out; nothing was done")
 			}
 			return change(cmd, kv.Delete(key))
 		},

@@ -160,7 +160,7 @@ func (mv *Mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 	}
 	v := mv.cfg.Views.Get()
 	for _, m := range slices.Concat(info.Placed, others.MemberIDs(mv.cfg.Replicas.Membership(info.ID))) {
-		if old := v.Nodes[m]; old != nil && old.Former == name || string(m) == name {
+		if hadName(v.Nodes[m], name) || string(m) == name {
 			return m, nil
 		}
 	}
@@ -169,6 +169,10 @@ func (mv *Mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 	}
 	return id, err
 }
+
+// hadName reports whether another node has taken this name over from n, which may be nil. Most nodes have no former name,
+// so the empty one must not match.
+func hadName(n *catalogue.Node, name string) bool { return n != nil && name != "" && n.Former == name }
 
 // recordVote tells the catalogue of a promotion or a demotion. Neither needs the catalogue, so a
 // failure is only logged.
@@ -345,7 +349,7 @@ func (mv *Mover) replicaToReplace(ctx context.Context, t router.Target, name str
 	ids := slices.Concat(t.Info.Placed, others.MemberIDs(mv.cfg.Survey.GroupStatus(ctx, t.Info).Membership))
 	for _, id := range service.SortedIDs(ids) {
 		c := v.Nodes[id]
-		if id != fresh && (string(id) == name || c != nil && (c.Name == name || c.Former == name)) {
+		if id != fresh && (string(id) == name || c != nil && c.Name == name || hadName(c, name)) {
 			return id, nil
 		}
 	}

@@ -31,6 +31,9 @@ func (p *Placer) Drain(ctx context.Context, r service.DrainRequest) (rep service
 		err = p.cfg.Dismiss(ctx, expired)
 		return service.DrainReport{Done: err == nil}, err
 	case !known && (v.State.HasDeparted(engine.NodeID(r.Node)) || p.cfg.Gossip.Roster(v).HasLeft(r.Node)):
+		if r.Cancel {
+			return rep, engine.ErrNoSuchNode.Because("node %q has left the cluster already: start it with an empty data directory to add it again", r.Node)
+		}
 		return service.DrainReport{Done: true}, nil // an earlier call has drained the node
 	case !known:
 		return rep, engine.ErrNoSuchNode.Because("no such node: %q; see 'diarchy members'", r.Node)
