@@ -111,12 +111,12 @@ stress: ## repeat the gate's Go tests on a busy computer for 30 minutes; STRESS=
 # Elsewhere these tests skip themselves if they find no Python. With DIARCHY_PYTHON they fail.
 DIARCHY_PYTHON ?= $(shell python3 -I -c 'import grpc' 2>/dev/null && echo python3 || echo /usr/bin/python3)
 test-python: ## the quick tests of the Python package; needs grpcio and protobuf, and DIARCHY_PYTHON picks the interpreter
-	@DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(call marked,python,-count=1 -p 4 -skip _long)
+	@DIARCHY_PYTHON='$(DIARCHY_PYTHON)' $(call marked,python,-count=1 -p 2 -skip _long)
 
 # Elsewhere these tests skip themselves until the package's node_modules are there.
 test-typescript: $(NPM_TOOLS) ## the quick tests of the TypeScript package
 	cd sdks/typescript && npm test
-	@$(call marked,typescript,-count=1 -p 4 -skip _long)
+	@$(call marked,typescript,-count=1 -p 2 -skip _long)
 	@$(NODE_HAS_SQL) || echo "left out: TypeScript's machines on SQLite, which need Node 24.16 (make test-typescript-sql)"
 
 # Elsewhere these tests skip themselves on an older Node. Their names have SQL in them.
