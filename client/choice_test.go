@@ -4,6 +4,7 @@ import (
 	"context"
 	"io"
 	"net"
+	"strings"
 	"sync/atomic"
 	"syscall"
 	"testing"
@@ -74,4 +75,39 @@ func TestLeaderIsUsedOnceItsAddressHasWorked(t *testing.T) {
 		c.ports[0].relay.freeze(false)
 		mustWrite(t, g) // through the follower, its outcome would be unknown
 	})
+}
+
+// The client knows a follower, which names a leader beyond loopback.
+func TestTokenStaysOnThisComputerWithoutTLS(t *testing.T) {
+	const leader = "192.0.2.2:7960"
+	for given, follows := range map[string]bool{"localhost:1": false, "http://127.0.0.1:1": false, "http://192.0.2.1:1": true} {
+		inBubble(t, 3, func(t *testing.T, c *cluster) {
+			c.Lead(1)
+			c.Node(1).SetClientAddr(leader)
+			var followed atomic.Bool
+			g := c.group(func(cfg *client.Config) {
+				cfg.Addresses, cfg.Token = []string{given}, "secret"
+				cfg.Dial = func(ctx context.Context, network, addr string) (net.Conn, error) {
+					if addr == leader {
+						followed.Store(true)
+					}
+					return c.dial(ctx, network, c.addrs()[0])
+				}
+			})
+			for range 3 {
+				if _, err := g.Propose(eventually.Context(t), kv.Put("k", nil, 0)); err != nil {
+					t.Fatal(err)
+				}
+				time.Sleep(time.Second)
+			}
+			if followed.Load() != follows {
+				t.Errorf("with %s, the client has connected to the leader: %t", given, !follows)
+			}
+		})
+	}
+	for _, given := range [][]string{{leader}, {"name:1"}, {"localhost:1", leader}, {"http://localhost:1", leader}} {
+		if _, err := client.New(client.Config{Addresses: given, Token: "secret"}); err == nil || !strings.Contains(err.Error(), "without TLS") {
+			t.Errorf("%v: %v", given, err)
+		}
+	}
 }

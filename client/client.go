@@ -29,7 +29,9 @@ type Config struct {
 	// "https://host:port" also works, and "https://host" for port 443.
 	// The client trusts these addresses to lead to its cluster, and checks all others.
 	Addresses []string
-	// Token is sent with every request.
+	// Token is sent with every request. Without TLS, the client sends it only to loopback addresses, and
+	// New refuses others. To send it over a network that you trust, give an address there as
+	// "http://host:port". That also covers the nodes that the client discovers.
 	Token string
 	// TLS, when set, secures the connections to nodes.
 	TLS *tls.Config
@@ -77,11 +79,15 @@ func (c Config) withDefaults() (Config, error) {
 	if len(c.Addresses) == 0 {
 		return c, errors.New("client: no address given; expected at least one node's client port, host:port")
 	}
+	staysLocal := c.Token != "" && c.TLS == nil && !address.TrustsNetwork(c.Addresses)
 	c.Addresses = slices.Clone(c.Addresses)
 	for i, a := range c.Addresses {
 		addr, err := hostPort(a, c.TLS != nil)
 		if err != nil {
 			return c, err
+		}
+		if err := address.CheckPlainToken(addr, tlsSetting); staysLocal && err != nil {
+			return c, fmt.Errorf("client: %w", err)
 		}
 		c.Addresses[i] = addr
 	}
@@ -96,8 +102,23 @@ func (c Config) withDefaults() (Config, error) {
 	if c.Dial == nil {
 		c.Dial = new(net.Dialer).DialContext
 	}
+	if staysLocal {
+		c.Dial = onlyLoopback(c.Dial)
+	}
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	return c, nil
+}
+
+const tlsSetting = "DIARCHY_CA_FILE or Config.TLS"
+
+// onlyLoopback makes the discovered nodes beyond loopback unreachable, so the configured ones forward to them.
+func onlyLoopback(dial dialFunc) dialFunc {
+	return func(ctx context.Context, network, addr string) (net.Conn, error) {
+		if err := address.CheckPlainToken(addr, tlsSetting); err != nil {
+			return nil, err
+		}
+		return dial(ctx, network, addr)
+	}
 }
 
 // traceparent returns "" in place of a malformed value, which could break a stream for all its calls.

@@ -80,7 +80,7 @@ func (c *tenants) must(err error) {
 
 // client returns a client that reaches only the first node.
 func (c *tenants) client(conf client.Config) *client.Client {
-	conf.Addresses = c.addrs[:1]
+	conf.Addresses = []string{"http://" + c.addrs[0]}
 	conf.Dial = func(ctx context.Context, network, _ string) (net.Conn, error) {
 		return c.Dial(ctx, network, c.addrs[0])
 	}

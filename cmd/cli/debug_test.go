@@ -6,8 +6,10 @@ import (
 	"archive/tar"
 	"bytes"
 	"compress/gzip"
+	"context"
 	"errors"
 	"io"
+	"net"
 	"os"
 	"path/filepath"
 	"strings"
@@ -94,6 +96,20 @@ func TestDebugTellsWhyANodeRefuses(t *testing.T) {
 	_, err := (debugFetcher{target: stranger, tries: 1}).fetchAt(t.Context(), nodeInMemory(t, nil), "")
 	if err == nil || !strings.Contains(err.Error(), "token") {
 		t.Errorf("expected the reason of the refusal: %v", err)
+	}
+}
+
+// The addresses of the nodes come from the cluster.
+func TestDebugSendsNoTokenBeyondLoopback(t *testing.T) {
+	for _, trusts := range []bool{false, true} {
+		dialled := false
+		with := &target{token: "secret", trustsNetwork: trusts, dial: func(context.Context, string, string) (net.Conn, error) {
+			dialled = true
+			return nil, net.ErrClosed
+		}}
+		if _, err := (debugFetcher{target: with, tries: 1}).fetchAt(t.Context(), "192.0.2.1:7960", ""); dialled != trusts {
+			t.Errorf("with http://: %t; connected: %t; %v", trusts, dialled, err)
+		}
 	}
 }
 

@@ -89,7 +89,7 @@ func (m *mall) expect(command, pattern string) (out, progress string) {
 	m.t.Helper()
 	var stdout, stderr strings.Builder
 	root := newRoot(stdio{in: strings.NewReader(""), out: &stdout, err: &stderr})
-	root.SetArgs(append(strings.Fields(command), "--addr", m.addr, "--token-file", filepath.Join(m.dir, "token")))
+	root.SetArgs(append(strings.Fields(command), "--addr", "http://"+m.addr, "--token-file", filepath.Join(m.dir, "token")))
 	root.SetOut(&stdout)
 	root.SetErr(&stderr)
 	err := root.ExecuteContext(context.WithValue(m.t.Context(), dialKey{}, dialFunc(m.rig.Dial)))

@@ -89,7 +89,7 @@ func TestSignedBuildIsPromotedWithoutAKey(t *testing.T) {
 func (m *mall) exitOf(command string) (int, string) {
 	var said strings.Builder
 	root := newRoot(stdio{})
-	root.SetArgs(append(strings.Fields(command), "--addr", m.addr, "-o", "json"))
+	root.SetArgs(append(strings.Fields(command), "--addr", "http://"+m.addr, "-o", "json"))
 	root.SetOut(new(strings.Builder))
 	root.SetErr(new(strings.Builder))
 	cmd, err := root.ExecuteContextC(context.WithValue(m.t.Context(), dialKey{}, dialFunc(m.rig.Dial)))

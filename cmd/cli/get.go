@@ -23,6 +23,9 @@ func (t *target) get(ctx context.Context, addr, path string) ([]byte, error) {
 
 // getIn is get for an address that a node has told. Only a node of the given cluster answers.
 func (t *target) getIn(ctx context.Context, cluster, addr, path string) ([]byte, error) {
+	if err := t.checkToken(addr); err != nil {
+		return nil, err
+	}
 	scheme := "http://"
 	if t.tls != nil {
 		scheme = "https://"

@@ -17,6 +17,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/internal/protocol/address"
 	"github.com/diarchy/diarchy/internal/protocol/credentials"
 	"github.com/spf13/cobra"
 )
@@ -53,11 +54,33 @@ type target struct {
 	given   time.Duration // the timeout if the user has set it, and otherwise 0
 
 	reloadTLS func(*tls.Config) // see client.Config; may be nil
+
+	trustsNetwork bool // see address.TrustsNetwork
+}
+
+// checkToken returns an error if a request to addr would expose the token.
+func (t *target) checkToken(addr string) error {
+	if t.token == "" || t.tls != nil || t.trustsNetwork {
+		return nil
+	}
+	return address.CheckPlainToken(addr, "--ca-file or DIARCHY_CA_FILE")
+}
+
+// withScheme turns addresses into URLs.
+func withScheme(scheme string, addrs []string) (urls []string) {
+	for _, addr := range addrs {
+		urls = append(urls, scheme+"://"+addr)
+	}
+	return urls
 }
 
 // at returns a target with the same settings and other addresses. It does not connect.
 func (t *target) at(addrs ...string) (*target, error) {
-	c, err := client.New(client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, ReloadTLS: t.reloadTLS, Zone: t.zone, Dial: t.dial})
+	cfg := client.Config{Addresses: addrs, Token: t.token, TLS: t.tls, ReloadTLS: t.reloadTLS, Zone: t.zone, Dial: t.dial}
+	if t.trustsNetwork {
+		cfg.Addresses = withScheme("http", addrs)
+	}
+	c, err := client.New(cfg)
 	if err != nil {
 		return nil, err
 	}
@@ -115,6 +138,12 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", addrs[0])
 	}
 	t.token, t.tls, t.reloadTLS = token, security, reload
+	t.trustsNetwork = address.TrustsNetwork(withScheme(scheme, addrs))
+	for _, addr := range addrs {
+		if err := t.checkToken(addr); err != nil {
+			return nil, usagef("%v", err)
+		}
+	}
 	if cmd.Flags().Lookup("consistency") != nil { // see readFlags; other commands mean something else by --zone
 		t.zone, _ = cmd.Flags().GetString("zone")
 	}

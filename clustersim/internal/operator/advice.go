@@ -248,7 +248,7 @@ func (o *Operator) checkReady(ctx context.Context, c *world.Computer, all []*pb.
 	}
 	o.w.Count(`"ready" is tried`)
 	dial := o.w.Dialer("operator")
-	cl, err := client.New(client.Config{Addresses: []string{c.ClientAddr()}, Token: o.w.AdminToken(), Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
+	cl, err := client.New(client.Config{Addresses: []string{"http://" + c.ClientAddr()}, Token: o.w.AdminToken(), Dial: func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if addr != c.ClientAddr() {
 			return nil, errors.New("only one node can be reached")
 		}

@@ -80,6 +80,22 @@ class PureTest(unittest.TestCase):
         for given in (["a:1", "[::1]:2"], [["a:1", "[::1]:2"]], [" a:1 , [::1]:2\n"], [{"a:1"}, "[::1]:2"]):
             self.assertCountEqual(diarchy.Client(*given)._aio._scopes.settings.addresses, ["a:1", "[::1]:2"])
 
+    def test_token_stays_on_this_computer_without_tls(self):
+        for given in ("a:1", "192.0.2.1:1", "127.0.0.1.example:1", "localhost:1,a:1", "http://localhost:1,a:1"):
+            self.assertRaisesRegex(ValueError, "token is not sent.*http://", diarchy.Client, given, token="t")
+        self.assertRaisesRegex(ValueError, "http://", diarchy.Client, "http://a:1", tls=diarchy.TLS())
+        for given, token, tls, follows in (
+            ("127.0.0.2:1,[::1]:1,localhost:1", "t", None, False),
+            ("http://127.0.0.1:1", "t", None, False),
+            ("http://a:1,b:1", "t", None, True),
+            ("a:1", "t", diarchy.TLS(), True),
+            ("a:1", None, None, True),
+        ):
+            cluster = _cluster.Cluster(_settings.Settings([given], token, tls, 10, 1), lambda: None)
+            cluster.learn("192.0.2.1:1")
+            cluster.learn("127.0.0.3:1")
+            self.assertEqual((cluster.usable("192.0.2.1:1"), cluster.usable("127.0.0.3:1")), (follows, True), given)
+
     def test_wrong_arguments(self):
         for wrong in ("no port", "a:1,", "a:65536", [], None, ("a", 1), b"a:1"):
             self.assertRaisesRegex(ValueError, "host:port", diarchy.Client, wrong)

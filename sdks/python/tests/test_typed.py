@@ -171,6 +171,7 @@ class EnvironmentTest(unittest.TestCase):
 
     def test_variables(self):
         self.assertEqual(self.read(ADDR="", TOKEN=" "), (["127.0.0.1:7960"], None, None))
+        self.assertEqual(self.read(ADDR="http://a/, http://b:2")[0], ["http://a:80", "http://b:2"])
         self.assertEqual(self.read(ADDR="https://a/, https://[::1]")[0], ["a:443", "[::1]:443"])
         self.assertEqual(self.read(ADDR="https://a:1/, b:2", TOKEN="t\n", TOKEN_FILE="none"), (["a:1", "b:2"], "t", TLS()))
         self.assertEqual(

@@ -10,6 +10,7 @@ import tls, { createSecureContext } from "node:tls";
 
 import { Client, DiarchyError, If, Op } from "diarchy";
 
+import { Cluster } from "../src/client/cluster.js";
 import { Code, Reader } from "../src/client/encoding.js";
 import { parse, stringify } from "../src/client/json.js";
 import { Link } from "../src/client/link.js";
@@ -49,8 +50,27 @@ test("JSON keeps integers of 64 bits", () => {
   assert.equal(stringify([Buffer.from("a"), new Map([["k", new Set([1n])]])]), '["YQ==",{"k":[1]}]');
 });
 
+test("a token stays on this computer without TLS", () => {
+  for (const given of ["a:1", "192.0.2.1:1", "127.0.0.1.example:1", "localhost:1,a:1", "http://localhost:1,a:1"]) {
+    assert.throws(() => new Client(given, { token: "t" }), /token is not sent.*http:/);
+  }
+  assert.throws(() => new Client("http://a:1", { tls: true }), /http:/);
+  for (const [given, options, follows] of [
+    ["127.0.0.2:1,[::1]:1,localhost:1", { token: "t" }, false],
+    ["http://127.0.0.1:1", { token: "t" }, false],
+    ["http://a:1,b:1", { token: "t" }, true],
+    ["a:1", { token: "t", tls: true }, true],
+    ["a:1", {}, true],
+  ] as const) {
+    const cluster = new Cluster(given, options);
+    cluster.learn("192.0.2.1:1");
+    cluster.learn("127.0.0.3:1");
+    assert.deepEqual([cluster.isUsable("192.0.2.1:1"), cluster.isUsable("127.0.0.3:1")], [follows, true], given);
+  }
+});
+
 test("wrong arguments are refused before anything is sent", async () => {
-  for (const address of ["no port", "http://a:1", "a:99999", "a:1,b", []]) assert.throws(() => new Client(address), /host:port/);
+  for (const address of ["no port", "ftp://a:1", "a:99999", "a:1,b", []]) assert.throws(() => new Client(address), /host:port/);
   assert.throws(() => new Client("a:1", "b:1" as never), /one array/);
   assert.throws(() => new Client("a:1", { token: "secret\n" }), /line break/);
   assert.throws(() => new Client("a:1", { tls: { ca: "ca.pem" } }), /not its path/);

@@ -83,6 +83,7 @@ test("the command line's variables", (t) => {
   const file = join(directory, "file");
   const read = (env: NodeJS.ProcessEnv, own = {}) => readEnvironment(env, own);
   assert.deepEqual(read({ DIARCHY_ADDR: "" }), { addresses: ["127.0.0.1:7960"], options: { token: undefined, tls: false } });
+  assert.deepEqual(read({ DIARCHY_ADDR: "http://a/, http://b:2" }).addresses, ["http://a:80", "http://b:2"]);
   assert.deepEqual(read({ DIARCHY_ADDR: "https://a/, https://[::1]" }).addresses, ["a:443", "[::1]:443"]);
   assert.deepEqual(read({ DIARCHY_ADDR: "https://a:1/, b:2", DIARCHY_TOKEN: "t\n", DIARCHY_TOKEN_FILE: "none" }), {
     addresses: ["a:1", "b:2"],

@@ -19,7 +19,8 @@ def read_environment(token: str | None, tls: TLS | None) -> tuple[list[str], str
 
 
 def _host_port(address: str) -> str:
-    bare = re.sub(r"^https?://|/$", "", address)
+    """Keeps http://, which allows a token without TLS."""
+    bare = re.sub(r"^https://|/$", "", address)
     if "://" not in address or re.search(r":\d+$", bare):
         return bare
     return f"{bare}:{443 if address.startswith('https:') else 80}"

@@ -2,10 +2,10 @@
 
 import { randomInt } from "node:crypto";
 import { setTimeout as delay } from "node:timers/promises";
-import { inspect } from "node:util";
 
 import { DiarchyError } from "../errors.js";
 import type { ListNodesResponse } from "../gen/diarchy_pb.js";
+import { isAddress, readAddresses } from "./addresses.js";
 import { CLUSTER_HEADER, Link, NodeError } from "./link.js";
 import { Credentials } from "./tls.js";
 import type { ClientOptions, RequestOptions } from "./values.js";
@@ -49,17 +49,17 @@ export class Cluster {
   readonly #open = new Set<Link>(); // also the spent ones
   readonly #down = new Set<string>(); // until a new link works
   readonly #unproven = new Set<string>(); // learned, and no link has worked yet
+  readonly #mayUse: (address: string) => boolean;
+  #hasUnusable = false; // a node has named an address to which the token must not go
   readonly #headers: Record<string, string>;
   readonly #credentials: Credentials | undefined;
 
   constructor(addresses: string | readonly string[], { token, tls, timeoutMs = 10_000, deadAfterMs = 1000 }: ClientOptions) {
-    const given = typeof addresses === "string" ? addresses.trim().split(/\s*,\s*/) : [addresses].flat();
-    if (given.length === 0 || !given.every(isAddress)) {
-      throw new TypeError(`expected a node's client port as "host:port", or an array of them, not ${inspect(addresses)}`);
-    }
     if (token && !/^[ -~]+$/.test(token))
       throw new TypeError("the token has a line break or another character that no token has");
-    for (const address of new Set(given)) this.#configured.splice(randomInt(this.#configured.length + 1), 0, address);
+    const { configured, mayUse } = readAddresses(addresses, { token, tls });
+    this.#mayUse = mayUse;
+    for (const address of new Set(configured)) this.#configured.splice(randomInt(this.#configured.length + 1), 0, address);
     this.timeoutMs = milliseconds("timeoutMs", timeoutMs, 1);
     this.deadAfterMs = milliseconds("deadAfterMs", deadAfterMs, 1, 600_000);
     this.#headers = token ? { authorization: `Bearer ${token}` } : {};
@@ -115,7 +115,7 @@ export class Cluster {
   /** For a node that cannot serve. If no learned address works, a load balancer may pass a new link to another. */
   redial(address: string): void {
     const link = this.#links.get(address);
-    const isBalanced = this.#learned.length > 0 && this.#learned.length === this.#unproven.size;
+    const isBalanced = (this.#learned.length > 0 || this.#hasUnusable) && this.#learned.length === this.#unproven.size;
     if (isBalanced && link?.isWorking && performance.now() - link.openedAt >= REDIAL_AFTER_MS) link.retire();
   }
 
@@ -133,6 +133,10 @@ export class Cluster {
 
   learn(address: string): void {
     if (this.#knows(address) || !isAddress(address)) return;
+    if (!this.#mayUse(address)) {
+      this.#hasUnusable = true;
+      return;
+    }
     this.#unproven.add(address);
     if (this.#learned.push(address) > LEARNED_MAX) this.#forget(this.#learned[0]!);
   }
@@ -312,8 +316,4 @@ export class Cluster {
     const advice = "give the client the addresses of one cluster, and restart it";
     throw new DiarchyError(`the node at ${address} does not belong to cluster ${this.#id}: ${advice}`, "other_cluster");
   }
-}
-
-function isAddress(address: unknown): boolean {
-  return typeof address === "string" && /^(\[[\da-f:.]+\]|[\w.-]+):\d{1,5}$/i.test(address) && URL.canParse(`http://${address}`);
 }

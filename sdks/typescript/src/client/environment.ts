@@ -14,8 +14,9 @@ export function readEnvironment(env: NodeJS.ProcessEnv, own: ClientOptions): { a
   return { addresses: given.map(hostPort), options: { token: own.token ?? tokenOf(env), tls } };
 }
 
+/** Keeps http://, which allows a token without TLS. */
 function hostPort(address: string): string {
-  const bare = address.replace(/^https?:\/\/|\/$/g, "");
+  const bare = address.replace(/^https:\/\/|\/$/g, "");
   if (!address.includes("://") || /:\d+$/.test(bare)) return bare;
   return `${bare}:${address.startsWith("https:") ? 443 : 80}`;
 }

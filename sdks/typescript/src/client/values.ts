@@ -12,7 +12,7 @@ export interface TlsOptions extends SecureContextOptions {
 }
 
 export interface ClientOptions {
-  /** An access token. */
+  /** An access token. Without `tls`, it goes only to loopback addresses, unless an address beyond loopback begins with http://. */
   token?: string;
   /** `true` trusts Node's default authorities. `ca`, `cert` and `key` are the content of PEM files, as in node:tls. */
   tls?: boolean | TlsOptions;

@@ -17,6 +17,7 @@ class Client:
     """A client of one cluster. One address (host:port) is enough: it learns the others.
 
     Several addresses are several arguments, a list, or one text with commas between them.
+    Without `tls`, the token goes only to loopback addresses, unless an address beyond loopback begins with http://.
     `timeout` is for requests without their own. A node that leaves a ping unanswered for `dead_after` is left.
     """
 

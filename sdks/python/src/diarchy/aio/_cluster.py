@@ -62,6 +62,8 @@ class Cluster:
         self._probed_at: dict[str, tuple[float, float]] = {}  # first and last, by probe_seldom
         self._tasks: set[asyncio.Task[Any]] = set()
         self._headers, self._credentials = settings.headers, settings.credentials
+        self._may_use = settings.may_use
+        self._has_unusable = False  # a node has named an address to which the token must not go
         self._is_blocking = settings.is_blocking
         self._on_silence = on_silence
         self._active_at = time.monotonic(), time.time()
@@ -134,7 +136,8 @@ class Cluster:
 
     def redial(self, address: str) -> None:
         """For a node that cannot serve. If no learned address works, a load balancer may pass a new link to another."""
-        link, is_balanced = self._links.get(address), 0 < len(self._learned) == len(self._unproven)
+        link = self._links.get(address)
+        is_balanced = (self._learned or self._has_unusable) and len(self._learned) == len(self._unproven)
         if is_balanced and link and link.settled.is_set() and time.monotonic() - link.opened_at >= _REDIAL_AFTER:
             link.retire()
 
@@ -167,11 +170,15 @@ class Cluster:
         return address in self._configured or address in self._learned
 
     def learn(self, address: str) -> None:
-        if not self._knows(address) and ADDRESS.fullmatch(address):
-            self._learned.append(address)
-            self._unproven.add(address)
-            if len(self._learned) > _LEARNED_MAX:
-                self._forget(self._learned[0])
+        if self._knows(address) or not ADDRESS.fullmatch(address):
+            return
+        if not self._may_use(address):
+            self._has_unusable = True
+            return
+        self._learned.append(address)
+        self._unproven.add(address)
+        if len(self._learned) > _LEARNED_MAX:
+            self._forget(self._learned[0])
 
     def _forget(self, address: str) -> None:
         self._learned.remove(address)
