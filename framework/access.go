@@ -29,6 +29,9 @@ func (n *Node) AccessRules() ([]service.Grant, <-chan struct{}) {
 // and after a restart until it has the changes that it missed.
 func (n *Node) KnowsAccessRules() bool { return !n.views.InDoubt() && n.views.Get().Formed() }
 
+// HasCatalogue reports whether the node has any state of the catalogue, however old.
+func (n *Node) HasCatalogue() bool { return n.views.Get().Formed() }
+
 // SetAccess implements service.Access.
 func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
 	isNew := len(g.Token) > 0 || g.Certificate != ""

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"context"
 	"net/http"
 	"slices"
@@ -68,8 +69,10 @@ type caller struct {
 	owner service.Owner // of its sessions; zero if everybody is an administrator
 	// These are nil without a limit. The last two are for the upkeep of sessions.
 	rate, listings, keepAlives, endings *rateLimit
+	isEverybody                         bool // the server has no tokens
+	isSuspended                         bool // see Server.SetTokensSuspending
 	// The context "life" ends when the caller is removed or its access rules change. The
-	// context is nil if everybody is an administrator.
+	// context is nil if that cannot happen.
 	life context.Context
 	end  context.CancelFunc
 }
@@ -104,8 +107,10 @@ type sender struct {
 	// most is the highest permission that this request can have, even if the caller has a
 	// higher one: see tokenOf.
 	most permission
-	// early is set if the request came with a credential before the node knew the access rules.
-	early bool
+	// unknown replaces errUnauthenticated if the request's credential may soon be valid.
+	unknown error
+	// tokenless is nil if the server has tokens.
+	tokenless *tokenless
 }
 
 // who returns the sender's name, or "" if it has no valid token or certificate.
@@ -133,16 +138,14 @@ func (s sender) known(n need) error {
 		return engine.ErrDenied.Because("this is not allowed to anybody")
 	case n.permission == anyone:
 		return nil
-	case s.caller == nil && s.early:
-		return errRulesUnknown
 	case s.caller == nil:
-		return errUnauthenticated
+		return cmp.Or(s.unknown, error(errUnauthenticated))
 	case n.permission > s.most:
 		return engine.ErrDenied.Because("a browser may only read; other clients send 'Authorization: Bearer TOKEN'")
 	case s.all < n.permission && len(s.rules) == 0:
 		return engine.ErrDenied.Because("this needs the administrator token; the request's token is read-only")
 	}
-	return nil
+	return s.tokenless.check(n)
 }
 
 // check returns an error if the sender's rights to this group are not sufficient for n. If the

@@ -54,6 +54,7 @@ type adapters struct {
 	restorer      service.Restorer
 	downgrades    downgradeGuard
 	resultLimits  resultLimits
+	catalogue     catalogueSource
 	rulesSource   rulesSource
 	sessions      service.OwnedSessions
 	skipper       service.EventSkipper
@@ -99,6 +100,7 @@ func adapt(s service.Service) adapters {
 		restorer:      oldestRestore{s},
 		downgrades:    orElse[downgradeGuard](s, unguardedDowngrades{}),
 		resultLimits:  orElse[resultLimits](s, unknownLimits{}),
+		catalogue:     orElse[catalogueSource](s, knownRules{}),
 		rulesSource:   orElse[rulesSource](s, knownRules{}),
 		sessions:      orElse[service.OwnedSessions](s, unownedSessions{s}),
 		skipper:       orElse[service.EventSkipper](s, uncountedSkips{consumers}),
@@ -156,7 +158,12 @@ func (unguardedDowngrades) RefusesDowngrades() bool { return false }
 // rulesSource has framework.Node's method of that name.
 type rulesSource interface{ KnowsAccessRules() bool }
 
+// catalogueSource has framework.Node's method of that name.
+type catalogueSource interface{ HasCatalogue() bool }
+
 type knownRules struct{}
+
+func (knownRules) HasCatalogue() bool { return true }
 
 func (knownRules) KnowsAccessRules() bool { return true }
 

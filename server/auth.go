@@ -40,6 +40,19 @@ var errUnauthenticated = &engine.Error{Code: pb.CodeUnauthenticated,
 var errRulesUnknown = engine.ErrStopped.Because("this node has not received the cluster's current access rules yet, " +
 	"and does not know this token or certificate: retry, or use another node")
 
+// errTokenSuspended has the same code, because the token may be valid again in a moment.
+var errTokenSuspended = engine.ErrStopped.Because("this token is missing from the node's token file, which may be half written: " +
+	"retry, or use another node")
+
+// needsTokenFile has no colon, so that a probe shows all of it.
+const needsTokenFile = "this node serves no clients, because the cluster has access rules and the node has no token; " +
+	"set client.token_file, and restart it"
+
+var (
+	errNeedsTokenFile = engine.ErrStopped.Because(needsTokenFile)
+	errNoCatalogue    = engine.ErrNoQuorum.Because("this node has not seen the catalogue yet, so it knows neither the groups nor the access rules")
+)
+
 // guard refuses requests that a browser may have sent for a page of another site.
 type guard struct {
 	origin *http.CrossOriginProtection

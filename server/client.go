@@ -6,7 +6,7 @@ import "net/netip"
 // or certificate, wherever it connects from, and its rate limit is in its caller. Without either, it is
 // the host of the address. One computer usually has a whole /64 of IPv6.
 func clientOf(who *caller, addr string) string {
-	if who != nil && who.life != nil {
+	if who != nil && who.life != nil && !who.isEverybody {
 		return who.name
 	}
 	ap, err := netip.ParseAddrPort(addr)

@@ -52,8 +52,8 @@ type Config struct {
 	// TLS, when set, is required on the port.
 	TLS *tls.Config
 	// AdminToken allows everything. ReadToken allows only requests that change nothing. Without
-	// tokens everybody may do everything. Each field may contain several valid tokens, one per
-	// line.
+	// tokens everybody may do everything, or nothing if the cluster has access rules. Each field may
+	// contain several valid tokens, one per line.
 	AdminToken, ReadToken string
 	// AuditFile is the file that records who administered the cluster, see
 	// docs/reference/audit-log.md. Without it nothing is recorded.

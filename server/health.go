@@ -68,6 +68,9 @@ func (s *Server) unready(ctx context.Context, q service.Question) []string {
 	if s.isStopping() {
 		return []string{"the node is stopping"}
 	}
+	if q != service.ForTermination && s.callers.tokenless.isClosed() {
+		return []string{needsTokenFile}
+	}
 	var out []string
 	if judge, err := s.opt.health.get(); err == nil {
 		ctx, cancel := context.WithTimeout(ctx, s.cfg.RequestTimeout)

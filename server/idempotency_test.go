@@ -58,7 +58,7 @@ func TestIdempotencyKeyBelongsToAnIdentity(t *testing.T) {
 				ann.expect("at the other node", door{c, "HTTP", c.addrs[1-i], "ann"}.proposeWithKey(key, add), "duplicate")
 				ann.expect("with her next token", ann.as("ann2").proposeWithKey(key, add), "duplicate")
 				ann.expect("another command", ann.proposeWithKey(key, kv.Add("n", 2)), pb.CodeKeyReused)
-				for _, other := range []door{ann.as("bob"), ann.as("admin"), {c, way, c.addrs[2], "nobody"}} {
+				for _, other := range []door{ann.as("bob"), ann.as("admin")} {
 					ann.expect("the same key from "+other.token, other.proposeWithKey(key, add), "done")
 				}
 				ann.expect("a long key", ann.proposeWithKey(strings.Repeat("k", 256), add), pb.CodeInvalid)

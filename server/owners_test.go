@@ -227,7 +227,7 @@ func TestSessionBelongsToWhoOpenedIt(t *testing.T) {
 					ann.expect("another fills the table", ann.as("bob").open(service.SessionID{id[0], i + 1}), "done")
 				}
 				ann.expect("her retry", ann.propose(id, 1), "duplicate")
-				ann.expect("her retry at a node without tokens", door{c, way, c.addrs[2], "ann"}.propose(id, 1), "duplicate")
+				ann.expect("her retry at a node without tokens", door{c, "gRPC", c.addrs[2], "ann"}.propose(id, 1), pb.CodeStopped)
 				ann.expect("her next command", ann.propose(id, 2), "done")
 				ann.expect("she closes", ann.close(id), "done")
 				ann.expect("her command afterwards", ann.propose(id, 3), pb.CodeSessionExpired)

@@ -25,24 +25,35 @@ func (s sender) mayReadAll(group string) bool {
 	return err == nil
 }
 
-// reasonsFor cuts off the causes in a probe's reasons, unless the request has the right to them. A
+// reasonsFor cuts off the groups' names and the causes in a probe's reasons, unless the request has the right to them. A
 // reason has the form "[group NAME: ]STATE[: CAUSE]", and only a cause quotes machines or other nodes.
 func (s *Server) reasonsFor(r *http.Request, reasons []string) []string {
 	var who sender
 	if s.guard.check(r) == nil {
 		who = s.callers.sender(r)
 	}
-	return each(reasons, func(reason string) string {
-		parts, group := strings.SplitN(reason, ": ", 3), ""
-		kept := 1
-		if name, ok := strings.CutPrefix(parts[0], "group "); ok && service.ValidName(name) == nil {
-			group, kept = name, 2
+	var shown []string
+	for _, reason := range reasons {
+		if reason = who.reasonFor(reason); !slices.Contains(shown, reason) {
+			shown = append(shown, reason)
 		}
-		if len(parts) <= kept || who.mayReadAll(group) {
-			return reason
-		}
-		return strings.Join(parts[:kept], ": ") + " (a token that may read shows why)"
-	})
+	}
+	return shown
+}
+
+func (s sender) reasonFor(reason string) string {
+	parts, group := strings.SplitN(reason, ": ", 3), ""
+	kept := 1
+	if name, ok := strings.CutPrefix(parts[0], "group "); ok && len(parts) > 1 && service.ValidName(name) == nil {
+		group, kept = name, 2
+	}
+	switch {
+	case group != "" && !s.mayLocate(group):
+		return "a group is not ready (a token that may read shows which, and why)"
+	case len(parts) <= kept || s.mayReadAll(group):
+		return reason
+	}
+	return strings.Join(parts[:kept], ": ") + " (a token that may read shows why)"
 }
 
 // groupFor returns a group's status as the sender may see it.

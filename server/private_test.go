@@ -74,7 +74,7 @@ func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
 		return service.Grant{Name: name, Token: hashOf(name), Rules: []service.AccessRule{{Right: service.MayWrite, Groups: groups, Keys: keys}}}
 	}
 	rules.set(grant("whole", "orders", ""), grant("keys", "orders", "a/"), grant("other", "stock", ""))
-	guarded, open := newServer(t, Config{Service: telling{rules}, AdminToken: "admin"}), newServer(t, Config{Service: telling{rules}})
+	guarded, open := newServer(t, Config{Service: telling{rules}, AdminToken: "admin"}), newServer(t, Config{Service: telling{&fakeRules{Node: rules.Node}}})
 	for _, line := range []string{
 		"GET /readyz", "GET /readyz/clients", "GET /readyz/restart", "GET /readyz/terminate", "GET /v1/groups/orders", "GET /v1/groups/orders?local",
 		"GET /v1/groups/orders/kv/a/1?index=1", `POST /diarchy.v1.Diarchy/WaitIndex {"group":"orders"}`,
@@ -99,8 +99,14 @@ func TestAMachinesTextNeedsTheRightToItsGroup(t *testing.T) {
 		if got := ask(open, ""); !strings.Contains(got, card) {
 			t.Errorf("%s on a node without tokens: %s", line, got)
 		}
-		if got := ask(guarded, ""); strings.Contains(line, "readyz") && !strings.Contains(got, "group orders: the machine is down") {
-			t.Errorf("%s does not name the state: %s", line, got)
+		if !strings.Contains(line, "readyz") {
+			continue
+		}
+		for token, sees := range map[string]bool{"": false, "wrong": false, "other": false, "keys": true} {
+			got := ask(guarded, token)
+			if strings.Contains(got, "orders") != sees || strings.Contains(got, "the machine is down") != sees || !strings.Contains(got, "not_ready") {
+				t.Errorf("%s with the token %q: %s", line, token, got)
+			}
 		}
 	}
 }

@@ -7,6 +7,7 @@ import (
 	"crypto/tls"
 	"crypto/x509"
 	"errors"
+	"fmt"
 	"io"
 	"net/http"
 	"net/http/httptest"
@@ -17,6 +18,7 @@ import (
 	"testing"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
@@ -244,4 +246,57 @@ func TestJoiningNodeCallsNoTokenInvalid(t *testing.T) {
 	}
 	node.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayRead, Groups: "*"}}})
 	eventually.True(t, "the rules apply", func() bool { return slices.Equal(statuses(), []int{200, 200, 401, 401}) })
+}
+
+// withoutCatalogue is a node that has just joined.
+type withoutCatalogue struct{ *fakeRules }
+
+func (withoutCatalogue) HasCatalogue() bool { return false }
+
+func (withoutCatalogue) Self() service.NodeInfo { return service.NodeInfo{Cluster: engine.UUID{1}} }
+
+func answerTo(s *Server, path, token string) string {
+	r, w := httptest.NewRequest(http.MethodGet, path, nil), httptest.NewRecorder()
+	r.Header.Set("Authorization", "Bearer "+token)
+	s.ServeHTTP(w, r)
+	return fmt.Sprint(w.Code, " ", w.Body)
+}
+
+func TestNodeWithoutTokenServesNoClusterWithRules(t *testing.T) {
+	rules := &fakeRules{Node: servertest.New(1).Node(0)}
+	rules.set()
+	s := newServer(t, Config{Service: rules})
+	expect := func(path, want string) {
+		t.Helper()
+		if got := answerTo(s, path, "ann"); !strings.Contains(got, want) {
+			t.Errorf("%s: %s, expected %s", path, got, want)
+		}
+	}
+	expect("/v1/groups/orders", "200 ")
+	running := s.callers.sender(&http.Request{})
+	rules.set(service.Grant{Name: "ann", Token: hashOf("ann"), Rules: []service.AccessRule{{Right: service.MayRead, Groups: "*"}}})
+	for _, path := range []string{"/v1/groups/orders", "/v1/groups/orders/kv/k", "/v1/status", "/readyz", "/readyz/clients", "/readyz/restart"} {
+		expect(path, needsTokenFile)
+	}
+	expect("/healthz", "200 ")
+	eventually.True(t, "the running requests end", func() bool { return running.life.Err() != nil })
+	rules.set()
+	eventually.True(t, "new requests run", func() bool { return s.callers.sender(&http.Request{}).life.Err() == nil })
+	expect("/v1/groups/orders", "200 ")
+
+	s = newServer(t, Config{Service: withoutCatalogue{rules}})
+	expect("/v1/groups/orders/kv/k", errNoCatalogue.Message)
+	expect("/v1/status", "200 ")
+}
+
+func TestSuspendedTokenIsRefusedForNow(t *testing.T) {
+	s := newServer(t, Config{Service: servertest.New(1).Node(0), AdminToken: "old\nmoved"})
+	if err := s.SetTokensSuspending("new", "moved", "old\nmoved"); err != nil {
+		t.Fatal(err)
+	}
+	for token, want := range map[string]string{"new": "200 ", "moved": "200 ", "old": `"stopped"`, "wrong": `"unauthenticated"`} {
+		if got := answerTo(s, "/v1/groups/orders", token); !strings.Contains(got, want) {
+			t.Errorf("%s: %s, expected %s", token, got, want)
+		}
+	}
 }

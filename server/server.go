@@ -76,7 +76,9 @@ func New(c Config) (*Server, error) {
 	s.refusals = newRefusals(c.Logger, m.refusals)
 	s.places = newPlaces(c.ConnsMax, s.noteEvicted)
 	s.callers.open = c.AdminToken == ""
-	s.callers.setTokens(c.AdminToken, c.ReadToken)
+	if err := s.callers.setTokens(c.AdminToken, c.ReadToken, ""); err != nil {
+		return nil, err
+	}
 	if c.AuditFile != "" {
 		if s.auditLog, err = openAuditLog(c.AuditFile, auditBytes, c.Logger); err != nil {
 			return nil, err
@@ -93,7 +95,10 @@ func New(c Config) (*Server, error) {
 	if s.auditLog != nil {
 		s.loops.Go(func() { s.auditLog.run(s.ctx) })
 	}
-	if rules, err := s.opt.access.get(); err == nil && !s.callers.open {
+	if rules, err := s.opt.access.get(); err == nil {
+		if s.callers.open {
+			s.callers.tokenless = &tokenless{svc: s.svc, rules: rules, catalogue: s.opt.catalogue, log: c.Logger}
+		}
 		s.followRules(rules)
 	}
 	return s, nil

@@ -5,12 +5,14 @@ import (
 	"crypto/sha256"
 	"crypto/subtle"
 	"errors"
+	"log/slog"
 	"net/http"
 	"slices"
 	"strings"
 	"sync"
 	"sync/atomic"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/certs"
 	"github.com/diarchy/diarchy/internal/protocol/owners"
@@ -30,8 +32,9 @@ type credentialOf struct {
 // callers knows the holders of all tokens and certificates. The holders can change while the
 // server runs.
 type callers struct {
-	open  bool        // there is no administrator token: everybody may do everything
-	early atomic.Bool // the cluster's rules have not arrived yet
+	open      bool        // there is no administrator token: everybody may do everything, unless the cluster has rules
+	tokenless *tokenless  // nil unless the server is open, and its service can have rules
+	early     atomic.Bool // the cluster's rules have not arrived yet
 
 	mu sync.Mutex // held while the fields below change
 	// "files" lists the tokens from the two token files. "rules" lists the tokens and certificates
@@ -41,17 +44,79 @@ type callers struct {
 	now          atomic.Pointer[[]credentialOf]
 }
 
-var everybody = &caller{name: "everybody", all: admin}
+var everybody = &caller{name: "everybody", all: admin, isEverybody: true}
+
+// tokenless decides whether a server without an administrator token serves. It would ignore the cluster's access rules, so
+// it refuses while there are any.
+type tokenless struct {
+	svc       service.Service
+	rules     service.Access
+	catalogue catalogueSource
+	log       *slog.Logger
+
+	everybody atomic.Pointer[caller] // its life ends when rules arrive
+}
+
+func (t *tokenless) isClosed() bool {
+	if t == nil {
+		return false
+	}
+	list, _ := t.rules.AccessRules()
+	return len(list) > 0
+}
+
+// check asks the service for each request, so that none passes between the arrival of the rules and the call of "follow".
+func (t *tokenless) check(n need) error {
+	if t == nil {
+		return nil
+	}
+	hasCatalogue := t.catalogue.HasCatalogue() // first, because the rules arrive with it
+	if t.isClosed() {
+		return errNeedsTokenFile
+	}
+	if hasCatalogue || n.about == noData || n.about == clusterData {
+		return nil
+	}
+	// To find the group, the node would fetch the catalogue, and then serve the request whatever rules that has.
+	if self := t.svc.Self(); self.Cluster != (engine.UUID{}) && len(self.Groups) == 0 {
+		return errNoCatalogue
+	}
+	return nil
+}
+
+// follow ends the running requests when the cluster gets rules. It is not called concurrently.
+func (t *tokenless) follow(hasRules bool) {
+	now := t.everybody.Load()
+	if now == nil || now.life.Err() != nil && !hasRules {
+		next := *everybody
+		next.life, next.end = context.WithCancel(context.Background())
+		now = &next
+		t.everybody.Store(now)
+	}
+	if hasRules && now.life.Err() == nil {
+		now.end()
+		t.log.Error(needsTokenFile)
+	}
+}
 
 // sender finds out who sent a request. If the request has a token, its certificate is
 // ignored.
 func (c *callers) sender(r *http.Request) sender {
-	if c.open {
+	switch {
+	case c.tokenless != nil:
+		return sender{caller: c.tokenless.everybody.Load(), most: admin, tokenless: c.tokenless}
+	case c.open:
 		return sender{caller: everybody, most: admin}
 	}
-	early := c.early.Load() // before the lookup, because the rules may arrive at any time
+	var unknown error
+	if c.early.Load() { // before the lookup, because the rules may arrive at any time
+		unknown = errRulesUnknown
+	}
 	if token, fromBrowser, ok := tokenOf(r.Header); ok {
-		who := sender{caller: c.withToken(sha256.Sum256([]byte(token))), most: admin, early: early}
+		who := sender{caller: c.withToken(sha256.Sum256([]byte(token))), most: admin, unknown: unknown}
+		if who.caller != nil && who.isSuspended {
+			return sender{unknown: errTokenSuspended}
+		}
 		if fromBrowser {
 			who.most = reader
 		}
@@ -66,7 +131,7 @@ func (c *callers) sender(r *http.Request) sender {
 	if err != nil {
 		return sender{}
 	}
-	who := sender{caller: c.withCertificate(string(id.Role) + "/" + id.Name), most: admin, early: early}
+	who := sender{caller: c.withCertificate(string(id.Role) + "/" + id.Name), most: admin, unknown: unknown}
 	if r.Header.Get("Sec-Fetch-Site") != "" { // a browser, which adds the certificate even to requests from other sites' pages
 		who.most = reader
 	}
@@ -93,16 +158,28 @@ func (c *callers) withCertificate(name string) *caller {
 }
 
 // setTokens replaces the tokens that came from the two token files.
-func (c *callers) setTokens(adminToken, readToken string) {
+func (c *callers) setTokens(adminToken, readToken, suspended string) error {
+	if (adminToken == "") != c.open {
+		return errors.New("server: an administrator token can be replaced while the server runs, but not added or removed")
+	}
+	if err := CheckTokens(adminToken, readToken); err != nil {
+		return err
+	}
 	var next []credentialOf
-	add := func(setting, name string, all permission) {
+	add := func(setting string, holder caller) {
 		for _, t := range splitTokens(setting) {
-			next = append(next, credentialOf{credential{token: sha256.Sum256([]byte(t))}, fileCaller(name, all)})
+			id := credential{token: sha256.Sum256([]byte(t))}
+			if !slices.ContainsFunc(next, func(k credentialOf) bool { return k.credential == id }) {
+				own := holder
+				next = append(next, credentialOf{id, &own})
+			}
 		}
 	}
-	add(adminToken, owners.AdminTokenFile, admin)
-	add(readToken, "client.readonly_token_file", reader)
+	add(adminToken, *fileCaller(owners.AdminTokenFile, admin))
+	add(readToken, *fileCaller("client.readonly_token_file", reader))
+	add(suspended, caller{isSuspended: true})
 	c.replace(&c.files, next)
+	return nil
 }
 
 // setRules replaces the tokens and certificates that came from the catalogue.
@@ -144,14 +221,13 @@ func (c *callers) replace(part *[]credentialOf, next []credentialOf) {
 // An open stream ends if its token was removed. SetTokens can neither add the first administrator
 // token nor remove the last one.
 func (s *Server) SetTokens(adminToken, readToken string) error {
-	if (adminToken == "") != s.callers.open {
-		return errors.New("server: an administrator token can be replaced while the server runs, but not added or removed")
-	}
-	if err := CheckTokens(adminToken, readToken); err != nil {
-		return err
-	}
-	s.callers.setTokens(adminToken, readToken)
-	return nil
+	return s.callers.setTokens(adminToken, readToken, "")
+}
+
+// SetTokensSuspending is SetTokens while a file of tokens is being rewritten. The suspended tokens, one per line, allow
+// nothing either, but their clients get an error that they retry.
+func (s *Server) SetTokensSuspending(adminToken, readToken, suspended string) error {
+	return s.callers.setTokens(adminToken, readToken, suspended)
 }
 
 // followRules applies the access rules of the cluster until the server closes.
@@ -174,6 +250,10 @@ func (s *Server) loadRules(rules service.Access) <-chan struct{} {
 	_, changed := rules.AccessRules()
 	known := s.opt.rulesSource.KnowsAccessRules()
 	list, _ := rules.AccessRules() // at least as new as "known"
+	if t := s.callers.tokenless; t != nil {
+		t.follow(len(list) > 0)
+		return changed
+	}
 	s.callers.setRules(list)
 	s.callers.early.Store(!known)
 	return changed

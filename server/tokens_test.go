@@ -7,7 +7,9 @@ import (
 
 func TestTokensCanBeChanged(t *testing.T) {
 	s := &Server{}
-	s.callers.setTokens("old-admin", "old-read")
+	if err := s.SetTokens("old-admin", "old-read"); err != nil {
+		t.Fatal(err)
+	}
 	sent := func(token string) sender {
 		return s.callers.sender(&http.Request{Header: http.Header{"Authorization": {"Bearer " + token}}})
 	}

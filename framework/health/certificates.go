@@ -38,6 +38,22 @@ func certificateProblems(node string, c service.CertificateInfo) (found []servic
 	return found
 }
 
+// secretProblems finds a node that lacks a token or a key which its cluster uses.
+func secretProblems(node string, s *service.NodeSecrets, hasRules bool) (found []service.Problem) {
+	if s == nil {
+		return nil
+	}
+	if s.LacksToken && hasRules {
+		found = append(found, service.Problem{Name: "token-missing", Severity: service.Warning, Node: node, Command: "diarchy explain token-missing",
+			Text: "node " + node + " serves no clients, because the cluster has access rules and the node has no token: set client.token_file, and restart it"})
+	}
+	if len(s.GossipKeys) > 1 && slices.Contains(s.GossipKeys, "plain") {
+		found = append(found, service.Problem{Name: "gossip-unencrypted", Severity: service.Warning, Node: node, Command: "diarchy keyring",
+			Text: "node " + node + " has a gossip key, but still gossips without encryption too: when every node has the key, remove the line \"plain\" from its file"})
+	}
+	return found
+}
+
 // trustProblems finds the nodes that a change of the CA has left out. Their open connections hide that until a restart.
 func trustProblems(s *catalogue.State, sv Survey) (found []service.Problem) {
 	for _, n := range s.Nodes {

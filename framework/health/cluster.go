@@ -161,6 +161,7 @@ func nodeProblems(s *catalogue.State, n *catalogue.Node, a *Answer) (found []ser
 	if a.Reached {
 		found = append(found, deployProblems(n.Name, a.Info.Deploy)...)
 		found = append(found, certificateProblems(n.Name, a.certificate())...)
+		found = append(found, secretProblems(n.Name, a.Info.Secrets, len(s.Access) > 0)...)
 		found = append(found, copyProblems(n.Name, &a.Info)...)
 		found = append(found, dataDirProblems(n.Name, &a.Info)...)
 	}

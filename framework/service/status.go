@@ -386,6 +386,8 @@ type NodeSecrets struct {
 	// GossipKeys has the names of the keys that the node accepts, and "plain" if it accepts
 	// gossip without encryption.
 	GossipKeys []string `json:"gossip_keys"`
+	// LacksToken is true if the node has a client port without an administrator token.
+	LacksToken bool `json:"lacks_token,omitempty"`
 	// Certificate is nil without TLS.
 	Certificate *CertificateInfo `json:"certificate,omitempty"`
 }

@@ -23,5 +23,12 @@ func TestReplacedTokenNeedsNoSignal(t *testing.T) {
 		if status := ask(oldToken); status != http.StatusUnauthorized {
 			t.Errorf("the old token gets %d", status)
 		}
+		write(t, file, "# "+newToken)
+		eventually.True(t, "the withdrawn token is told to retry", func() bool { return ask(newToken) == http.StatusServiceUnavailable })
+		if status := ask(""); status != http.StatusUnauthorized {
+			t.Errorf("while the file has no token, a request without one gets %d", status)
+		}
+		write(t, file, newToken)
+		eventually.True(t, "the token works again", func() bool { return ask(newToken) == http.StatusOK })
 	})
 }

@@ -67,6 +67,8 @@ type Member struct {
 	// Other goroutines may read node and boot before they are set.
 	node atomic.Pointer[framework.Node]
 	boot atomic.Pointer[discovery.Bootstrapper]
+	// lacksToken is for service.NodeSecrets.
+	lacksToken atomic.Bool
 	// expiry has the metrics for the expiry of the certificates.
 	expiry []prometheus.Collector
 	// These end followMoves and followTwins, and wait for them. They are set before the pool is.

@@ -10,7 +10,7 @@ import (
 
 // secrets is the function for framework.NodeConfig.Secrets.
 func (m *Member) secrets() *service.NodeSecrets {
-	s := &service.NodeSecrets{}
+	s := &service.NodeSecrets{LacksToken: m.lacksToken.Load()}
 	if p := m.Pool(); p != nil {
 		s.GossipKeys = p.Keys()
 	}
@@ -26,6 +26,9 @@ func (m *Member) secrets() *service.NodeSecrets {
 	}
 	return s
 }
+
+// NoteNoToken makes the node report that its client port has no administrator token.
+func (m *Member) NoteNoToken() { m.lacksToken.Store(true) }
 
 // registerExpiry registers the metrics for the expiry and the reloading of the certificates.
 func (m *Member) registerExpiry() error {

@@ -47,6 +47,9 @@ func (p *Port) Open(ctx context.Context, n *assembly.Node) error {
 		s.TLS = n.Certs.Server()
 	}
 	p.Adjust(&s)
+	if s.AdminToken == "" {
+		n.Member.NoteNoToken()
+	}
 	if p.server, err = server.New(s); err != nil {
 		return errors.Join(err, l.Close())
 	}
@@ -60,7 +63,7 @@ func (p *Port) Open(ctx context.Context, n *assembly.Node) error {
 }
 
 func (p *Port) followTokens(n *assembly.Node, admin, reader string) {
-	p.tokens = &tokens{set: p.server.SetTokens, log: n.Log}
+	p.tokens = &tokens{set: p.server.SetTokensSuspending, log: n.Log}
 	p.tokens.use(n.Config.Client, admin, reader)
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stopTokens = cancel

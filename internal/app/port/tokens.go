@@ -1,6 +1,7 @@
 package port
 
 import (
+	"cmp"
 	"context"
 	"crypto/rand"
 	"fmt"
@@ -18,38 +19,51 @@ import (
 const (
 	// tokensEvery is the time between two readings of the token files.
 	tokensEvery = time.Second
+	// rewriteReadings is for how many readings an unfinished file counts as being rewritten.
+	rewriteReadings = 60
 	// tokenBytesMin is the length of the shortest token that takes effect without a signal.
 	tokenBytesMin = textfile.SecretBytesMin
 )
 
+// nobody stands in for the administrator's tokens while their file has none. Without any, the port would be open.
+var nobody = rand.Text()
+
 // tokens keeps the client port's tokens equal to those in the files.
 type tokens struct {
-	set func(admin, reader string) error
+	set func(admin, reader, suspended string) error
 	log *slog.Logger
 
 	mu            sync.Mutex
 	admin, reader tokenFile
+	inEffect      [3]string // the last arguments of "set"
 }
 
-// tokenFile is one of the two files. Its texts have one token a line.
+// tokenFile is one of the two files. While it can be read, only tokens that it has are valid. While it is unfinished,
+// no new ones are.
 type tokenFile struct {
-	path    string
-	valid   string // the tokens in effect
-	seen    string // the result of the last reading
-	problem string // the last problem that was logged
+	path       string
+	accepted   []string // the tokens of the last finished file
+	valid      []string // those of them that the file still has
+	unfinished int      // readings in a row
+	seen       *string  // the text of the last reading; nil if that has failed
+	problem    string   // the last problem that was logged
 }
 
 func (t *tokens) use(c config.Client, admin, reader string) {
-	t.admin, t.reader = tokenFile{path: c.TokenFile, valid: admin}, tokenFile{path: c.ReadonlyTokenFile, valid: reader}
+	file := func(path, text string) tokenFile {
+		list := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' })
+		return tokenFile{path: path, accepted: list, valid: list}
+	}
+	t.admin, t.reader, t.inEffect = file(c.TokenFile, admin), file(c.ReadonlyTokenFile, reader), [3]string{admin, reader}
 }
 
 // reload takes the files as they are: the operator has said that they are complete.
 func (t *tokens) reload(c config.Client) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	admin, reader, err := readTokens(c, tokensOf)
+	admin, reader, err := tokensIn(c)
 	if err == nil {
-		err = t.set(admin, reader)
+		err = t.set(admin, reader, "")
 	}
 	if err == nil {
 		t.use(c, admin, reader)
@@ -74,15 +88,17 @@ func (t *tokens) follow(ctx context.Context) {
 func (t *tokens) look() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	admin, adminErr := t.admin.read()
-	reader, readerErr := t.reader.read()
-	if admin != t.admin.valid || reader != t.reader.valid {
-		if err := t.set(admin, reader); err != nil {
-			if adminErr = err; admin != t.admin.valid && t.set(admin, t.reader.valid) == nil {
-				t.admin.valid = admin
-			}
+	adminErr := t.admin.read(&t.reader)
+	readerErr := t.reader.read(&t.admin)
+	next := [3]string{
+		cmp.Or(strings.Join(t.admin.valid, "\n"), nobody), strings.Join(t.reader.valid, "\n"),
+		strings.Join(slices.Concat(t.admin.suspended(), t.reader.suspended()), "\n"),
+	}
+	if next != t.inEffect {
+		if err := t.set(next[0], next[1], next[2]); err != nil {
+			adminErr = err
 		} else {
-			t.admin.valid, t.reader.valid = admin, reader
+			t.inEffect = next
 			t.log.Info("reloaded the token files")
 		}
 	}
@@ -90,24 +106,61 @@ func (t *tokens) look() {
 	t.reader.report(readerErr, t.log)
 }
 
-// read returns the tokens that should be in effect. A file may be half written, so a change counts
-// only when two readings in a row agree, and no new token looks cut off.
-func (f *tokenFile) read() (string, error) {
-	text, err := tokensOf(f.path)
-	settled := text == f.seen
-	f.seen = text
-	if err != nil || !settled {
-		return f.valid, err
+// read follows the file. That may be half written, so a change counts only when two readings in a row agree.
+func (f *tokenFile) read(other *tokenFile) error {
+	if f.path == "" {
+		return nil
 	}
-	valid := strings.Split(f.valid, "\n")
-	for token := range strings.SplitSeq(text, "\n") {
+	text, err := textfile.Read(f.path, textfile.SecretFileBytesMax)
+	if err != nil {
+		f.seen = nil
+		return fmt.Errorf("%w; the previous tokens stay valid", err)
+	}
+	if f.seen == nil || *f.seen != text {
+		f.seen = &text
+		return nil
+	}
+	list, err := f.finished(text, other.valid)
+	if err == nil {
+		f.accepted, f.valid, f.unfinished = list, list, 0
+		return nil
+	}
+	lines := strings.Split(textfile.TrimLines(text), "\n")
+	f.valid = slices.DeleteFunc(slices.Clone(f.accepted), func(token string) bool {
+		return !slices.Contains(lines, token) || slices.Contains(other.valid, token)
+	})
+	f.unfinished++
+	return fmt.Errorf("%w; only the previous tokens that it still has are valid", err)
+}
+
+// finished returns the tokens in a text, or why it cannot be the file's final one.
+func (f *tokenFile) finished(text string, ofOther []string) ([]string, error) {
+	list, err := textfile.Secrets(f.path, text)
+	if err != nil {
+		return nil, err
+	}
+	if len(list) == 0 {
+		return nil, fmt.Errorf("%s contains no token", f.path)
+	}
+	for _, token := range list {
 		begins := func(v string) bool { return strings.HasPrefix(v, token) }
-		if !slices.Contains(valid, token) && (len(token) < tokenBytesMin || slices.ContainsFunc(valid, begins)) {
-			return f.valid, fmt.Errorf("%s may be half written: a new token has fewer than %d characters, or is the beginning of a previous one; "+
-				"if that is intended, restart the node or send an agent SIGHUP", f.path, tokenBytesMin)
+		if !slices.Contains(f.accepted, token) && (len(token) < tokenBytesMin || slices.ContainsFunc(f.accepted, begins)) {
+			return nil, fmt.Errorf("%s may be half written: a new token has fewer than %d characters, or is the beginning of a previous one "+
+				"(if that is intended, restart the node or send an agent SIGHUP)", f.path, tokenBytesMin)
+		}
+		if slices.Contains(ofOther, token) {
+			return nil, fmt.Errorf("%s has a token that the other token file has too", f.path)
 		}
 	}
-	return text, nil
+	return list, nil
+}
+
+// suspended returns the tokens whose clients should retry, because the file may have them again in a moment.
+func (f *tokenFile) suspended() []string {
+	if f.unfinished > rewriteReadings {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(f.accepted), func(token string) bool { return slices.Contains(f.valid, token) })
 }
 
 // report logs each problem once.
@@ -116,7 +169,7 @@ func (f *tokenFile) report(err error, log *slog.Logger) {
 		f.problem = ""
 	} else if f.problem != err.Error() {
 		f.problem = err.Error()
-		log.Warn("the changed tokens cannot be used; keeping the previous ones", "err", err)
+		log.Warn("a changed token file cannot be used", "err", err)
 	}
 }
 
@@ -131,20 +184,15 @@ func Check(c *config.Config) (string, error) {
 	return "client.readonly_token_file", err
 }
 
-// tokensIn returns the tokens for a node's start. For a file with only a comment it makes a token
-// that nobody knows, so the port stays closed until the file has one.
+// tokensIn reads the two token files, and returns one token per line, or "" for a file that is not configured. For a
+// file with only a comment it makes a token that nobody knows, so the port stays closed until the file has one.
 func tokensIn(c config.Client) (admin, reader string, err error) {
-	return readTokens(c, func(file string) (string, error) {
+	read := func(file string) (string, error) {
 		if textfile.IsOneComment(file) {
 			return rand.Text(), nil
 		}
 		return tokensOf(file)
-	})
-}
-
-// readTokens reads the tokens from the two token files, which have one token per line. It
-// returns "" for a file that is not configured.
-func readTokens(c config.Client, read func(file string) (string, error)) (admin, reader string, err error) {
+	}
 	if admin, err = read(c.TokenFile); err != nil {
 		return "", "", err
 	}

@@ -6,35 +6,58 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/internal/app/config"
+	"github.com/diarchy/diarchy/server"
 )
 
 const oldToken, newToken = "the-first-token-of-this-test", "another-token-that-replaces-it"
 
-func TestUnfinishedTokenFilesChangeNothing(t *testing.T) {
-	dir, valid := t.TempDir(), ""
-	files := config.Client{TokenFile: write(t, dir+"/admin", oldToken), ReadonlyTokenFile: write(t, dir+"/reader", "reader")}
-	k := &tokens{log: slog.New(slog.DiscardHandler), set: func(admin, reader string) error { valid = admin + " " + reader; return nil }}
+func TestOnlyTokensThatTheFileHasAreValid(t *testing.T) {
+	const reader = "the-token-that-may-only-read"
+	dir, got := t.TempDir(), [3]string{}
+	files := config.Client{TokenFile: write(t, dir+"/admin", oldToken), ReadonlyTokenFile: write(t, dir+"/reader", reader)}
+	k := &tokens{log: slog.New(slog.DiscardHandler), set: func(admin, reader, suspended string) error {
+		got = [3]string{admin, reader, suspended}
+		return server.CheckTokens(admin, reader)
+	}}
 	if err := k.reload(files); err != nil {
 		t.Fatal(err)
+	}
+	for _, step := range []struct {
+		file, text string
+		looks      int
+		want       [3]string // administrator's, read-only, suspended
+	}{
+		{"admin", "", 1, [3]string{oldToken, reader}},
+		{"admin", "", 1, [3]string{nobody, reader, oldToken}},
+		{"admin", oldToken + "\n" + newToken[:3], 2, [3]string{oldToken, reader}},
+		{"admin", "# " + oldToken, 2, [3]string{nobody, reader, oldToken}},
+		{"admin", oldToken[:20], 2, [3]string{nobody, reader, oldToken}},
+		{"admin", newToken[:3], 2, [3]string{nobody, reader, oldToken}},
+		{"admin", "no longer valid\n" + newToken, 2, [3]string{nobody, reader, oldToken}},
+		{"admin", newToken[:20], 1, [3]string{nobody, reader, oldToken}},
+		{"admin", newToken, 2, [3]string{newToken, reader}},
+		{"reader", newToken, 2, [3]string{newToken, "", reader}},
+		{"reader", reader, 2, [3]string{newToken, reader}},
+		{"reader", "", rewriteReadings, [3]string{newToken, "", reader}},
+		{"reader", "", 2, [3]string{newToken}},
+		{"reader", reader, 2, [3]string{newToken, reader}},
+	} {
+		write(t, dir+"/"+step.file, step.text)
+		for range step.looks {
+			k.look()
+		}
+		if got != step.want {
+			t.Fatalf("after %d readings of %q in %s: %q, expected %q", step.looks, step.text, step.file, got, step.want)
+		}
 	}
 	if err := os.Remove(files.ReadonlyTokenFile); err != nil {
 		t.Fatal(err)
 	}
-	for _, step := range []struct {
-		text  string
-		looks int
-		want  string
-	}{
-		{"", 3, oldToken}, {"# a comment", 3, oldToken}, {newToken[:3], 3, oldToken}, {oldToken[:20], 3, oldToken},
-		{newToken[:20], 1, oldToken}, {newToken, 2, newToken},
-	} {
-		write(t, files.TokenFile, step.text)
-		for range step.looks {
-			k.look()
-		}
-		if valid != step.want+" reader" {
-			t.Fatalf("after %d readings of %q the tokens are %q", step.looks, step.text, valid)
-		}
+	write(t, files.TokenFile, oldToken)
+	k.look()
+	k.look()
+	if got != [3]string{oldToken, reader} {
+		t.Errorf("with a file that cannot be read: %q", got)
 	}
 }
 

@@ -26,7 +26,7 @@ var larger = map[string]int{
 	"framework/replica.applier":             131,
 	"framework/replica.shared":              65,
 	"raftengine.replica":                    83,
-	"server.Server":                         152,
+	"server.Server":                         151,
 	"server.rpc":                            73,
 	"storage/journal.Journal":               89,
 	"vsrengine.replica":                     121,

@@ -80,10 +80,17 @@ func TrimLines(text string) string {
 // look like a token. Otherwise a heading above the token would be a second valid token that
 // is easy to guess.
 func ReadSecrets(path string) ([]string, error) {
-	text, err := Read(path, secretBytesMax)
-	text = strings.TrimSpace(text)
-	if err != nil || text == "" {
+	text, err := Read(path, SecretFileBytesMax)
+	if err != nil {
 		return nil, err
+	}
+	return Secrets(path, text)
+}
+
+// Secrets is [ReadSecrets] for a file that has been read.
+func Secrets(path, text string) ([]string, error) {
+	if text = strings.TrimSpace(text); text == "" {
+		return nil, nil
 	}
 	if !strings.Contains(text, "\n") && text[0] != '#' {
 		return []string{text}, nil
@@ -108,7 +115,7 @@ func ReadSecrets(path string) ([]string, error) {
 // IsOneComment reports whether a file of tokens has only one line, which is a comment. Earlier
 // releases took that line for a token, so a node must still start with such a file.
 func IsOneComment(path string) bool {
-	text, _ := Read(path, secretBytesMax)
+	text, _ := Read(path, SecretFileBytesMax)
 	text = strings.TrimSpace(text)
 	return strings.HasPrefix(text, "#") && !strings.Contains(text, "\n")
 }
@@ -125,7 +132,8 @@ func ReadSecret(path string) (string, error) {
 // SecretBytesMin is the length below which a token is easy to guess.
 const SecretBytesMin = 16
 
-const secretBytesMax = 16 << 10
+// SecretFileBytesMax limits a file of tokens.
+const SecretFileBytesMax = 16 << 10
 
 // Decode converts text to UTF-8 without a byte order mark and with "\n" line endings.
 // Text without a mark is assumed to be UTF-8 and is not checked.
