@@ -60,7 +60,7 @@ type Config struct {
 	// Timing suits the node to the distance between nodes. The default is for one data centre.
 	Timing Timing
 
-	// TLS is required for addresses that are not loopback. Insecure turns this
+	// TLS and GossipKeyFile are required for addresses that are not loopback. Insecure turns this
 	// requirement off: then everyone who can reach the node can also write.
 	TLS      TLS
 	Insecure bool

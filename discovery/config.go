@@ -63,6 +63,8 @@ type Config struct {
 	// KeyFile is a file with the keys, and replaces Keys: see [LoadKeys]. A changed file
 	// takes effect within seconds.
 	KeyFile string
+	// KeepsKey refuses a change of the keys that leaves none.
+	KeepsKey bool
 	// Join lists sources of addresses to join; see ParseSource.
 	Join []string
 	// Timing defaults to LAN().

@@ -86,6 +86,11 @@ func LoadKeys(encrypt, encryptFile string) ([][]byte, error) {
 	return keys, nil
 }
 
+// HasKey reports whether a result of [LoadKeys] has more than [Plain].
+func HasKey(keys [][]byte) bool {
+	return slices.ContainsFunc(keys, func(key []byte) bool { return len(key) > 0 })
+}
+
 // keyFile is the file that a pool's keys come from.
 type keyFile struct {
 	mu      sync.Mutex
@@ -94,8 +99,8 @@ type keyFile struct {
 }
 
 // SetKeyFile replaces the pool's keys by those in another file. The pool also follows later
-// changes of this file, as it does for [Config.KeyFile]. The path "" ends encryption. On
-// error nothing changes.
+// changes of this file, as it does for [Config.KeyFile]. The path "" ends encryption, but see
+// [Config.KeepsKey]. On error nothing changes.
 func (p *Pool) SetKeyFile(path string) error {
 	f := &p.keyFile
 	f.mu.Lock()
@@ -113,6 +118,9 @@ func (p *Pool) readKeys(path string) (*keyring, error) {
 	keys, err := LoadKeys("", path)
 	if err != nil {
 		return nil, err
+	}
+	if p.cfg.KeepsKey && !HasKey(keys) {
+		return nil, invalid("no key is left, and this node must have one: to turn encryption off, restart it with insecure = true")
 	}
 	return newKeyring(p.cfg.Label, keys)
 }

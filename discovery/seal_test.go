@@ -113,6 +113,19 @@ func (s *syncBuffer) String() string {
 	return s.b.String()
 }
 
+func TestLastKeyIsKept(t *testing.T) {
+	c := config("n1")
+	c.KeyFile, c.KeepsKey = filepath.Join(t.TempDir(), "key"), true
+	writeFile(t, c.KeyFile, Keygen()+"\n"+Plain)
+	p := start(t, c)
+	writeFile(t, c.KeyFile+".plain", Plain)
+	for _, file := range []string{"", c.KeyFile + ".plain"} {
+		if err := p.SetKeyFile(file); err == nil || len(p.Keys()) != 2 {
+			t.Errorf("%q leaves the keys %v: %v", file, p.Keys(), err)
+		}
+	}
+}
+
 func TestKeyFileIsFollowed(t *testing.T) {
 	k1, k2 := Keygen(), Keygen()
 	name := func(k string) string { return KeyName(mustKeys(t, k)[0]) }

@@ -152,6 +152,8 @@ func addAccess(ctx context.Context, cmd *cobra.Command, t *target, a *pb.Access,
 		if err := saveToken(file, token); err != nil {
 			return err
 		}
+	} else if err := protectOutput(cmd); err != nil {
+		return err
 	}
 	if err := t.AddAccess(ctx, a, token); err != nil {
 		if file != "" && client.HappenedOf(err) == client.No {

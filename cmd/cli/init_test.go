@@ -68,7 +68,7 @@ func TestValidateChecksTheSourceOfTheCertificate(t *testing.T) {
 	}{
 		{"--tls-ca-key-file ca-key.pem", 0, "is valid"},
 		{"--tls-ca-key-file n1-key.pem", 1, "belongs to no authority"},
-		{"--tls-ca-key-file ca-key.pem --tls-ca-file=", 1, "tls.ca_file is not set"},
+		{"--tls-ca-key-file ca-key.pem --tls-ca-file=", 1, "tls.ca_file is empty"},
 		{"--tls-ca-key-file ca-key.pem --tls-cert-file n1.pem", 1, "leave one of the two out"},
 		{"--tls-ca-key-file ca-key.pem --tls-hosts lb:7960", 1, "without a port"},
 		{"--tls-cert-file n1.pem --tls-key-file n1-key.pem", 0, "not valid for 127.0.0.1, which this node advertises"},

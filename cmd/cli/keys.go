@@ -1,6 +1,8 @@
 package cli
 
 import (
+	"fmt"
+	"os"
 	"runtime"
 
 	"github.com/diarchy/diarchy/discovery"
@@ -11,14 +13,33 @@ import (
 func keygenCommand(stdio) *cobra.Command {
 	return &cobra.Command{
 		Use: "keygen", Short: "Generate a gossip key or an access token",
-		Long:    "Print 32 random bytes in base64. Use them as the key in gossip.encrypt_file or as the\ntoken in client.token_file.",
-		Example: "  diarchy keygen > gossip.key && chmod 600 gossip.key",
+		Long:    "Print 32 random bytes in base64. Use them as the key in gossip.encrypt_file or as the\ntoken in client.token_file. If the output goes to a file that every user can read, only its\nowner can afterwards.",
+		Example: "  diarchy keygen > gossip.key",
 		Args:    exactly(),
 		RunE: func(cmd *cobra.Command, _ []string) error {
+			if err := protectOutput(cmd); err != nil {
+				return err
+			}
 			key := discovery.Keygen()
 			return done(cmd, map[string]string{"key": key}, "%s", key)
 		},
 	}
+}
+
+// protectOutput prepares for printing a secret. A shell creates the file after ">" with the mode of any other file.
+// A file that is closed to others keeps its mode, because a node may read it through its group.
+func protectOutput(cmd *cobra.Command) error {
+	file, ok := rawOutput(cmd).(*os.File)
+	if !ok || runtime.GOOS == "windows" {
+		return nil
+	}
+	if info, err := file.Stat(); err != nil || !info.Mode().IsRegular() || info.Mode().Perm()&0o006 == 0 {
+		return nil
+	}
+	if err := file.Chmod(0o600); err != nil {
+		return fmt.Errorf("no secret was made, because every user could read the output's file: %w", err)
+	}
+	return nil
 }
 
 type versionInfo struct {

@@ -39,9 +39,10 @@ docker stop one
 
 step three nodes
 cp -r "$here/../../deploy/compose" "$work"
-mkdir -p "$work/compose/secrets"
+mkdir -m 700 "$work/compose/secrets"
 for secret in gossip.key token; do docker run --rm --network none "$image" keygen >"$work/compose/secrets/$secret"; done
 touch "$work/compose/secrets/signers"
+chmod 644 "$work"/compose/secrets/*
 export DIARCHY_VERSION=${image#diarchy:}
 "${compose[@]}" up --detach
 on() { docker exec "diarchytest_$1_1" "${@:2}"; }

@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"net/http"
 	"os"
+	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -41,14 +42,13 @@ func TestWhatIsUnwiseGetsAWarning(t *testing.T) {
 	plugin := fmt.Sprintf("client { token_file = \"DIR/key\" }\nplugin \"p\" {\npath = \"DIR/p\"\nsha256 = %q\n}", sumOfText(t, dir+"/p", "#!/bin/sh\n"))
 	for _, c := range []struct{ gossip, text, want string }{
 		{open + `encrypt_file = "DIR/key"`, `client { token_file = "DIR/shared" }`, ""},
-		{open, "", "is beyond loopback without gossip.encrypt_file"},
+		{open, "insecure = true", "is beyond loopback without gossip.encrypt_file"},
 		{open + `encrypt_file = "DIR/both"`, "", `it has the line "plain"`},
 		{`encrypt_file = "DIR/public"`, "", `gossip.encrypt_file = "DIR/public" is open to every user`},
 		{"", `client { token_file = "DIR/public" }`, `client.token_file = "DIR/public" is open to every user`},
 		{"", `client { token_file = "DIR/short" }`, "fewer than 16 characters"},
 		{"", `client { token_file = "DIR/comment" }`, "lets nobody in"},
 		{"", `client { token_file = "DIR/remark" }`, "the whole line is the token"},
-		{"", `client { token_file = "" }`, "client.token_file is set to nothing"},
 		{"", daily + "to = \"s3://b\"\ns3 { credentials_file = \"DIR/s3\" }\n}", "every backup will fail"},
 		{"", daily + fmt.Sprintf("to = \"DIR\"\nrecipients = [%q, %q]\n}", classic.Recipient(), hybrid.Recipient()), "every backup will fail"},
 		{"", plugin, map[bool]string{true: `plugin "p" runs as root`}[os.Geteuid() == 0]},
@@ -67,6 +67,59 @@ func TestWhatIsUnwiseGetsAWarning(t *testing.T) {
 	conf, _ := configtext.Parse("node.hcl", fmt.Appendf(nil, "name = \"n1\"\nzone = \"rack 1\"\ndata_dir = %q", dir))
 	if ps := conf.Check(config.Known{}); ps.Err() != nil || !strings.Contains(fmt.Sprint(ps), "is refused by the cluster") {
 		t.Errorf("an invalid zone of an existing node: %v", ps)
+	}
+}
+
+func TestMissingProtectionStopsTheStart(t *testing.T) {
+	t.Parallel()
+	dir := t.TempDir()
+	refusal := func(environ ...string) string {
+		conf, ps := configtext.Load(configtext.Sources{Environ: append(environ, "DIARCHY_NAME=n1", "DIARCHY_DATA_DIR="+dir+"/d")})
+		return fmt.Sprint(append(ps, conf.Check(program.Known())...).Err())
+	}
+	for _, name := range strings.Fields("CLIENT_TOKEN_FILE CLIENT_READONLY_TOKEN_FILE GOSSIP_ENCRYPT_FILE TLS_CA_FILE TLS_CERT_FILE " +
+		"TLS_KEY_FILE TLS_CA_KEY_FILE BACKUP_S3_CREDENTIALS_FILE BACKUP_RECIPIENTS") {
+		if got := refusal("DIARCHY_" + name + "="); !strings.Contains(got, "is empty") || !strings.Contains(got, name) {
+			t.Errorf("an empty %s: %s", name, got)
+		}
+	}
+	plain := "DIARCHY_GOSSIP_ENCRYPT_FILE=" + write(t, dir+"/plain", discovery.Plain)
+	for _, c := range []struct {
+		environ []string
+		want    string
+	}{
+		{nil, "without gossip.encrypt_file"}, {[]string{plain}, "has only the line"}, {[]string{plain, "DIARCHY_INSECURE=true"}, "<nil>"},
+	} {
+		if got := refusal(append(c.environ, "DIARCHY_GOSSIP_BIND=0.0.0.0:7946", "DIARCHY_GOSSIP_ADVERTISE=127.0.0.1:7946")...); !strings.Contains(got, c.want) {
+			t.Errorf("gossip beyond loopback with %v: %s", c.environ, got)
+		}
+	}
+}
+
+func TestSecretThatEveryUserCanReadStopsTheStart(t *testing.T) {
+	if runtime.GOOS == "windows" {
+		t.Skip("files have no modes")
+	}
+	dir, err := os.MkdirTemp("/tmp", "public") // TMPDIR may be private
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = os.RemoveAll(dir) })
+	file, link := write(t, dir+"/token", newToken), t.TempDir()+"/link"
+	if err := os.Symlink(file, link); err != nil {
+		t.Fatal(err)
+	}
+	for _, c := range []struct {
+		dir, file os.FileMode
+		starts    bool
+	}{{0o755, 0o644, false}, {0o711, 0o602, false}, {0o755, 0o640, true}, {0o750, 0o644, true}} {
+		if err := errors.Join(os.Chmod(dir, c.dir), os.Chmod(file, c.file)); err != nil {
+			t.Fatal(err)
+		}
+		conf, _ := configtext.Parse("node.hcl", fmt.Appendf(nil, "name = \"n1\"\ndata_dir = %q\nclient { token_file = %q }", dir+"/d", link))
+		if err := conf.Check(config.Known{}).Err(); (err == nil) != c.starts || err != nil && !strings.Contains(err.Error(), "chmod") {
+			t.Errorf("mode %s in a directory of mode %s: %v", c.file, c.dir, err)
+		}
 	}
 }
 

@@ -110,7 +110,7 @@ func (n *Node) memberConfig() member.Config {
 		},
 		Gossip: discovery.Config{
 			Bind: c.Gossip.Bind, Advertise: c.Gossip.Advertise, Label: c.Gossip.Label, KeyFile: c.Gossip.EncryptFile, Join: c.Gossip.Join,
-			Timing: timings[c.Gossip.Timing](),
+			Timing: timings[c.Gossip.Timing](), KeepsKey: c.NeedsGossipKey(),
 		},
 		Expect: c.Gossip.BootstrapExpect, Certs: n.Certs,
 		Listen: func(ctx context.Context) (net.Listener, error) { return n.Listen(ctx, "peer.bind", c.Peer.Bind) },

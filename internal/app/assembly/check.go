@@ -73,6 +73,9 @@ func checkAnnounced(c *config.Config) (string, error) {
 
 func checkGossipKeys(c *config.Config) (string, error) {
 	keys, err := discovery.LoadKeys("", c.Gossip.EncryptFile)
+	if len(keys) > 0 && c.NeedsGossipKey() && !discovery.HasKey(keys) {
+		return "gossip.encrypt_file", fmt.Errorf("it has only the line %q, so %s; add a key from 'diarchy keygen'", discovery.Plain, config.OpenGossipRisk)
+	}
 	if slices.ContainsFunc(keys, func(key []byte) bool { return len(key) == 0 }) && !loopback.Addr(c.Gossip.Bind) {
 		return "gossip.encrypt_file", config.Warning(fmt.Sprintf("it has the line %q, so %s; remove the line when every node has a key", discovery.Plain, config.OpenGossipRisk))
 	}

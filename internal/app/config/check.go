@@ -179,6 +179,7 @@ func (k *checker) hostName() string {
 
 func (k *checker) security() {
 	c := k.c
+	k.emptySecrets()
 	k.certificates()
 	if file := c.Gossip.EncryptFile; file != "" {
 		k.readable("gossip.encrypt_file", file, "the pool's key ('diarchy keygen' makes one)")
@@ -189,6 +190,8 @@ func (k *checker) security() {
 		k.refuse("client.readonly_token_file", "is set but %s is not: without it everyone is an administrator", c.Spell("client.token_file"))
 	}
 	k.exposed()
+	k.openGossip()
+	k.publicSecrets()
 	k.unwise()
 }
 
@@ -206,6 +209,7 @@ func (k *checker) certificates() {
 		{"tls.key_file", c.TLS.KeyFile, "the key of this node's certificate", !issues},
 	} {
 		switch {
+		case k.refused[f.path]:
 		case f.file != "" && !f.needed:
 			k.refuse(f.path, "is set, but with tls.ca_key_file the node issues its own certificate: leave one of the two out")
 		case f.file != "":

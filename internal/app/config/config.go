@@ -19,7 +19,7 @@ type Config struct {
 	// Name is unique in the gossip pool. DataDir holds the node's data.
 	Name    string
 	DataDir string
-	// Insecure allows other machines to reach the ports even if TLS or the token is
+	// Insecure allows other machines to reach the ports even if TLS, the token or the gossip key is
 	// missing.
 	Insecure bool
 	// ManualUpgrade keeps the cluster at its feature level until 'diarchy upgrade finish'.

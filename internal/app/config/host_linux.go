@@ -86,3 +86,8 @@ func parseAddrs(addrs []syscall.NetlinkMessage, idle map[uint32]bool) (out []Hos
 	}
 	return out
 }
+
+func isMountedReadOnly(file string) bool {
+	var fs unix.Statfs_t
+	return unix.Statfs(file, &fs) == nil && fs.Flags&unix.ST_RDONLY != 0
+}

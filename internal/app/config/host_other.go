@@ -24,3 +24,6 @@ func HostAddrs() ([]HostAddr, error) {
 	}
 	return out, nil
 }
+
+// isMountedReadOnly is for containers, which run on Linux.
+func isMountedReadOnly(string) bool { return false }

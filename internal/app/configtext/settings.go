@@ -26,7 +26,7 @@ type sizeInt struct{ to *int }
 var nodeSettings = []setting[config.Config]{
 	{"name", "this node's name, unique in the gossip pool (default: the one in the data directory, or else the host name)", func(c *config.Config) any { return &c.Name }},
 	{"data_dir", "directory for the node's data", func(c *config.Config) any { return &c.DataDir }},
-	{"insecure", "allow other hosts to reach the ports without TLS and a token", func(c *config.Config) any { return &c.Insecure }},
+	{"insecure", "allow other hosts to reach the ports without TLS, a token and a gossip key", func(c *config.Config) any { return &c.Insecure }},
 	{"manual_upgrade", "after an upgrade of all nodes, wait for 'diarchy upgrade finish' before using new formats", func(c *config.Config) any { return &c.ManualUpgrade }},
 	{"zone", "failure domain of this node, such as its rack; each group's replicas are spread over zones", func(c *config.Config) any { return &c.Zone }},
 	{"replace_after", "move a node's replicas to other nodes once it has been gone this long (default: never)", func(c *config.Config) any { return &c.ReplaceAfter }},

@@ -13,13 +13,12 @@ import (
 )
 
 func TestOpenGuardsTheGossipKey(t *testing.T) {
-	var log strings.Builder
 	c := diarchy.Config{
-		Name: "n1", Dir: t.TempDir(), Machines: map[string]fsm.Factory{"m": nil}, Logger: slog.New(slog.NewTextHandler(&log, nil)),
+		Name: "n1", Dir: t.TempDir(), Machines: map[string]fsm.Factory{"m": nil}, Logger: slog.New(slog.DiscardHandler),
 		Gossip: "0.0.0.0:0", TLS: diarchy.TLS{CAFile: t.TempDir() + "/none"}, // which ends Open before it opens a port
 	}
-	if _, err := diarchy.Open(t.Context(), c); err == nil || !strings.Contains(log.String(), "without Config.GossipKeyFile") {
-		t.Errorf("open gossip: %v\n%s", err, &log)
+	if _, err := diarchy.Open(t.Context(), c); err == nil || !strings.Contains(err.Error(), "without Config.GossipKeyFile") {
+		t.Errorf("open gossip: %v", err)
 	}
 	c.GossipKeyFile = discovery.Keygen()
 	if _, err := diarchy.Open(t.Context(), c); !errors.Is(err, fs.ErrNotExist) || strings.Contains(err.Error(), c.GossipKeyFile[:20]) {
