@@ -80,12 +80,12 @@ func TestDeployedConfigurations(t *testing.T) {
 	write(t, filepath.Join(dir, "signers"), "")
 	write(t, filepath.Join(dir, "token"), "x")
 	for _, file := range files {
-		text := strings.NewReplacer("/var/lib/diarchy", dir+"/data", "/run/secrets", dir, "/run/diarchy", dir).Replace(readAll(t, file))
+		text := strings.NewReplacer("/var/lib/diarchy", dir+"/data", "/run/secrets", dir, "/run/diarchy", dir, "/etc/diarchy/local", dir).Replace(readAll(t, file))
 		args := []string{"validate", write(t, dir+"/node.hcl", text), "--name", "diarchy-0"}
 		for _, port := range []string{"gossip", "peer", "client"} { // this machine may have several addresses
 			args = append(args, "--"+port+"-advertise", "10.0.0.1:1000")
 		}
-		if strings.Contains(text, "ca_file") {
+		if strings.Contains(text, "ca_file") && !strings.Contains(text, "ca_key_file") {
 			args = append(args, "--tls-cert-file", dir+"/diarchy-0.pem", "--tls-key-file", dir+"/diarchy-0-key.pem")
 		}
 		if out := must(t, args...); !strings.HasSuffix(out, "the configuration is valid\n") {

@@ -15,6 +15,7 @@ cp "$dist"/diarchy-*-linux-"$(dpkg --print-architecture)".deb "$root/fresh/dist/
 unshare --net --mount --pid --fork --kill-child --mount-proc="$root/fresh/proc" \
   sh -c 'ip link set lo up && exec chroot "$0" bash -euo pipefail -s' "$root/fresh" <<'INSIDE'
 export LC_ALL=C DEBIAN_FRONTEND=noninteractive
+export DIARCHY_CA_FILE=/etc/diarchy/local/ca.pem DIARCHY_TOKEN_FILE=/etc/diarchy/local/token
 step() { echo "== $*"; }
 run() { # the service's command, as its user, while the given command runs
   local unit=/usr/lib/systemd/system/diarchy.service
@@ -30,11 +31,16 @@ step install
 dpkg --install /dist/diarchy.deb
 diarchy validate /etc/diarchy/node.hcl
 run diarchy kv put greeting hello
+refused() { ! "$@"; }
+run refused env -u DIARCHY_TOKEN_FILE diarchy kv get greeting
+refused setpriv --reuid nobody --regid nogroup --clear-groups cat $DIARCHY_TOKEN_FILE
+token=$(cat $DIARCHY_TOKEN_FILE)
 
 step upgrade
 echo '# changed by the administrator' >>/etc/diarchy/node.hcl
 dpkg --install /dist/diarchy.deb
 grep -q 'changed by' /etc/diarchy/node.hcl
+[ "$(cat $DIARCHY_TOKEN_FILE)" = "$token" ]
 [ "$(run diarchy kv get greeting | tail -1)" = hello ]
 
 step remove

@@ -53,6 +53,8 @@ def _is_loopback(address: str) -> bool:
 def _addresses(given: Sequence[object]) -> list[str]:
     texts = [text for each in given for text in (each if isinstance(each, Iterable) and not isinstance(each, str) else [each])]
     addresses = [address.strip() for text in texts for address in str(text).split(",")]
-    if not addresses or not all(ADDRESS.fullmatch(a.removeprefix(_HTTP)) and int(a.rpartition(":")[2]) < 1 << 16 for a in addresses):
+    if not addresses or not all(
+        ADDRESS.fullmatch(a.removeprefix(_HTTP)) and int(a.rpartition(":")[2]) < 1 << 16 for a in addresses
+    ):
         raise ValueError(f"expected the client ports of some nodes as host:port, not {texts!r}")
     return addresses
