@@ -161,7 +161,7 @@ var Table = []Row{
 	{CodeMachineDown, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
 		"The replica's state machine is not running. It is being restarted, or `group status` says why not."},
 	{CodeMachineHalted, no, connect.CodeFailedPrecondition, http.StatusServiceUnavailable, 1, Return,
-		"The group is halted: one command crashes its state machine on every replica. The message names the command; `group resolve` unblocks the group. Or its voters [compute different results](../runbooks/replicas-diverged.md), and none has a majority."},
+		"The group is halted: one command crashes its state machine on every replica. The message names the command; `group resolve` unblocks the group. Or its voters [have different results or states](../runbooks/replicas-diverged.md), and none has a majority."},
 	{CodeStopped, no, connect.CodeUnavailable, http.StatusServiceUnavailable, 1, Elsewhere,
 		"The replica or node has stopped, is stopping, or is still starting."},
 	{CodeGroupDown, no, connect.CodeFailedPrecondition, http.StatusServiceUnavailable, 1, Return,

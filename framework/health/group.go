@@ -87,6 +87,7 @@ func Group(s *catalogue.State, g *catalogue.Group, reports Reports, away ...engi
 	h.Tied, h.Standby = g.IsTied(), standbyOf(s, g, &leader)
 	if h.Serves {
 		setSurvival(s, h, working)
+		h.Serves = !isStoppedByDispute(&gs, leader.Status.Digests) // it still has a quorum, so it holds up no restart
 	}
 	h.MoveAdvances = moveAdvances(g.Move, &gs, &leader)
 	h.Problems, gs.Problems = groupProblems(s, g, &gs, reports, &leader, away), []string{}

@@ -409,14 +409,21 @@ func (e *examination) checkDigests(leader *Report) {
 			e.add(service.Warning, "not-compared", name, "the results of replica %s have not been compared with the others' since command %d", name, s.Silent)
 		}
 	}
-	impact := "none is quarantined"
-	if !e.System && d.VotersDisagree(e.Membership) {
-		impact = "the group takes no commands"
-	}
 	if len(results) > 1 { // otherwise the replicas that differed are quarantined, or have left
 		e.add(service.Critical, "disputed", "", "the state machines of %s compute different results, and no majority agrees on one: %s; see 'diarchy group rebuild'%s",
-			strings.Join(disputed, ", "), impact, service.DriftHint).Command = "diarchy group rebuild --help"
+			strings.Join(disputed, ", "), e.impactOfDispute(d), service.DriftHint).Command = "diarchy group rebuild --help"
 	}
+}
+
+func (e *examination) impactOfDispute(d *service.DigestReport) string {
+	if isStoppedByDispute(e.GroupStatus, d) {
+		return "the group takes no commands"
+	}
+	return "none is quarantined"
+}
+
+func isStoppedByDispute(gs *service.GroupStatus, d *service.DigestReport) bool {
+	return !gs.System && d.VotersDisagree(gs.Membership)
 }
 
 // willBeCompared reports whether a replica that has missed a comparison, as in a restart, takes part in

@@ -206,6 +206,26 @@ func TestProblemsAndTheirCommands(t *testing.T) {
 	}
 }
 
+func TestGroupThatADisputeHasStoppedDoesNotServe(t *testing.T) {
+	for name, d := range map[string]service.DigestReport{
+		"disputed": {Standings: []service.Standing{{Node: "a", Disputed: 5, Digest: 1}, {Node: "b", Disputed: 5, Digest: 2}}},
+		statesDiffer: {States: service.StateVerdict{Standings: []service.StateStanding{
+			{Node: "a", Differs: true, DisputedHash: 1}, {Node: "b", Differs: true, DisputedHash: 2}}}},
+	} {
+		s, rs := state(3), reports("Lff")
+		leader := rs["a"]
+		leader.Status.Digests = &d
+		rs["a"] = leader
+		gs := Group(s, &s.Groups[0], rs)
+		if p := gs.Health.Problems; gs.Health.Serves || len(p) != 1 || p[0].Name != name || !strings.Contains(p[0].Text, "takes no commands") {
+			t.Errorf("%s: %+v", name, gs.Health)
+		}
+		if needed := NeededBy(&gs); needed != nil {
+			t.Errorf("%s: the nodes %v may not restart", name, needed)
+		}
+	}
+}
+
 func TestNoSkipIsAdvisedForWhatANewBuildDiesOn(t *testing.T) {
 	s, rs := state(3), reports("Lff")
 	ofC(func(s *service.ReplicaStatus) {

@@ -77,6 +77,7 @@ func (e *examination) checkQuorum() {
 		e.addInstead(lacksQuorum, "quorum-lost", "the quorum is lost: %d of %d voters are live, %d are needed; if the others are permanently gone, see 'diarchy group recover'",
 			c.live, h.Voters, need).Command = "diarchy group recover --help"
 	case slices.ContainsFunc(e.found, named("halted")), e.lacksOnlyStragglers():
+	case isStoppedByDispute(e.GroupStatus, Of(e.GroupStatus, e.Leader).Digests):
 	case !h.Serves && e.Leader != "":
 		e.addLeaderDown()
 	case h.Serves && h.Survives == 0 && h.Voters > 2:

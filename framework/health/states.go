@@ -58,8 +58,8 @@ func (e *examination) checkStates(leader *Report) {
 	e.addDamage(damaged, &leader.Status)
 	if len(differing) > 0 {
 		e.add(service.Critical, statesDiffer, "", "the whole state of %s differs from other replicas', and no majority with the same "+
-			"build and without a finding decides: none is quarantined; see 'diarchy group rebuild'%s",
-			namesOf(differing), service.DriftHint).Command = "diarchy group rebuild --help"
+			"build and without a finding decides: %s; see 'diarchy group rebuild'%s",
+			namesOf(differing), e.impactOfDispute(d), service.DriftHint).Command = "diarchy group rebuild --help"
 	}
 	if d.States.Misses >= missesWarnMin && leader.Status.States.Checkable {
 		p := e.add(service.Warning, "states-unchecked", "", "the last %d checks of the replicas' states were not completed", d.States.Misses)

@@ -74,6 +74,22 @@ func TestDisputeStopsTheGroupUntilARebuildMakesAMajority(t *testing.T) {
 	})
 }
 
+func TestStatesThatDifferStopTheGroupAlthoughResultsAgree(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := newCheckedTrio(t, nil)
+		leader := c.trio[0]
+		c.disks[1].spoil(t, flippedRow)
+		c.disks[2].spoil(t, zeroedPage)
+		leader.outcomes()
+		leader.expectServing("while two voters differ", engine.ErrHalted)
+		if _, err := leader.g.Backup(t.Context(), io.Discard); err != nil {
+			t.Errorf("a backup: %v", err)
+		}
+		leader.must(leader.g.Rebuild(t.Context(), "b", func(ctx context.Context) error { return leader.cfg.SendState(ctx, "b") }))
+		leader.expectServing("after a rebuild", nil)
+	})
+}
+
 func TestRestoreEndsADispute(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		all := newDispute(t, nil)

@@ -16,7 +16,7 @@ import (
 
 var (
 	errQuarantined = engine.ErrMaybe.Because("this replica was quarantined before it could answer: its results differ from the group's")
-	errDisputed    = engine.ErrMaybe.Because("the command was executed, but the voters' results differ, and no majority agrees on one")
+	errDisputed    = engine.ErrMaybe.Because("the command was executed, but the voters' results or states differ, and no majority agrees on one")
 	errHandingOver = engine.ErrNotLeader.Because("this replica is quarantined and hands leadership over")
 )
 
@@ -65,14 +65,14 @@ func (m *member) whyQuarantined() error {
 	return errHandingOver
 }
 
-// checkVotersAgree is the refusal of commands and linearizable reads while the voters' results differ without a majority.
+// checkVotersAgree is the refusal of commands and linearizable reads while the voters' results or states differ without a majority.
 // The system group is exempt, because the remedies need it.
 func checkVotersAgree(s *shared) error {
 	d, name := s.compared.Load(), s.cfg.Identity.Name
-	if d.Disputed() == 0 || name == service.SystemGroup || !d.VotersDisagree(s.source.status().Membership) {
+	if !d.HasDispute() || name == service.SystemGroup || !d.VotersDisagree(s.source.status().Membership) {
 		return nil
 	}
-	return engine.ErrHalted.Because("group %q takes no commands and no linearizable reads: its voters compute different results, and no majority agrees on one; "+
+	return engine.ErrHalted.Because("group %q takes no commands and no linearizable reads: its voters have different results or states, and no majority agrees on one; "+
 		"see 'diarchy group status %[1]s'", name)
 }
 

@@ -48,7 +48,7 @@ func (g *Group) ReadsAsFollower() bool {
 	if !f.pays.Load() || g.StandsAside() || g.a.captures.holdsUp() {
 		return false
 	}
-	if g.a.compared.Load().Disputed() > 0 { // this replica's state may be the one that differs
+	if g.a.compared.Load().HasDispute() { // this replica's state may be the one that differs
 		return false
 	}
 	if now, ok := g.cfg.now(); !ok || g.timekeeper.timeIsOld(now) { // only the leader can commit a newer time

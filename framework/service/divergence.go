@@ -88,12 +88,34 @@ func (d *DigestReport) Disputed() (n int) {
 	return n
 }
 
-// VotersDisagree reports whether the results of voters differ, and no majority of them has the same. The group then
-// refuses commands and linearizable reads, because its responses would depend on which voter leads.
+// HasDispute reports whether the results or the states of any replicas differ without a majority.
+func (d *DigestReport) HasDispute() bool {
+	return d != nil && (d.Disputed() > 0 || d.States.IsDisputed())
+}
+
+// VotersDisagree reports whether the results or the whole states of voters differ, and no majority of them has the same.
+// The group then refuses commands and linearizable reads, because its responses would depend on which voter leads.
 func (d *DigestReport) VotersDisagree(members engine.Membership) bool {
-	if d.Disputed() == 0 {
-		return false
+	return d.HasDispute() && (d.resultsDisagree(members) || d.statesDisagree(members))
+}
+
+func (d *DigestReport) statesDisagree(members engine.Membership) bool {
+	holders := map[uint64]int{}
+	voters, most := 0, 0
+	for _, m := range members.Members {
+		if m.Suffrage != engine.Voter || d.Quarantined(m.ID) {
+			continue
+		}
+		voters++
+		if hash := d.States.Standing(m.ID).DisputedHash; hash != 0 {
+			holders[hash]++
+			most = max(most, holders[hash])
+		}
 	}
+	return len(holders) > 1 && 2*most <= voters
+}
+
+func (d *DigestReport) resultsDisagree(members engine.Membership) bool {
 	holders := map[uint64]int{}
 	voters, most, rebuilt := 0, 0, 0
 	for _, m := range members.Members {

@@ -82,10 +82,10 @@ type GroupHealth struct {
 	Voters  int `json:"voters"`
 	Working int `json:"working"`
 	Wanted  int `json:"wanted"`
-	// Survives is how many more voters the group can lose; 0 if it does not serve.
+	// Survives is how many more voters the group can lose; 0 if it has no working leader with a quorum.
 	Survives int `json:"survives"`
 	// SurvivesZones is how many whole zones it can lose now, whichever they are. If that is none, NeedsZones has those
-	// whose loss would stop it. Both are empty if it does not serve, or if no node has a zone.
+	// whose loss would stop it. Both are empty in the same case, or if no node has a zone.
 	SurvivesZones int      `json:"survives_zones,omitempty"`
 	NeedsZones    []string `json:"needs_zones,omitempty"`
 	// MoveAdvances is true while the new replica of a move is starting, or getting closer to the leader's state.

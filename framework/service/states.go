@@ -82,6 +82,9 @@ type StateStanding struct {
 	// majority of the voters had, with one build and without a finding.
 	Agrees  bool `json:"agrees,omitempty"`
 	Vouched bool `json:"vouched,omitempty"`
+	// DisputedHash is the hash of a voter whose state has differed from that of another with its build, while no
+	// majority of the voters had one hash. It is 0 again once a check finds such a majority, or the replica is rebuilt.
+	DisputedHash uint64 `json:"disputed_hash,omitempty"`
 	// MendedAt is when it was last rebuilt after a check had quarantined it.
 	MendedAt time.Time `json:"mended_at,omitzero"`
 }
@@ -92,6 +95,11 @@ func (v *StateVerdict) Standing(id engine.NodeID) StateStanding {
 		return v.Standings[i]
 	}
 	return StateStanding{Node: id}
+}
+
+// IsDisputed reports whether any replica has a DisputedHash.
+func (v *StateVerdict) IsDisputed() bool {
+	return slices.ContainsFunc(v.Standings, func(s StateStanding) bool { return s.DisputedHash != 0 })
 }
 
 // MendEvery is the least time between two rebuilds of one replica that nobody has asked for.

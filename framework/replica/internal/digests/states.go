@@ -188,6 +188,25 @@ func (j *jury) amend(s *service.StateStanding, m *memberResult, check engine.Pos
 		s.Differs = !s.Agrees
 	}
 	s.Vouched = j.isVouched(m)
+	switch {
+	case j.has(j.isOfMajority):
+		s.DisputedHash = 0
+	case m.hash != 0 && (s.DisputedHash != 0 || j.hasRival(m)):
+		s.DisputedHash = m.hash
+	}
+}
+
+// isOfMajority reports whether a majority of all voters has a member's hash, as copies or with other builds too.
+func (j *jury) isOfMajority(m *memberResult) bool {
+	return m.hash != 0 && 2*j.count(func(o *memberResult) bool { return o.is(isVoter) && o.hash == m.hash }) > j.voters
+}
+
+// hasRival reports whether a voter's state differs from that of another voter with its build. Another build or
+// interpreter may write the same state with other bytes, so its hash proves no difference.
+func (j *jury) hasRival(m *memberResult) bool {
+	return m.is(isVoter) && j.has(func(o *memberResult) bool {
+		return o.is(isVoter) && o.hash != 0 && o.hash != m.hash && o.build == m.build
+	})
 }
 
 // prevails reports whether a hash is that of the voters' majority, however many learners have another. If there is no such

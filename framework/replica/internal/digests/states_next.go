@@ -87,7 +87,7 @@ func (p *Panel) IsCheckDue() bool {
 		return false
 	case p.anyMember(p.bringsNewBuild):
 		return owed <= credit+newBuildAdvance*costFactor*v.Cost
-	case p.anyMember(p.isSuspect), p.anyMember(p.mayBeCleared):
+	case p.anyMember(p.isSuspect), p.anyMember(p.mayBeCleared), v.IsDisputed() && p.anyMember(p.isUnchecked):
 		// Queries fail meanwhile, or an operator waits for a remedy to show. So this check may come before the last is paid for.
 		return owed <= credit+costFactor*v.Cost
 	case owed > credit:

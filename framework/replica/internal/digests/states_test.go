@@ -137,6 +137,43 @@ func TestVerdictOnStates(t *testing.T) {
 	}
 }
 
+func TestWhichStatesStopAGroup(t *testing.T) {
+	for _, c := range []struct {
+		why    string
+		checks []string
+		stops  bool
+	}{
+		{"all differ", []string{"1 2 3"}, true},
+		{"the third is down", []string{"1 2 x"}, true},
+		{"two of five are no majority", []string{"1 1 2 x x"}, true},
+		{"a check that a voter misses decides nothing", []string{"1 2 3", "1 x x"}, true},
+		{"a voter returns and makes a majority", []string{"1 2 x", "1 2 1"}, false},
+		{"a majority also clears those that are down", []string{"1 2 3 4 5", "1 1 1 x x"}, false},
+		{"a fixed build makes the states equal", []string{"1 2 x x", "3 3 x x"}, false},
+		{"a copy counts", []string{"1 1c 2"}, false},
+		{"learners do not", []string{"1 2l 3l"}, false},
+		{"other builds may write other bytes", []string{"1 2b x"}, false},
+		{"so may other interpreters", []string{"1 2i x"}, false},
+		{"a corrupt file explains the difference", []string{"1 2d x"}, false},
+	} {
+		var d State
+		for _, results := range c.checks {
+			judge(t, &d, results, noon, 0)
+		}
+		var ms engine.Membership
+		for _, r := range panelOf(&d, c.checks[0], noon).Members {
+			m := engine.Member{ID: r.Node, Suffrage: engine.Learner}
+			if votes(&r) {
+				m.Suffrage = engine.Voter
+			}
+			ms.Members = append(ms.Members, m)
+		}
+		if got := d.VotersDisagree(ms); got != c.stops {
+			t.Errorf("%s: %q stops the group: %t", c.why, c.checks, got)
+		}
+	}
+}
+
 func TestACopyIsAWitnessOnceTheStatesHaveAgreed(t *testing.T) {
 	var d State
 	judge(t, &d, "1 1c 1", noon, 0)
