@@ -47,8 +47,9 @@ Each node runs a build only if its deploy.signers_file allows the key for the pr
 a failure no other begins, and a second run goes on. With --dry-run it tries them all.
 
 --history lists the group's builds. --back returns to the one before, or to BUILD, through the
-same trial; 'diarchy group revert' also returns to the earlier state. --sign-again gives BUILD
-the signature of another key, if the file of --signers allows its old one.`
+same trial; after a failed deploy it needs BUILD. 'diarchy group revert' also returns to the earlier
+state. --sign-again gives BUILD the signature of another key, if the file of --signers allows its
+old one.`
 
 type deployFlags struct {
 	group, key               string

@@ -43,6 +43,11 @@ func earlierBuild(group string, have client.Programs, build string) (string, err
 	if before.Machine == "" {
 		return "", fmt.Errorf("the cluster has no earlier build of group %s: deploy its sources again, or change to a plugin block with 'diarchy group upgrade'", group)
 	}
+	// A deploy that has failed needs no undoing, and a script must not undo the one before it instead.
+	if newest := have.Programs[len(have.Programs)-1]; newest.Machine != have.Machine && newest.Until == 0 {
+		return "", fmt.Errorf("the newest build of group %s, %s, has never run, so there is nothing of it to undo; nothing was changed. To leave the running build %s, use --back %s",
+			group, buildName(newest.Machine), buildName(have.Machine), buildName(before.Machine))
+	}
 	return before.Machine, nil
 }
 
