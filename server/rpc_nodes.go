@@ -37,7 +37,7 @@ func (p *rpc) DrainNode(ctx context.Context, m *pb.DrainNodeRequest) (*pb.DrainN
 	if err != nil {
 		return nil, toConnect(err)
 	}
-	r, err := drainer.DrainNode(ctx, service.DrainRequest{Node: m.Node, Shrink: m.Shrink, Cancel: m.Cancel})
+	r, err := drainer.DrainNode(ctx, service.DrainRequest{Node: m.Node, Shrink: m.Shrink, Cancel: m.Cancel, AcceptLoss: m.AcceptLoss})
 	return &pb.DrainNodeResponse{Group: r.Group, To: r.To, Left: uint32(r.Left), Done: r.Done}, toConnect(err)
 }
 

@@ -6644,7 +6644,9 @@ type DrainNodeRequest struct {
 	// Give a group fewer replicas if no other node can take one.
 	Shrink bool `protobuf:"varint,2,opt,name=shrink,proto3" json:"shrink,omitempty"`
 	// Let the node stay: it gets new replicas again.
-	Cancel        bool `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	Cancel bool `protobuf:"varint,3,opt,name=cancel,proto3" json:"cancel,omitempty"`
+	// Drain the node although it has the last copy of a state that a revert returns to.
+	AcceptLoss    bool `protobuf:"varint,4,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -6696,6 +6698,13 @@ func (x *DrainNodeRequest) GetShrink() bool {
 func (x *DrainNodeRequest) GetCancel() bool {
 	if x != nil {
 		return x.Cancel
+	}
+	return false
+}
+
+func (x *DrainNodeRequest) GetAcceptLoss() bool {
+	if x != nil {
+		return x.AcceptLoss
 	}
 	return false
 }
@@ -12625,11 +12634,13 @@ const file_diarchy_proto_rawDesc = "" +
 	"\tobstacles\x18\x01 \x03(\tR\tobstacles\"/\n" +
 	"\x19ReleaseTerminationRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\"\x1c\n" +
-	"\x1aReleaseTerminationResponse\"V\n" +
+	"\x1aReleaseTerminationResponse\"w\n" +
 	"\x10DrainNodeRequest\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x16\n" +
 	"\x06shrink\x18\x02 \x01(\bR\x06shrink\x12\x16\n" +
-	"\x06cancel\x18\x03 \x01(\bR\x06cancel\"a\n" +
+	"\x06cancel\x18\x03 \x01(\bR\x06cancel\x12\x1f\n" +
+	"\vaccept_loss\x18\x04 \x01(\bR\n" +
+	"acceptLoss\"a\n" +
 	"\x11DrainNodeResponse\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x0e\n" +
 	"\x02to\x18\x02 \x01(\tR\x02to\x12\x12\n" +

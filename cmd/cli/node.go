@@ -16,7 +16,6 @@ func nodeCommand(io stdio) *cobra.Command {
 
 func nodeDrainCommand(stdio) *cobra.Command {
 	var r pb.DrainNodeRequest
-	var acceptsLoss bool
 	cmd := &cobra.Command{
 		Use: "drain [NODE]", SuggestFor: []string{"decommission"},
 		Short: "Decommission a node: move its replicas away, then remove it permanently",
@@ -33,16 +32,14 @@ func nodeDrainCommand(stdio) *cobra.Command {
 				}
 				r.Node = node
 				if !r.Cancel {
-					if err := t.keepReverts(ctx, cmd.ErrOrStderr(), node, acceptsLoss); err != nil {
-						return err
-					}
+					t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node)
 				}
 				return drain(ctx, cmd, t, &r, name)
 			})
 		},
 	}
 	cmd.Flags().BoolVar(&r.Shrink, "shrink", false, "leave a group with fewer replicas if no other node can take one")
-	cmd.Flags().BoolVar(&acceptsLoss, "i-accept-loss", false, "drain it although it has the last copy of a state that 'group revert' returns to")
+	cmd.Flags().BoolVar(&r.AcceptLoss, "i-accept-loss", false, "drain it although it has the last copy of a state that 'group revert' returns to")
 	cmd.Flags().BoolVar(&r.Cancel, "cancel", false, "keep the node after all: it gets new replicas again")
 	return nodeOrSelf(cmd)
 }

@@ -54,7 +54,7 @@ func nodeCanTerminateCommand() *cobra.Command {
 				if err != nil {
 					return fmt.Errorf("do not terminate %s: %s", name, err)
 				}
-				t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node, min(t.timeout, revertSearchWithin))
+				t.warnOfLostReverts(ctx, cmd.ErrOrStderr(), node)
 				if left := time.Until(earlier).Truncate(time.Second); reserve > 0 && left > reserve {
 					return done(cmd, map[string]string{"can_terminate": name, "reserved": left.String()},
 						"%s may be terminated within %s: its earlier reservation stays, unless you end it with --release", name, left)

@@ -68,7 +68,7 @@ func TestWarningAboutTheStateOfARevert(t *testing.T) {
 		for name := range strings.FieldsSeq(holders) {
 			replicas = append(replicas, &pb.ReplicaStatus{Name: name, Reachable: name != "down", Machine: &pb.MachineStatus{Kept: &pb.KeptStatus{File: "/kept"}}})
 		}
-		if got, isLast := lostRevert("shop", replicas, "n1"); isLast != strings.Contains(want, "last copy") || !strings.Contains(got, want) || (got == "") != (want == "") {
+		if got := lostRevert("shop", replicas, "n1"); !strings.Contains(got, want) || (got == "") != (want == "") {
 			t.Errorf("with copies on %s: %q", holders, got)
 		}
 	}

@@ -18,6 +18,8 @@ type DrainRequest struct {
 	Shrink bool
 	// Cancel lets the node stay. It gets new replicas again.
 	Cancel bool
+	// AcceptLoss drains the node although it has the last copy of a state that a revert returns to.
+	AcceptLoss bool
 }
 
 // DrainReport is the result of one step.

@@ -76,7 +76,7 @@ func (o *Operator) drain(node string, shrink bool) command {
 		o.drained[node] = true
 		o.mu.Unlock()
 		for {
-			step, err := cl.DrainNode(ctx, &pb.DrainNodeRequest{Node: node, Shrink: shrink})
+			step, err := cl.DrainNode(ctx, &pb.DrainNodeRequest{Node: node, Shrink: shrink, AcceptLoss: true})
 			if refused(err) {
 				o.w.Count("a drain is refused")
 				if _, err := cl.DrainNode(ctx, &pb.DrainNodeRequest{Node: node, Cancel: true}); err != nil {
@@ -89,7 +89,7 @@ func (o *Operator) drain(node string, shrink bool) command {
 			}
 			o.w.Say("operator", "the replica of %s has moved from %s to %q", step.GetGroup(), node, step.GetTo())
 		}
-	}, "node drain %s", node)
+	}, "node drain %s --i-accept-loss", node)
 	if shrink {
 		c.line += " --shrink"
 		return o.move(c, allGroups, node)

@@ -134,7 +134,7 @@ func (o *Operator) drainFirstGroup(r *rand.Rand, node string, tries int) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Duration(tries+1)*tryTakes)
 	defer cancel()
 	for range tries {
-		if o.run(ctx, r, o.move(ask(&pb.DrainNodeRequest{Node: node, Shrink: true}, "--shrink"), allGroups, node)) == nil {
+		if o.run(ctx, r, o.move(ask(&pb.DrainNodeRequest{Node: node, Shrink: true, AcceptLoss: true}, "--shrink --i-accept-loss"), allGroups, node)) == nil {
 			break
 		}
 	}

@@ -3,6 +3,7 @@ package placer
 import (
 	"context"
 	"errors"
+	"slices"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/catalogue"
@@ -40,7 +41,7 @@ func (p *Placer) Drain(ctx context.Context, r service.DrainRequest) (rep service
 	case r.Cancel:
 		return rep, p.markDraining(ctx, id, false)
 	}
-	rep, err = p.drainOne(ctx, id, r.Shrink)
+	rep, err = p.drainOne(ctx, id, r)
 	if errors.Is(err, engine.ErrConflict) || errors.Is(err, engine.ErrWouldLoseQuorum) || errors.Is(err, engine.ErrTooLarge) ||
 		errors.Is(err, engine.ErrUnsupported) {
 		if undone := p.markDraining(ctx, id, v.Nodes[id].Draining); undone != nil {
@@ -62,13 +63,16 @@ func (p *Placer) markDraining(ctx context.Context, id engine.NodeID, draining bo
 
 // drainOne waits until one of a node's replicas can move. It marks the node only when it knows that
 // all of them have a place to go.
-func (p *Placer) drainOne(ctx context.Context, id engine.NodeID, shrink bool) (rep service.DrainReport, err error) {
+func (p *Placer) drainOne(ctx context.Context, id engine.NodeID, r service.DrainRequest) (rep service.DrainReport, err error) {
 	var waits error = engine.ErrDeadline
 	for began := time.Now(); ; {
-		t, err := p.pursue(ctx, goals{drain: id, shrink: shrink})
+		t, err := p.pursue(ctx, goals{drain: id, shrink: r.Shrink})
 		if errors.Is(err, engine.ErrDeadline) {
 			return rep, engine.ErrDeadline.Because("no replica could begin to move: %v", waits)
 		} else if err != nil {
+			return rep, err
+		}
+		if err := checkKeepsReverts(t.state, t.groups, id); err != nil && !r.AcceptLoss {
 			return rep, err
 		}
 		left := len(t.state.GroupsOn(id))
@@ -94,4 +98,22 @@ func (p *Placer) drainOne(ctx context.Context, id engine.NodeID, shrink bool) (r
 		notify.Sleep(ctx, p.cfg.Tick/4)
 		p.cfg.Renew(ctx)
 	}
+}
+
+// checkKeepsReverts refuses to begin a drain that would remove the last copy of the state from before a group's upgrade.
+// A copy on another node that is being drained does not count.
+func checkKeepsReverts(s *catalogue.State, groups []plan.Group, id engine.NodeID) error {
+	hasCopy := func(r service.ReplicaStatus) bool {
+		n := s.Node(r.Node)
+		return n != nil && !n.Draining && r.Reachable && r.Machine.Kept != nil && r.Machine.Kept.File != ""
+	}
+	hasOtherCopy := func(r service.ReplicaStatus) bool { return r.Node != id && hasCopy(r) }
+	for _, g := range groups {
+		own := health.Of(g.Status, id)
+		if hasCopy(*own) && !slices.ContainsFunc(g.Status.Replicas, hasOtherCopy) {
+			return engine.ErrConflict.Because("node %s was not drained, because its file %s is the last copy of the state that 'diarchy group revert %s' returns to. "+
+				"Once you have copied the file or no longer need it, add --i-accept-loss (API: accept_loss)", s.NameOf(id), own.Machine.Kept.File, g.Name)
+		}
+	}
+	return nil
 }
