@@ -89,9 +89,6 @@ func pluginFetchCommand() *cobra.Command {
 			if err := checkBuildFile(cmd, out); err != nil {
 				return err
 			}
-			if len(args) > 1 && args[1] == "" { // as from a variable that is not set
-				return usagef("BUILD is empty: leave it out for the build that the group runs")
-			}
 			return follow(cmd, func(ctx context.Context, t *target) error {
 				b, err := t.fetchBuild(ctx, args[0], strings.Join(args[1:], ""))
 				if err != nil {

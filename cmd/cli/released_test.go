@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	"fmt"
+	"slices"
 	"strings"
 	"testing"
 
@@ -23,7 +24,7 @@ func TestReleasedCommands(t *testing.T) {
 		}
 		lines = append(lines, c.CommandPath())
 		for n := range 4 {
-			if !c.HasSubCommands() && c.ValidateArgs(make([]string, n)) == nil {
+			if !c.HasSubCommands() && c.ValidateArgs(slices.Repeat([]string{"x"}, n)) == nil {
 				lines = append(lines, fmt.Sprintf("%s, arguments: %d", c.CommandPath(), n))
 			}
 		}

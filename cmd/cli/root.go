@@ -279,9 +279,17 @@ func between(required, optional []string) cobra.PositionalArgs {
 		case len(args) > len(required)+len(optional):
 			return usagef("'%s' does not know what to do with %q", cmd.CommandPath(), args[len(required)+len(optional)])
 		}
+		for i, name := range slices.Concat(required, optional)[:len(args)] {
+			if args[i] == "" && !slices.Contains(dataArguments, name) {
+				return usagef("%s is empty, as from a variable that is not set; nothing was done", name)
+			}
+		}
 		return nil
 	}
 }
+
+// dataArguments may be empty. Any other selects something, and an empty one must not select the default.
+var dataArguments = []string{"KEY", "VALUE", "PREFIX", "COMMAND", "QUERY"}
 
 // twoDashes allows long flags with one dash, as in HashiCorp's tools: -config-file=x
 // becomes --config-file=x. It changes only known flags.

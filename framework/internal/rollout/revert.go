@@ -87,6 +87,8 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 // checkFrom refuses a revert that does not name the group's last upgrade.
 func checkFrom(group string, m service.MachineStatus, o service.RevertOptions) error {
 	switch {
+	case o.From != "" && strings.HasPrefix(m.Machine, o.From+"+"):
+		return engine.ErrConflict.Because("name the build with its checksum, because a version can have several: group %q runs %s; nothing was changed", group, buildName(m.Machine))
 	case o.From != "" && o.From != m.Machine:
 		return engine.ErrConflict.Because("group %q runs %s, not %.200s; nothing was changed", group, buildName(m.Machine), buildName(o.From))
 	case m.UpgradedAt == 0:
