@@ -184,12 +184,17 @@ func (b *builder) compile(ctx context.Context, dir string, systems []string) err
 		return err
 	}
 	defer os.RemoveAll(temp)
+	env, release, err := library.GoEnv(ctx, dir)
+	if err != nil {
+		return err
+	}
+	defer release()
 	for _, system := range systems {
 		b.say("building %s for %s", dir, system)
 		goos, goarch, _ := strings.Cut(system, "/")
 		out := filepath.Join(temp, "program")
 		build := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-o", out, ".")
-		build.Dir, build.Env = dir, append(os.Environ(), "GOOS="+goos, "GOARCH="+goarch, "CGO_ENABLED="+cmp.Or(os.Getenv("CGO_ENABLED"), "0"))
+		build.Dir, build.Env = dir, slices.Concat(env, []string{"GOOS=" + goos, "GOARCH=" + goarch, "CGO_ENABLED=" + cmp.Or(os.Getenv("CGO_ENABLED"), "0")})
 		if said, err := build.CombinedOutput(); err != nil {
 			return fmt.Errorf("build the Go program in %s for %s: %w\n%s%s", dir, system, err, bytes.TrimSpace(said), library.Advice(dir))
 		}

@@ -98,8 +98,13 @@ func programAt(ctx context.Context, warnings io.Writer, path, into string, goFla
 	} else if warning != "" {
 		fmt.Fprintln(warnings, warning)
 	}
+	env, release, err := library.GoEnv(ctx, path)
+	if err != nil {
+		return "", err
+	}
+	defer release()
 	build := exec.CommandContext(ctx, "go", slices.Concat([]string{"build", "-o", into + string(filepath.Separator)}, goFlags, []string{"."})...)
-	build.Dir = path
+	build.Dir, build.Env = path, env
 	if out, err := build.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("build the Go program in %s: %w\n%s%s", path, err, strings.TrimSpace(string(out)), library.Advice(path))
 	}

@@ -18,6 +18,8 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+
+	"github.com/diarchy/diarchy/internal/app/library"
 )
 
 // A Suspect is a place in a plugin's source that may make replicas differ.
@@ -61,8 +63,13 @@ func analyse(ctx context.Context, dir string) (a analysis, err error) {
 	if err != nil {
 		return a, err
 	}
+	env, release, err := library.GoEnv(ctx, dir)
+	if err != nil {
+		return a, err
+	}
+	defer release()
 	list := exec.CommandContext(ctx, "go", "list", "-deps", "-export", "-json=ImportPath,Dir,Export,GoFiles,CgoFiles,ImportMap,Module", ".")
-	list.Dir = dir
+	list.Dir, list.Env = dir, env
 	out, err := list.Output()
 	if err != nil {
 		return a, fmt.Errorf("list the packages of %s: %w", dir, err)

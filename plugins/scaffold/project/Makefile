@@ -1,4 +1,6 @@
 DIARCHY ?= diarchy
+# Ignore any go.work above this directory. Remove this line if the project needs other modules of a workspace.
+export GOWORK ?= off
 
 .PHONY: build test verify dev sdk
 
