@@ -8,6 +8,12 @@ import (
 	"strings"
 )
 
+// A Resolver resolves host names. [net.Resolver] implements it.
+type Resolver interface {
+	LookupNetIP(ctx context.Context, network, host string) ([]netip.Addr, error)
+	LookupSRV(ctx context.Context, service, proto, name string) (string, []*net.SRV, error)
+}
+
 // interfaceAddrs is replaced in tests.
 var interfaceAddrs = net.InterfaceAddrs
 
@@ -37,7 +43,7 @@ func splitAddr(addr string, defaultPort uint16) (host string, port uint16, err e
 }
 
 // lookup resolves a host to its addresses, IPv4 first.
-func lookup(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, error) {
+func lookup(ctx context.Context, r Resolver, host string) ([]netip.Addr, error) {
 	if ip, err := netip.ParseAddr(host); err == nil {
 		return []netip.Addr{ip.Unmap()}, nil
 	}
@@ -58,7 +64,7 @@ func lookup(ctx context.Context, r *net.Resolver, host string) ([]netip.Addr, er
 
 // resolveBind returns the address to listen on. It resolves names itself, because
 // memberlist would listen on all interfaces if it got a name instead of an IP address.
-func resolveBind(ctx context.Context, r *net.Resolver, bind string) (netip.Addr, uint16, error) {
+func resolveBind(ctx context.Context, r Resolver, bind string) (netip.Addr, uint16, error) {
 	host, port, err := splitAddr(bind, DefaultPort)
 	if err != nil {
 		return netip.Addr{}, 0, err
@@ -73,9 +79,9 @@ func resolveBind(ctx context.Context, r *net.Resolver, bind string) (netip.Addr,
 	return ips[0], port, nil
 }
 
-// chooseAdvertise returns the address to give to other nodes. The last argument is the address
-// of the open sockets.
-func chooseAdvertise(ctx context.Context, r *net.Resolver, advertise string, bound netip.AddrPort) (netip.AddrPort, error) {
+// gossipAddr returns the address to give to other nodes. The argument "ip" is that of the advertised host, if there is one,
+// and "bound" is the address of the open sockets.
+func gossipAddr(advertise string, ip netip.Addr, bound netip.AddrPort) (netip.AddrPort, error) {
 	if advertise == "" {
 		if !bound.Addr().IsUnspecified() {
 			return bound, nil
@@ -86,22 +92,11 @@ func chooseAdvertise(ctx context.Context, r *net.Resolver, advertise string, bou
 		}
 		return netip.AddrPortFrom(ip, bound.Port()), nil
 	}
-	host, port, err := splitAddr(advertise, bound.Port())
+	_, port, err := splitAddr(advertise, bound.Port())
 	if err != nil {
 		return netip.AddrPort{}, err
 	}
-	ips, err := lookup(ctx, r, host)
-	if err != nil || len(ips) == 0 {
-		return netip.AddrPort{}, invalid("gossip advertise address %q does not resolve: %v", advertise, err)
-	}
-	ip := ips[0]
-	for _, x := range ips { // prefer the address family that the sockets use
-		if x.Is4() == bound.Addr().Is4() {
-			ip = x
-			break
-		}
-	}
-	if ip.IsUnspecified() || port == 0 {
+	if !ip.IsValid() || ip.IsUnspecified() || port == 0 {
 		return netip.AddrPort{}, invalid("gossip advertise address %q: expected an address that other nodes can reach, not the unspecified one", advertise)
 	}
 	return netip.AddrPortFrom(ip, port), nil
@@ -145,16 +140,21 @@ func ownAddrs(bound, advertised netip.AddrPort) map[netip.AddrPort]bool {
 	}
 	own[netip.AddrPortFrom(netip.MustParseAddr("127.0.0.1"), bound.Port())] = true
 	own[netip.AddrPortFrom(netip.IPv6Loopback(), bound.Port())] = true
-	all, err := interfaceAddrs()
-	if err != nil {
-		return own
+	for _, ip := range localAddrs() {
+		own[netip.AddrPortFrom(ip, bound.Port())] = true
 	}
+	return own
+}
+
+// localAddrs returns the addresses of this computer's interfaces, or none if they cannot be read.
+func localAddrs() (ips []netip.Addr) {
+	all, _ := interfaceAddrs()
 	for _, a := range all {
 		if n, ok := a.(*net.IPNet); ok {
 			if ip, ok := netip.AddrFromSlice(n.IP); ok {
-				own[netip.AddrPortFrom(ip.Unmap(), bound.Port())] = true
+				ips = append(ips, ip.Unmap())
 			}
 		}
 	}
-	return own
+	return ips
 }

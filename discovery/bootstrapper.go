@@ -15,6 +15,8 @@ import (
 // BootstrapPool is the part of Pool that a Bootstrapper uses.
 type BootstrapPool interface {
 	Members() []Member
+	// Strangers may show a second cluster, whose nodes have the same names as the members.
+	Strangers() []Member
 	Changed() <-chan struct{}
 	SetMeta(func(*Meta)) error
 	// Searched reports whether every join source has been tried once. Before that an
@@ -162,6 +164,7 @@ func (b *Bootstrapper) run(ctx context.Context) {
 	for {
 		changed := b.cfg.Pool.Changed()
 		published := b.publish()
+		isSearched := b.cfg.Pool.Searched() // before the decision, which must include all that the search has found
 		d := b.decide()
 		wait := time.Duration(-1) // until something changes
 		switch {
@@ -170,7 +173,7 @@ func (b *Bootstrapper) run(ctx context.Context) {
 		case b.current().Phase == PhaseFormed:
 			close(b.done)
 			return
-		case !b.cfg.Pool.Searched():
+		case !isSearched:
 		case d.Act != ActNone:
 			wait = b.act(ctx, d)
 		case !d.Next.equal(b.current()):
@@ -251,6 +254,11 @@ func (b *Bootstrapper) sightings() (self Sighting, others []Sighting) {
 		}
 		place[s.ID] = len(others)
 		others = append(others, s)
+	}
+	for _, m := range b.cfg.Pool.Strangers() { // not alive, so that they can only keep this node from joining
+		if _, seen := place[m.Meta.ID]; !seen {
+			others = append(others, Sighting{ID: m.Meta.ID, Name: m.Name, Addr: m.GossipAddr, Agreement: m.Meta.Agreement})
+		}
 	}
 	return self, others
 }

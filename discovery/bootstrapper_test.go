@@ -257,6 +257,8 @@ func (f *fakePool) Members() []Member {
 	return append([]Member{{Name: "self", Self: true, Meta: f.meta}}, f.others...)
 }
 
+func (f *fakePool) Strangers() []Member { return nil }
+
 func (f *fakePool) Changed() <-chan struct{} {
 	f.mu.Lock()
 	defer f.mu.Unlock()

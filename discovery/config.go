@@ -29,7 +29,7 @@ type Config struct {
 	ID   engine.NodeID
 	// Cluster is the cluster that this node belongs to; zero if it belongs to none.
 	Cluster engine.UUID
-	// DataDir is an existing directory for the rejoin file; empty keeps no file.
+	// DataDir is an existing directory for the last known addresses; empty keeps no files.
 	DataDir string
 	// FS is the file system that DataDir is on; nil means storage.OS.
 	FS storage.FS
@@ -43,8 +43,8 @@ type Config struct {
 	// PeerAddr is the "host:port" for connections from other nodes. If the host is
 	// missing or unspecified, the gossip address's host is used.
 	PeerAddr string
-	// PeerBound is the IP address at which that port listens; may be zero. A node that announces
-	// this very address keeps it when the name in PeerAddr gets another.
+	// PeerBound is the IP address at which that port listens; zero means that of Bind. Among the
+	// addresses of a name, the node announces one at which it listens.
 	PeerBound netip.Addr
 	// ClientAddr is the "host:port" for clients, or empty if there is none. A missing host is
 	// completed as for PeerAddr. A host name is not resolved.
@@ -80,7 +80,7 @@ type Config struct {
 	// simulation sets it; nil opens UDP and TCP sockets.
 	Listen func(netip.AddrPort) (Sockets, error)
 	// Resolver resolves host names; nil uses the system's resolver.
-	Resolver *net.Resolver
+	Resolver Resolver
 	// Logger and Metrics may be nil.
 	Logger  *slog.Logger
 	Metrics prometheus.Registerer
@@ -138,6 +138,9 @@ func timingOf(c *memberlist.Config) Timing {
 		FailedKept: 72 * time.Hour, LeftKept: time.Hour,
 	}
 }
+
+// failAfter is about how long a silent member takes to be declared failed.
+func (t Timing) failAfter() time.Duration { return time.Duration(t.SuspicionMult) * t.ProbeInterval }
 
 // withDefaults replaces zero fields by LAN's values. It skips Settle, which the pool does not use:
 // StartBootstrap replaces a zero Settle by the same value.

@@ -33,7 +33,7 @@ func TestStartRefuses(t *testing.T) {
 		"bind taken":              {func(c *Config) { c.Bind = taken.gossipAddr() }, "is in use by another program"},
 		"bind elsewhere":          {func(c *Config) { c.Bind = "192.0.2.1:0" }, "does not belong to this machine"},
 		"advertise everything":    {func(c *Config) { c.Advertise = "0.0.0.0:1" }, "not the unspecified one"},
-		"advertise unresolvable":  {func(c *Config) { c.Advertise = "nodes.example:1"; c.Resolver = srv }, "advertise address \"nodes.example:1\" does not resolve"},
+		"advertise unresolvable":  {func(c *Config) { c.Advertise = "nodes.example:1"; c.Resolver = srv }, "gossip.advertise: the name nodes.example does not resolve"},
 		"no peer address":         {func(c *Config) { c.PeerAddr = "" }, "peer address \"\": expected host:port"},
 		"peer port 0":             {func(c *Config) { c.PeerAddr = "1.2.3.4:0" }, "a port other than 0"},
 		"a long client host name": {func(c *Config) { c.ClientAddr = strings.Repeat("h", 200) + ":1" }, "at most 128"},
@@ -108,7 +108,8 @@ func TestAdvertiseAddress(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			withInterfaces(t, c.ifs...)
-			got, err := chooseAdvertise(context.Background(), r, c.advertise, c.bound)
+			ips, _ := resolvePorts(context.Background(), r, advertisedPorts(&Config{Advertise: c.advertise}, c.bound.Addr()), [2]announcement{})
+			got, err := gossipAddr(c.advertise, ips[0], c.bound)
 			if c.says != "" {
 				if err == nil || !strings.Contains(err.Error(), c.says) {
 					t.Errorf("%v, %v; expected %q", got, err, c.says)

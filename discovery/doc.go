@@ -13,8 +13,8 @@
 // catalogue.
 //
 // Read pool.go first (the API), then members.go and admit.go (memberlist's callbacks),
-// join.go (the search for other nodes), names.go (addresses that change),
-// departure.go (how a node that left differs from
+// join.go and round.go (the search for other nodes), advertise.go and names.go (which address a node announces),
+// address_book.go (the addresses for a restart), departure.go (how a node that left differs from
 // one that failed), seal.go (encryption, and how keys change), screen.go (which messages
 // may reach memberlist), and bootstrap.go (why two different sets of nodes never both
 // form a cluster).

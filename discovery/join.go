@@ -1,13 +1,11 @@
 package discovery
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"math/rand/v2"
-	"net/netip"
 	"slices"
 	"strconv"
 	"strings"
@@ -15,12 +13,6 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-)
-
-// Limits of one search round.
-const (
-	roundAddrsMax = 256
-	roundParallel = 8
 )
 
 // JoinStatus is the state of the search for other nodes.
@@ -60,12 +52,6 @@ type search struct {
 	next     time.Time
 	tries    []JoinTry
 	searched bool
-}
-
-// target is one address to try.
-type target struct {
-	source string
-	addr   netip.AddrPort
 }
 
 // searchLoop searches for other nodes as long as this node is in the pool. While it is alone,
@@ -134,8 +120,7 @@ func (p *Pool) searchPause(roundsAlone int, membersContacted bool) time.Duration
 // searchRound tries every address once. With contactMembers it also contacts the known
 // members, so that they learn of this node directly.
 func (p *Pool) searchRound(ctx context.Context, contactMembers bool) {
-	targets, tries := p.targets(ctx, contactMembers)
-	tries = append(tries, p.tryTargets(ctx, targets)...)
+	tries := p.tryAll(ctx, contactMembers)
 	if ctx.Err() != nil {
 		return
 	}
@@ -147,9 +132,7 @@ func (p *Pool) searchRound(ctx context.Context, contactMembers bool) {
 	s.searched = true
 	s.mu.Unlock()
 	if first {
-		p.members.mu.Lock()
-		p.members.membersChanged()
-		p.members.mu.Unlock()
+		p.members.announceChange()
 	}
 	p.logFailures(tries)
 }
@@ -171,146 +154,6 @@ func (p *Pool) logFailures(tries []JoinTry) {
 	}
 	p.log.Log(context.Background(), level, "some join addresses failed; they will be retried",
 		"failed", len(why), "tried", len(tries), "errors", strings.Join(why[:min(len(why), 3)], "; "))
-}
-
-// Names of the sources that do not come from the configuration.
-const (
-	sourceRejoin  = "rejoin file"
-	sourceFailed  = "failed member"
-	sourceMembers = "member"
-)
-
-// targets collects the addresses to try from all sources. It also returns the results that are
-// known without an attempt: failed sources and this node's own addresses.
-func (p *Pool) targets(ctx context.Context, contactMembers bool) (targets []target, tries []JoinTry) {
-	c := &collector{p: p, ctx: ctx, seen: map[netip.AddrPort]bool{}}
-	records := p.members.snapshot()
-	for i := range records {
-		r := &records[i]
-		switch {
-		case r.name == p.cfg.Name || r.status == Left:
-		case r.status == Failed:
-			c.add(sourceFailed, r.addr)
-		case contactMembers:
-			c.add(sourceMembers, r.addr)
-		default:
-			c.seen[r.addr] = true // already a member
-		}
-	}
-	c.listed = map[netip.AddrPort]bool{}
-	for _, s := range p.sources {
-		addrs, err := s.Addrs(ctx)
-		c.failed(s.String(), "", err)
-		c.names(s.String(), addrs)
-	}
-	p.members.mu.Lock()
-	p.members.second.encrypted = p.transport.ring.Load().plain() == nil
-	p.members.second.listed, c.listed = c.listed, nil
-	p.members.mu.Unlock()
-	addrs, err := p.rejoin.load()
-	c.failed(sourceRejoin, "", err)
-	c.names(sourceRejoin, addrs)
-	return c.targets, c.tries
-}
-
-// collector gathers distinct addresses from several sources.
-type collector struct {
-	p       *Pool
-	ctx     context.Context
-	seen    map[netip.AddrPort]bool
-	listed  map[netip.AddrPort]bool // unless nil, it also gets the addresses that were seen before
-	targets []target
-	tries   []JoinTry
-}
-
-func (c *collector) failed(source, addr string, err error) {
-	if err == nil || c.ctx.Err() != nil {
-		return
-	}
-	c.p.metrics.failures.Inc()
-	c.tries = append(c.tries, JoinTry{Source: source, Addr: addr, At: time.Now(), Err: strings.ReplaceAll(err.Error(), "\n", "; ")})
-}
-
-// names resolves addresses. A host with several IP addresses adds all of them.
-func (c *collector) names(source string, addrs []string) {
-	for _, a := range addrs {
-		host, port, err := splitAddr(a, DefaultPort)
-		if err == nil && port == 0 {
-			err = invalid("join address %q: port 0 cannot be joined", a)
-		}
-		if err != nil {
-			c.failed(source, a, err)
-			continue
-		}
-		host = cmp.Or(host, "localhost")
-		ctx, cancel := context.WithTimeout(c.ctx, dnsTimeout)
-		ips, err := lookup(ctx, c.p.cfg.Resolver, host)
-		cancel()
-		c.failed(source, a, err)
-		for _, ip := range ips {
-			c.add(source, netip.AddrPortFrom(ip, port))
-		}
-	}
-}
-
-func (c *collector) add(source string, addr netip.AddrPort) {
-	if c.listed != nil && len(c.listed) < roundAddrsMax {
-		c.listed[addr] = true
-	}
-	if c.seen[addr] || len(c.targets) >= roundAddrsMax {
-		return
-	}
-	c.seen[addr] = true
-	if c.p.list.Load().own[addr] {
-		c.tries = append(c.tries, JoinTry{Source: source, Addr: addr.String(), At: time.Now(), Self: true})
-		return
-	}
-	c.targets = append(c.targets, target{source, addr})
-}
-
-// tryTargets tries the addresses, a few in parallel, and returns the results. If ctx ends, it
-// starts no further attempt, and waits for those that run. It then returns the results of all
-// attempts that were started.
-//
-// An address may lead back to this node although it is not in presence.own. tryTargets notices this
-// because memberTable.echoes has changed.
-func (p *Pool) tryTargets(ctx context.Context, targets []target) []JoinTry {
-	tries := make([]JoinTry, len(targets))
-	slots := make(chan struct{}, roundParallel)
-	echoes := p.members.echoes.Load()
-	started := 0
-	var wg sync.WaitGroup
-	for i, t := range targets {
-		select {
-		case slots <- struct{}{}:
-		case <-ctx.Done():
-		}
-		if ctx.Err() != nil {
-			break
-		}
-		started++
-		wg.Go(func() {
-			defer func() { <-slots }()
-			_, err := p.list.Load().Join([]string{t.addr.String()})
-			tries[i] = JoinTry{Source: t.source, Addr: t.addr.String(), At: time.Now(), OK: err == nil}
-			tries[i].Err, tries[i].Misfit = p.joinError(err)
-		})
-	}
-	wg.Wait()
-	tries = tries[:started]
-	onlySelf := p.members.echoes.Load() != echoes && p.aliveOthers() == 0
-	for i := range tries {
-		t := &tries[i]
-		switch {
-		case !t.OK:
-			p.metrics.failures.Inc()
-		case onlySelf:
-			t.OK, t.Self = false, true
-		default:
-			p.metrics.joins.Inc()
-		}
-	}
-	return tries
 }
 
 // settingErrors maps memberlist's error texts to explanations, because memberlist has no error
@@ -367,23 +210,21 @@ func (p *Pool) Join(ctx context.Context, addrs []string) (int, error) {
 	if left {
 		return 0, engine.ErrStopped.Because("this node has left the gossip pool")
 	}
-	c := &collector{p: p, ctx: ctx, seen: map[netip.AddrPort]bool{}}
+	var sources []Discoverer
 	for _, a := range addrs {
 		s, err := parseSource(a, p.cfg.Resolver)
 		if err != nil {
 			return 0, err
 		}
-		found, err := s.Addrs(ctx)
-		c.failed(a, "", err)
-		c.names(a, found)
+		sources = append(sources, s)
 	}
 	done := make(chan []JoinTry, 1)
-	if !p.tasks.run(func() { done <- p.tryTargets(ctx, c.targets) }) {
+	if !p.tasks.run(func() { done <- newRound(ctx, p).trySources(sources) }) {
 		return 0, errClosed
 	}
 	select {
 	case tries := <-done:
-		if n, err := countJoined(append(c.tries, tries...)); n > 0 || ctx.Err() == nil {
+		if n, err := countJoined(tries); n > 0 || ctx.Err() == nil {
 			return n, err
 		}
 	case <-ctx.Done():

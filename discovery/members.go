@@ -90,7 +90,7 @@ func newMemberTable(self record, t Timing, met *metrics) (*memberTable, error) {
 		self: self, byName: map[string]*record{}, strangers: map[engine.UUID]record{},
 		departures: departures{byRun: map[runKey]departure{}, kept: t.FailedKept},
 		conflicts:  conflicts{kept: max(time.Minute, 3*t.PushPullInterval)},
-		second:     secondCluster{seen: map[netip.AddrPort]time.Time{}},
+		second:     secondCluster{seen: map[netip.AddrPort]time.Time{}, listed: map[netip.AddrPort]bool{}},
 		changed:    make(chan struct{}), dirty: make(chan struct{}, 1), publish: make(chan struct{}, 1),
 		metrics: met, now: time.Now,
 	}
@@ -108,6 +108,20 @@ func (h *memberTable) membersChanged() {
 	h.changed = make(chan struct{})
 	h.count.Store(int64(len(h.byName)))
 	notify.Poke(h.dirty)
+}
+
+// announceChange is membersChanged for a caller that does not hold mu.
+func (h *memberTable) announceChange() {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.membersChanged()
+}
+
+// cluster returns this node's cluster, or zero.
+func (h *memberTable) cluster() engine.UUID {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.self.meta.Cluster
 }
 
 func recordOf(n *memberlist.Node) (record, error) {

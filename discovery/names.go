@@ -5,6 +5,7 @@ import (
 	"context"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -13,77 +14,82 @@ import (
 // Gossip carries IP addresses. So a node that advertises host names keeps resolving them, and announces
 // the result. To the others it then looks like a node that was restarted at another address.
 
-// advertisedName is a host name whose address this node announces. Its zero value is no name.
-type advertisedName struct {
-	host   string
-	bound  netip.Addr // where the port listens
-	warned bool
+// ownAddresses is what this node announces. It is replaced, never modified.
+type ownAddresses struct {
+	ports    [2]announcement // see advertisedPorts; the peer port has no IP address if it takes the gossip port's
+	problems []NameProblem
 }
 
-func nameIn(addr string, bound netip.Addr) advertisedName {
-	host, _, _ := splitAddr(addr, 0)
-	if _, err := netip.ParseAddr(host); err == nil {
-		return advertisedName{}
+// NameProblems returns the advertised names that give no usable address now.
+func (p *Pool) NameProblems() []NameProblem { return slices.Clone(p.own.Load().problems) }
+
+// setOwn publishes this node's addresses to the rest of the pool, and logs the problems that are new.
+func (p *Pool) setOwn(gossipIP, peerIP netip.Addr, problems []NameProblem) {
+	before := p.own.Swap(&ownAddresses{[2]announcement{p.ports[0].announce(gossipIP), p.ports[1].announce(peerIP)}, problems})
+	for _, now := range problems {
+		if before == nil || !slices.ContainsFunc(before.problems, func(was NameProblem) bool { return was.Setting == now.Setting }) {
+			p.log.Warn("an advertised name gives no usable address", "setting", now.Setting, "err", now.Err, "kept", now.Kept)
+		}
 	}
-	return advertisedName{host: host, bound: bound.Unmap()}
+}
+
+func (p *Pool) location() location {
+	_, peerPort, _ := splitAddr(p.cfg.PeerAddr, 0)
+	return location{
+		Ports: p.own.Load().ports, GossipPort: p.list.Load().addr.Port(), PeerPort: peerPort,
+		Label: p.cfg.Label, KeyNames: strings.Join(p.Keys(), " "),
+	}
 }
 
 // followNames keeps the announced addresses equal to those of the advertised names.
 func (p *Pool) followNames(ctx context.Context) {
-	gossip, peer := nameIn(p.cfg.Advertise, p.bound.Addr()), nameIn(p.cfg.PeerAddr, p.cfg.PeerBound)
-	if gossip.host == "" && peer.host == "" {
+	if !p.ports[0].hasName() && !p.ports[1].hasName() {
 		return
 	}
-	failAfter := time.Duration(p.cfg.Timing.SuspicionMult) * p.cfg.Timing.ProbeInterval
-	tick := time.NewTicker(failAfter)
+	tick := time.NewTicker(p.cfg.Timing.failAfter())
 	defer tick.Stop()
-	peerIP := p.firstPeerIP
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-tick.C:
-		}
-		pr := p.list.Load()
-		gossipIP := pr.addr.Addr()
-		// The others refuse a second address while the first answers, so the node keeps one that works.
-		if pr.silence() > 2*failAfter {
-			gossipIP = p.resolveAgain(ctx, &gossip, gossipIP)
-		}
-		was := peerIP
-		if peerIP = p.resolveAgain(ctx, &peer, was); peerIP == was && gossipIP == pr.addr.Addr() {
-			continue
-		}
-		p.log.Info("an advertised name has a new address", "gossip", gossipIP, "peer", cmp.Or(peerIP, gossipIP))
-		if err := p.announce(netip.AddrPortFrom(gossipIP, pr.addr.Port()), peerIP); err != nil {
-			p.log.Warn("the new address could not be announced yet", "err", err)
-			peerIP = was
+			p.resolveAgain(ctx)
 		}
 	}
 }
 
-// resolveAgain returns the address to announce for a name. That is the present one while the name still
-// has it, or does not resolve.
-func (p *Pool) resolveAgain(ctx context.Context, name *advertisedName, present netip.Addr) netip.Addr {
-	if name.host == "" {
-		return present
+func (p *Pool) resolveAgain(ctx context.Context) {
+	own := p.own.Load()
+	was := [2]netip.Addr{own.ports[0].IP, own.ports[1].IP}
+	now := was
+	var problems []NameProblem
+	for i, port := range p.ports {
+		if !port.hasName() {
+			continue
+		}
+		switch ip, err := port.resolve(ctx, p.cfg.Resolver, was[i], dnsTimeout); {
+		case err != nil:
+			problems = append(problems, NameProblem{Setting: port.setting, Err: err, Kept: ip})
+		case ip.Is4() == was[i].Is4(): // an answer may lack a whole family, because one of its two queries has failed
+			now[i] = ip
+		}
 	}
-	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
-	defer cancel()
-	ips, _ := lookup(ctx, p.cfg.Resolver, name.host)
-	// An answer may lack a whole family of addresses, because one of its two queries has failed.
-	ips = slices.DeleteFunc(ips, func(ip netip.Addr) bool { return ip.IsUnspecified() || ip.Is4() != present.Is4() })
-	switch {
-	case len(ips) == 0 || slices.Contains(ips, present):
-		name.warned = false
-	case present != name.bound:
-		return ips[0]
-	case !name.warned:
-		name.warned = true
-		p.log.Warn("an advertised name has a new address, but this node listens only at the old one: restart it, or bind it to all addresses",
-			"host", name.host, "old", present, "new", ips[0])
+	if ctx.Err() != nil {
+		return
 	}
-	return present
+	pr := p.list.Load()
+	// The others refuse a second address while the first answers, so the node keeps one that works.
+	if pr.silence() <= 2*p.cfg.Timing.failAfter() {
+		now[0] = was[0]
+	}
+	if now != was {
+		p.log.Info("an advertised name has a new address", "gossip", now[0], "peer", cmp.Or(now[1], now[0]))
+		if err := p.announce(netip.AddrPortFrom(now[0], pr.addr.Port()), now[1]); err != nil {
+			p.log.Warn("the new address could not be announced yet", "err", err)
+			now = [2]netip.Addr{p.list.Load().addr.Addr(), was[1]}
+		}
+	}
+	p.setOwn(now[0], now[1], problems)
 }
 
 // announce publishes new addresses. See setAddrs for peerIP.

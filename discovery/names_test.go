@@ -130,29 +130,3 @@ func TestNameChangesWhileTheOldAddressWorks(t *testing.T) {
 		t.Errorf("gossip has moved to %s", at)
 	}
 }
-
-func TestResolveAgain(t *testing.T) {
-	const present, other = "127.0.0.2", "127.0.0.3"
-	for what, c := range map[string]struct {
-		v4, v6      []string
-		bound, want string
-	}{
-		"a new address":         {[]string{other}, nil, "0.0.0.0", other},
-		"one more address":      {[]string{other, present}, nil, "0.0.0.0", present},
-		"no address":            {nil, nil, "0.0.0.0", present},
-		"a blocked name":        {[]string{"0.0.0.0"}, nil, "0.0.0.0", present},
-		"only the other family": {nil, []string{"::1"}, "0.0.0.0", present},
-		"nothing listens there": {[]string{other}, nil, present, present},
-	} {
-		conf := config("n1")
-		conf.Resolver = nameServer(t, c.v4, c.v6, nil)
-		p, err := prepare(conf)
-		if err != nil {
-			t.Fatal(err)
-		}
-		name := nameIn("n1.example.:1", netip.MustParseAddr(c.bound))
-		if got := p.resolveAgain(t.Context(), &name, netip.MustParseAddr(present)); got.String() != c.want {
-			t.Errorf("%s: %s", what, got)
-		}
-	}
-}

@@ -34,8 +34,12 @@ type Pool struct {
 	stop      context.CancelFunc
 	tasks     tasks
 
-	bound       netip.AddrPort // where the sockets listen
-	firstPeerIP netip.Addr     // what the host of Config.PeerAddr was at the start; zero without one
+	bound netip.AddrPort // where the sockets listen
+	ports [2]advertisedPort
+	own   atomic.Pointer[ownAddresses]
+
+	book      *addressBook
+	isSettled atomic.Bool // gossip has had the time to find the nodes that run
 
 	sources []Discoverer
 	rejoin  rejoinFile
@@ -97,12 +101,13 @@ func (t *tasks) end() {
 // prepare validates the configuration before any socket is opened.
 func prepare(c Config) (*Pool, error) {
 	c.Timing = c.Timing.withDefaults()
-	c.Resolver = cmp.Or(c.Resolver, net.DefaultResolver)
+	c.Resolver = cmp.Or[Resolver](c.Resolver, net.DefaultResolver)
 	c.Logger = cmp.Or(c.Logger, slog.New(slog.DiscardHandler))
 	if err := c.check(); err != nil {
 		return nil, err
 	}
-	p := &Pool{cfg: c, log: c.Logger, rejoin: rejoinIn(cmp.Or(c.FS, storage.OS), c.DataDir)}
+	fsys := cmp.Or(c.FS, storage.OS)
+	p := &Pool{cfg: c, log: c.Logger, rejoin: rejoinIn(fsys, c.DataDir), book: loadAddressBook(fsys, c.DataDir)}
 	p.search.again = make(chan struct{}, 1)
 	for _, s := range c.Join {
 		d, err := parseSource(s, c.Resolver)
@@ -160,11 +165,18 @@ func (p *Pool) listen(ip netip.Addr, port uint16, logger *log.Logger) (Sockets, 
 }
 
 func (p *Pool) start(ctx context.Context) error {
-	advertise, err := chooseAdvertise(ctx, p.cfg.Resolver, p.cfg.Advertise, p.bound)
+	p.ports = advertisedPorts(&p.cfg, p.bound.Addr())
+	ips, problems := resolvePorts(ctx, p.cfg.Resolver, p.ports, p.book.content.Own.Ports)
+	for _, problem := range problems {
+		if !problem.Kept.IsValid() {
+			return invalid("%s: %v", problem.Setting, problem)
+		}
+	}
+	advertise, err := gossipAddr(p.cfg.Advertise, ips[0], p.bound)
 	if err != nil {
 		return err
 	}
-	meta, err := p.ownMeta(ctx, advertise.Addr())
+	meta, err := p.ownMeta(advertise.Addr(), ips[1])
 	if err != nil {
 		return err
 	}
@@ -175,13 +187,15 @@ func (p *Pool) start(ctx context.Context) error {
 	if err := p.appear(advertise); err != nil {
 		return err
 	}
+	p.setOwn(advertise.Addr(), ips[1], problems)
+	p.book.startAt(p.location())
 	p.log.Info("gossip runs", "name", p.cfg.Name, "node", p.cfg.ID, "bind", p.bound, "advertise", advertise,
 		"label", p.cfg.Label, "keys", p.Keys())
 	return nil
 }
 
-// ownMeta returns the metadata that this node publishes.
-func (p *Pool) ownMeta(ctx context.Context, advertise netip.Addr) (Meta, error) {
+// ownMeta returns the metadata that this node publishes. See setAddrs for peerIP.
+func (p *Pool) ownMeta(advertise, peerIP netip.Addr) (Meta, error) {
 	id, err := engine.ParseUUID(string(p.cfg.ID))
 	if err != nil {
 		return Meta{}, err
@@ -200,19 +214,12 @@ func (p *Pool) ownMeta(ctx context.Context, advertise netip.Addr) (Meta, error) 
 	if err != nil {
 		return Meta{}, err
 	}
-	host, port, err := splitAddr(peer, 0)
+	_, port, err := splitAddr(peer, 0)
 	if err != nil {
 		return Meta{}, err
 	}
-	ips, err := lookup(ctx, p.cfg.Resolver, host)
-	if err != nil || len(ips) == 0 {
-		return Meta{}, invalid("peer address %q does not resolve: %v", p.cfg.PeerAddr, err)
-	}
-	if given, _, _ := net.SplitHostPort(p.cfg.PeerAddr); given != "" && !isUnspecified(given) {
-		p.firstPeerIP = ips[0]
-	}
 	m.Peer = netip.AddrPortFrom(netip.Addr{}, port)
-	p.setAddrs(&m, advertise, p.firstPeerIP)
+	p.setAddrs(&m, advertise, peerIP)
 	return m, nil
 }
 
@@ -253,13 +260,16 @@ func (r *record) peerAddr() string {
 }
 
 // PeerAddr implements engine.Resolver. If several members have this id, it prefers one that
-// is alive.
+// is alive. For a node of this cluster that gossip does not list, or that has left, it returns the last known address.
 func (p *Pool) PeerAddr(id engine.NodeID) (string, bool) {
 	u, err := engine.ParseUUID(string(id))
 	if err != nil {
 		return "", false
 	}
-	return p.members.peerAddr(u)
+	if addr, ok := p.members.peerAddr(u); ok {
+		return addr, true
+	}
+	return p.book.peerAddr(id)
 }
 
 func (h *memberTable) peerAddr(id engine.UUID) (addr string, ok bool) {
@@ -279,7 +289,7 @@ func (h *memberTable) peerAddr(id engine.UUID) (addr string, ok bool) {
 	return addr, ok
 }
 
-// Changed returns a channel that is closed at the next change of Members or Strangers, and when the
+// Changed returns a channel that is closed at the next change of Members, Strangers or Missing, and when the
 // first search round ends. To miss no change, get the channel before you read Members.
 func (p *Pool) Changed() <-chan struct{} { return p.members.changedChan() }
 
@@ -328,10 +338,12 @@ func (p *Pool) publishLoop() {
 const maintainEvery = 5 * time.Second
 
 // maintainLoop does the slow work that memberlist's callbacks must not do: logging,
-// metrics, reading the key file and writing the rejoin file.
+// metrics, reading the key file and saving addresses.
 func (p *Pool) maintainLoop() {
 	tick := time.NewTicker(maintainEvery)
 	defer tick.Stop()
+	settled := time.NewTimer(p.cfg.Timing.failAfter())
+	defer settled.Stop()
 	told := map[string]Status{}
 	for {
 		p.members.removeOld(p.cfg.Timing)
@@ -340,13 +352,24 @@ func (p *Pool) maintainLoop() {
 		records := p.members.snapshot()
 		p.logChanges(told, records)
 		p.gauge(records)
-		p.saveRejoin(records)
+		p.saveAddresses(records)
 		select {
 		case <-p.ctx.Done():
 			return
+		case <-settled.C:
+			p.isSettled.Store(true)
+			p.members.announceChange()
 		case <-p.members.dirty:
 		case <-tick.C:
 		}
+	}
+}
+
+func (p *Pool) saveAddresses(records []record) {
+	cluster := p.members.cluster()
+	p.saveRejoin(cluster, records)
+	if err := p.book.update(p.location(), p.cfg.ID, cluster, records); err != nil {
+		p.log.Warn("could not save the other nodes' peer addresses; after a restart this node may have to wait for gossip", "error", err)
 	}
 }
 
@@ -403,7 +426,7 @@ func (p *Pool) Close() error {
 	p.stop()
 	err := errors.Join(p.transport.Shutdown(), p.list.Load().Shutdown())
 	p.tasks.end()
-	p.saveRejoin(p.members.snapshot())
+	p.saveAddresses(p.members.snapshot())
 	p.metrics.unregister()
 	return err
 }

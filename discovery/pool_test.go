@@ -365,7 +365,7 @@ func TestCancelledJoinWaitsForItsAttempts(t *testing.T) {
 	for i := range targets {
 		targets[i].addr = mustAddr(other)
 	}
-	tries := p.tryTargets(ctx, targets)
+	tries := newRound(ctx, p).tryTargets(targets)
 	if n := int(began.Load()); len(tries) != n || n < roundParallel || n == len(targets) {
 		t.Fatalf("%d attempts began, and there are %d results", n, len(tries))
 	}

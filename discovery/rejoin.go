@@ -7,6 +7,7 @@ import (
 	"slices"
 	"strings"
 
+	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -66,11 +67,16 @@ func (f *rejoinFile) save(addrs []string) error {
 
 // saveRejoin saves the addresses of the other members, except those that have left. Alive members
 // come first, because the file holds at most rejoinMax addresses.
-func (p *Pool) saveRejoin(records []record) {
+// A node without a cluster saves no member of one, because that may be the wrong one of two.
+func (p *Pool) saveRejoin(cluster engine.UUID, records []record) {
 	var addrs []string
 	for _, status := range []Status{Alive, Failed} {
 		for i := range records {
-			if r := &records[i]; r.status == status && r.name != p.cfg.Name && !slices.Contains(addrs, r.addr.String()) {
+			r := &records[i]
+			if cluster == (engine.UUID{}) && r.meta.Cluster != cluster {
+				continue
+			}
+			if r.status == status && r.name != p.cfg.Name && !slices.Contains(addrs, r.addr.String()) {
 				addrs = append(addrs, r.addr.String())
 			}
 		}

@@ -13,14 +13,32 @@ const secondClusterMax = 5
 // secondCluster remembers nodes of other clusters that were probably meant to be in this one, because they have its gossip
 // key or are among its join addresses. Any other node may just have got a former member's address. memberTable.mu guards it.
 type secondCluster struct {
-	// These two are set in each search round.
-	encrypted bool                    // only nodes with this cluster's key can be heard
-	listed    map[netip.AddrPort]bool // by the configured sources
-	seen      map[netip.AddrPort]time.Time
+	encrypted bool // only nodes with this cluster's key can be heard
+	// These have the addresses that the sources have listed in this search round, and in the one before.
+	listed, listedBefore map[netip.AddrPort]bool
+	seen                 map[netip.AddrPort]time.Time
+}
+
+// beginListing is called at the start of each search round.
+func (h *memberTable) beginListing(encrypted bool) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	s := &h.second
+	s.encrypted, s.listedBefore, s.listed = encrypted, s.listed, map[netip.AddrPort]bool{}
+}
+
+func (h *memberTable) noteListed(addrs []netip.AddrPort) {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	for _, addr := range addrs {
+		if len(h.second.listed) < roundAddrsMax {
+			h.second.listed[addr] = true
+		}
+	}
 }
 
 func (s *secondCluster) note(addr netip.AddrPort, now time.Time) {
-	if !s.encrypted && !s.listed[addr] {
+	if !s.encrypted && !s.listed[addr] && !s.listedBefore[addr] {
 		return
 	}
 	if _, known := s.seen[addr]; known || len(s.seen) < secondClusterMax {

@@ -40,7 +40,7 @@ type Discoverer interface {
 //	exec://command args   a command that prints such lines; run without a shell, for 10 s at most
 func ParseSource(s string) (Discoverer, error) { return parseSource(s, net.DefaultResolver) }
 
-func parseSource(s string, r *net.Resolver) (Discoverer, error) {
+func parseSource(s string, r Resolver) (Discoverer, error) {
 	scheme, rest, found := strings.Cut(s, "://")
 	if !found {
 		if _, port, err := splitAddr(s, DefaultPort); err != nil {
@@ -85,7 +85,7 @@ func (s staticSource) String() string                          { return string(s
 type dnsSource struct {
 	text, host string
 	port       uint16
-	resolver   *net.Resolver
+	resolver   Resolver
 }
 
 func (s *dnsSource) String() string { return s.text }
@@ -106,7 +106,7 @@ func (s *dnsSource) Addrs(ctx context.Context) ([]string, error) {
 
 type srvSource struct {
 	text, name string
-	resolver   *net.Resolver
+	resolver   Resolver
 }
 
 func (s *srvSource) String() string { return s.text }

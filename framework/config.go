@@ -56,6 +56,11 @@ type NodeConfig struct {
 	// Streams must reach them, and MembersChanged must tell of new ones. The node asks them whether its
 	// groups were recovered without it. Strangers may be nil.
 	Strangers func() []engine.NodeID
+	// Missing returns the nodes that count as failed although Members does not list them, and whose last addresses
+	// Streams has. MembersChanged must tell of changes. Missing may be nil.
+	Missing func() []engine.NodeID
+	// NameProblems returns the value for that field of service.NodeInfo. It may be nil.
+	NameProblems func() []string
 	// SecondCluster returns the value for that field of service.NodeInfo. It may be nil.
 	SecondCluster func() []string
 	// DroppedLogLines returns the value for that field of service.NodeInfo. It may be nil.

@@ -73,7 +73,7 @@ func (n *Node) connectLocalState() {
 	n.sharedLog = datadir.NewSharedLog(n.dir, datadir.SharedLogConfig{
 		Engines: c.Engines, DiskFaults: c.DiskFaults, Allowed: func() bool { return n.identity.Level() >= level.SharedLog },
 	})
-	n.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers})
+	n.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers, Missing: c.Missing})
 	n.others = &others.Nodes{Peers: peers, Gossip: n.gossip, Heard: others.NewHeard(), Now: c.Now, CallTimeout: c.CallTimeout}
 	n.room = room.New(room.Config{
 		ID: c.ID, Name: c.Name, Memory: c.Memory, DiskFaults: c.DiskFaults, StallAfter: c.StallAfter,
@@ -132,7 +132,7 @@ func (n *Node) connectRouting() {
 	n.survey = survey.New(survey.Config{
 		ID: c.ID, Name: c.Name, Version: c.Version, PeerAddr: c.PeerAddr, ClientAddr: c.ClientAddr, GossipAddr: c.GossipAddr,
 		ManualUpgrade: c.ManualUpgrade, Engines: c.Engines, Streams: c.Streams,
-		OpenFiles: c.OpenFiles, Secrets: c.Secrets, SecondCluster: c.SecondCluster, DroppedLogLines: c.DroppedLogLines,
+		OpenFiles: c.OpenFiles, Secrets: c.Secrets, SecondCluster: c.SecondCluster, NameProblems: c.NameProblems, DroppedLogLines: c.DroppedLogLines,
 		Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, Room: n.room, RollCall: n.rollCall,
 		Lineage: n.lineage, Probation: n.probation, Links: n.links, Replicas: n.replicas, SharedLog: n.sharedLog, Running: n.ctx,
 	})

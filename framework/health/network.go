@@ -29,6 +29,9 @@ func networkProblems(s *catalogue.State, n *catalogue.Node, sv Survey) (found []
 		add(service.Warning, "gossip-blocked", "works, but gossip counts it as failed, so it gets no new replicas, and replace_after "+
 			"would move its replicas away: open its gossip port for TCP and UDP")
 	}
+	if texts := sv[n.ID].Info.NameProblems; len(texts) > 0 {
+		add(service.Warning, "advertised-name", "cannot follow its advertised name: "+strings.Join(texts, ". "))
+	}
 	if text := sv.describeProbation(n.ID); text != "" {
 		add(service.Note, "probation", text)
 	}

@@ -346,6 +346,8 @@ type NodeInfo struct {
 	// SecondCluster has the gossip addresses of some nodes that belong to another cluster, although they have this node's
 	// gossip key or are among its join addresses.
 	SecondCluster []string `json:"second_cluster,omitempty"`
+	// NameProblems says why names in the node's advertise settings give no address that other nodes can use.
+	NameProblems []string `json:"name_problems,omitempty"`
 	// DroppedLogLines is how many lines the node has lately dropped, because its log's reader hung or was too slow.
 	DroppedLogLines int `json:"dropped_log_lines,omitempty"`
 	// SharedLogErr says why the node's replicas cannot share their syncs, if that is due to a failure.

@@ -16,6 +16,7 @@ type Config struct {
 	Members        func() []service.NodeInfo
 	MembersChanged func() <-chan struct{}
 	Strangers      func() []engine.NodeID
+	Missing        func() []engine.NodeID
 }
 
 // Listener knows what gossip says about the other nodes. It is safe for concurrent use.
@@ -69,6 +70,11 @@ func (g *Listener) Follow(ctx context.Context) {
 		for _, m := range g.Members() {
 			if m.Status == "failed" || m.Status == "left" {
 				absent[m.ID] = true
+			}
+		}
+		if g.cfg.Missing != nil {
+			for _, id := range g.cfg.Missing() {
+				absent[id] = true
 			}
 		}
 		g.absent.Store(&absent)

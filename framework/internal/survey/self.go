@@ -63,6 +63,9 @@ func (sv *Surveyor) Self() service.NodeInfo {
 		info.Groups = append(info.Groups, name)
 	}
 	slices.Sort(info.Groups)
+	if sv.cfg.NameProblems != nil {
+		info.NameProblems = sv.cfg.NameProblems()
+	}
 	if sv.cfg.DroppedLogLines != nil {
 		info.DroppedLogLines = sv.cfg.DroppedLogLines()
 	}

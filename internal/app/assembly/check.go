@@ -1,10 +1,12 @@
 package assembly
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"log/slog"
 	"net"
+	"net/netip"
 	"os"
 	"slices"
 	"strings"
@@ -39,7 +41,7 @@ func Known(engines map[string]engine.Driver, ofParts ...config.Check) config.Kno
 				return "client.advertise", discovery.CheckClientAddr(c.Client.Advertise)
 			},
 			func(c *config.Config) (string, error) { return "timing.heartbeat", checkTiming(engines["raft"], c) },
-			checkAnnounced, checkGossipKeys, checkCertificates,
+			checkAnnounced, checkNames, checkGossipKeys, checkCertificates,
 		}, ofParts...),
 	}
 	for name, d := range engines {
@@ -69,6 +71,20 @@ func checkAnnounced(c *config.Config) (string, error) {
 		return "gossip.advertise", fmt.Errorf("%q: expected an address without a zone after %%", c.Gossip.Advertise)
 	}
 	return "", nil
+}
+
+// checkNames reports one of the advertised names that give no usable address. One that keeps the node from starting comes first.
+func checkNames(c *config.Config) (setting string, err error) {
+	peerBound, _ := netip.ParseAddr(hostOf(c.Peer.Bind))
+	for _, p := range discovery.CheckNames(context.Background(), discovery.Config{
+		Bind: c.Gossip.Bind, Advertise: c.Gossip.Advertise, PeerAddr: c.Peer.Advertise, PeerBound: peerBound, DataDir: c.DataDir,
+	}) {
+		if !p.Kept.IsValid() {
+			return p.Setting, p.Err
+		}
+		setting, err = p.Setting, config.Warning(p.String())
+	}
+	return setting, err
 }
 
 func checkGossipKeys(c *config.Config) (string, error) {

@@ -82,30 +82,33 @@ func (k *checker) addrs() ([]HostAddr, error) {
 
 // resolves reports whether a host is an IP address or a name that resolves.
 func (k *checker) resolves(path, addr, host string) bool {
-	if err := k.resolve(host); err != nil {
+	if err := k.resolve(host, bindLookupTimeout); err != nil {
 		k.refuse(path, "= %q: the name does not resolve (%s): expected an address of this machine or a name that has one", addr, err)
 		return false
 	}
 	return true
 }
 
-func (k *checker) resolve(host string) error {
+// A node needs the name in a bind setting. That in client.advertise can only cause a warning, so it must not delay a start.
+const (
+	bindLookupTimeout   = 5 * time.Second
+	clientLookupTimeout = 250 * time.Millisecond
+)
+
+func (k *checker) resolve(host string, within time.Duration) error {
 	if _, err := netip.ParseAddr(host); err == nil {
 		return nil
 	}
 	if k.known.Resolve != nil {
 		return k.known.Resolve(host)
 	}
-	return lookup(host)
-}
-
-func lookup(host string) error {
-	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
+	ctx, cancel := context.WithTimeout(context.Background(), within)
 	defer cancel()
 	_, err := net.DefaultResolver.LookupHost(ctx, host)
 	return err
 }
 
+// advertise leaves the names that gossip announces to Known.Checks.
 func (k *checker) advertise(name string, l *Listener) {
 	path := name + ".advertise"
 	if l.Advertise != "" {
@@ -116,11 +119,10 @@ func (k *checker) advertise(name string, l *Listener) {
 		case wildcard(host):
 			k.refuse(path, "= %q: expected the one address at which other nodes reach this node", l.Advertise)
 		case name == "client": // a warning is enough: only clients use this address, and a pod's name resolves only after its node has started
-			if err := k.resolve(host); err != nil {
+			err := k.resolve(host, clientLookupTimeout)
+			if slow, ok := errors.AsType[net.Error](err); err != nil && !(ok && slow.Timeout()) {
 				k.warn(path, "= %q: the name does not resolve here (%s); clients must be able to resolve it", l.Advertise, err)
 			}
-		default:
-			k.resolves(path, l.Advertise, host)
 		}
 		return
 	}

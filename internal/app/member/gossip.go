@@ -59,6 +59,24 @@ func (g *gossip) strangers() (ids []engine.NodeID) {
 	return ids
 }
 
+// missing is the function for framework.NodeConfig.Missing.
+func (g *gossip) missing() []engine.NodeID {
+	if p := g.get(); p != nil {
+		return p.Missing()
+	}
+	return nil
+}
+
+// nameProblems is the function for framework.NodeConfig.NameProblems.
+func (g *gossip) nameProblems() (texts []string) {
+	if p := g.get(); p != nil {
+		for _, problem := range p.NameProblems() {
+			texts = append(texts, problem.Setting+": "+problem.String())
+		}
+	}
+	return texts
+}
+
 // secondCluster is the function for framework.NodeConfig.SecondCluster.
 func (g *gossip) secondCluster() []string {
 	if p := g.get(); p != nil {

@@ -34,8 +34,7 @@ const leaveWithin = 2 * time.Second
 
 // Config configures a member.
 type Config struct {
-	// Node configures the framework's node. Open sets ID, Streams, Members, Strangers, SecondCluster and
-	// MembersChanged.
+	// Node configures the framework's node. Open sets ID, Streams, and the fields that report on gossip.
 	Node framework.NodeConfig
 	// Gossip configures the pool. If a field is also in Node, Join uses the value from Node.
 	// Its Level is this release's, unless a test sets a lower one.
@@ -117,7 +116,7 @@ func (m *Member) open(ctx context.Context) (err error) {
 	}
 	c.Streams, c.Secrets = m.streams, m.secrets
 	c.Members, c.Strangers, c.MembersChanged = m.gossip.members, m.gossip.strangers, m.gossip.changed
-	c.SecondCluster = m.gossip.secondCluster
+	c.SecondCluster, c.Missing, c.NameProblems = m.gossip.secondCluster, m.gossip.missing, m.gossip.nameProblems
 	if c.FS == nil { // a node on another file system is not on the real computer
 		c.OpenFiles, c.Memory = openFiles, memory
 	}
