@@ -13,6 +13,7 @@ var halfway = []struct{ kind, check, planted string }{
 	{operator.NarrowKind, operator.NarrowGivesWay, planted.NoTransfer},
 	{operator.FlappingKind, operator.ProbationHolds, planted.HiddenOutages},
 	{operator.NoGossipKind, operator.GossipIsNamed, planted.GoneIsDown},
+	{operator.NoNamesKind, operator.RestartsAlone, planted.LostAddresses},
 }
 
 func halfWorking(engine string, steps ...plan.Step) plan.Plan {

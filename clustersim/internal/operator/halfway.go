@@ -18,23 +18,26 @@ import (
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 )
 
-// In the steps of this file, one node's network only half works. They are taken in a cluster that has come back,
+// In the steps of this file, the network only half works. They are taken in a cluster that has come back,
 // because another fault could be a reason for whatever the cluster does.
 const (
 	NarrowKind   = "narrow port"
 	FlappingKind = "flapping leader"
 	NoGossipKind = "blocked gossip"
+	NoNamesKind  = "restart without names or gossip"
 
 	// The checks.
 	NarrowGivesWay = "a leader with a narrow link gives way"
 	ProbationHolds = "a node that keeps failing is offered no leadership"
 	GossipIsNamed  = "status names a node that gossip misses"
+	RestartsAlone  = "a cluster at unchanged addresses restarts without DNS or gossip"
 
 	// The counters.
 	gaveWay      = "a node gives way for a narrow link"
 	staysNarrow  = "a node with a narrow link only reports"
 	onProbation  = "a node is on probation"
 	gossipMissed = "status names a blocked gossip port"
+	restartTried = "a cluster restarts without DNS or gossip"
 )
 
 // HalfwayKinds returns those steps.
@@ -43,11 +46,14 @@ func HalfwayKinds(o *Operator) []world.Kind {
 		task(NarrowKind, 15, 1, 0, 0, o.afterwards(o.onLeader(o.narrowPort))),
 		task(FlappingKind, 15, 1, 0, 0, o.afterwards(o.onLeader(o.flapLeader))),
 		task(NoGossipKind, 20, 1, 0, 0, o.afterwards(o.onLeader(o.blockGossip))),
+		task(NoNamesKind, 20, 1, 0, 0, o.afterwards(o.restartWithoutNames)),
 	}
 }
 
 // HalfwayCounters returns the names of what they count.
-func HalfwayCounters() []string { return []string{gaveWay, staysNarrow, onProbation, gossipMissed} }
+func HalfwayCounters() []string {
+	return []string{gaveWay, staysNarrow, onProbation, gossipMissed, restartTried}
+}
 
 // A victim is the node that leads a sound group with three voters or more.
 type victim struct {
@@ -178,4 +184,47 @@ func (o *Operator) blockGossip(ctx context.Context, v victim) {
 	} else {
 		o.w.Fail(GossipIsNamed, "the gossip of %s has been blocked for %v", v.Name, within)
 	}
+}
+
+// ChooseNames makes the nodes use host names for the whole run, if it has the step that breaks their name service.
+func (o *Operator) ChooseNames() {
+	if o.stepOf(NoNamesKind) >= 0 {
+		o.w.Names = new(world.Names)
+	}
+}
+
+// restartWithoutNames breaks the name service, and mostly closes the gossip port too. It then kills all nodes.
+func (o *Operator) restartWithoutNames(ctx context.Context, r *rand.Rand) {
+	const (
+		noticedAfter = 15 * time.Second // by the nodes that follow their names, and by gossip
+		within       = 30 * time.Second
+	)
+	cl := o.client(r)
+	defer cl.Close()
+	all := soundGroups(ctx, cl)
+	if len(all) == 0 || o.w.Plan.Setup.ReplaceAfter != 0 { // see onLeader
+		return
+	}
+	g := plan.OneOf(r, all...).GetInfo()
+	if g.GetSpec().GetDurability() == "memory" || write(ctx, cl, g, pause) != nil {
+		return
+	}
+	defer o.w.Steps.Begin()()
+	fault := plan.OneOf(r, world.NamesAreSilent, world.NamesAreStale, world.NamesAreSeveral, world.NamesOnLoopback)
+	o.w.Say("fault", "the name service %s", fault)
+	o.w.Names.Set(fault)
+	defer o.w.Names.Set(world.NamesWork)
+	if r.IntN(4) > 0 {
+		o.w.Say("fault", "the gossip port of all nodes is closed")
+		defer o.w.Net.Inject(memnet.Fault{Cut: true, Port: world.GossipPort})()
+	}
+	world.Sleep(ctx, noticedAfter)
+	o.w.Say("fault", "all nodes are killed")
+	for _, c := range o.nodes() {
+		c.Kill()
+	}
+	if err := write(ctx, cl, g, within); err != nil {
+		o.w.Fail(RestartsAlone, "%s has taken no write for %v: %v", g.GetSpec().GetName(), within, err)
+	}
+	o.w.Count(restartTried)
 }

@@ -18,6 +18,7 @@ const (
 	NoTransfer    = "engine that hands nothing over"
 	HiddenOutages = "engine that hides outages"
 	GoneIsDown    = "node that gossip misses does not answer"
+	LostAddresses = "node that saves no addresses"
 )
 
 // Halfway returns faults that the checks of a half-working network must notice. They begin at plan.BeforeStart.
@@ -26,6 +27,7 @@ func Halfway() []world.Kind {
 		onVSR(NoTransfer, func(e engine.Engine) engine.Engine { return clinging{e} }),
 		onVSR(HiddenOutages, func(e engine.Engine) engine.Engine { return rosy{e} }),
 		{Kind: plan.Kind{Name: GoneIsDown}, Do: cutWhoIsGone},
+		{Kind: plan.Kind{Name: LostAddresses}, Do: loseAddresses},
 	}
 }
 
@@ -69,6 +71,14 @@ func cutWhoIsGone(ctx context.Context, w *world.World, _ *rand.Rand) {
 			if i := slices.IndexFunc(all, func(n service.NodeInfo) bool { return n.Status == "failed" }); i >= 0 {
 				w.Net.Inject(memnet.Fault{From: []string{c.Host}, To: []string{w.Computer(all[i].Name).Host}, Cut: true, Port: world.PeerPort})
 			}
+		}
+	}
+}
+
+func loseAddresses(ctx context.Context, w *world.World, _ *rand.Rand) {
+	for world.Sleep(ctx, 100*time.Millisecond) {
+		for _, c := range w.Computers {
+			_ = c.Disk.FS().Remove(world.DataDir + "/peer-addresses.json")
 		}
 	}
 }

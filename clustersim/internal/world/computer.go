@@ -74,8 +74,6 @@ func (c *Computer) Zone() string { return c.zone }
 // ClientAddr is the address of the node's client port.
 func (c *Computer) ClientAddr() string { return net.JoinHostPort(c.Host, "7960") }
 
-func (c *Computer) gossipAddr() string { return net.JoinHostPort(c.Host, GossipPort) }
-
 // Process returns the agent's process, or nil if none runs.
 func (c *Computer) Process() *Process {
 	c.mu.Lock()
@@ -153,8 +151,11 @@ func (c *Computer) config() *config.Config {
 	s, conf := c.w.Plan.Setup, config.New()
 	conf.Name, conf.DataDir, conf.Zone = c.Name, DataDir, cmp.Or(c.FalseZone, c.zone)
 	conf.ReplaceAfter, conf.BalanceLeaders, conf.ManualUpgrade = s.ReplaceAfter, s.BalanceLeaders, s.ManualUpgrade
-	at := func(addr string) config.Listener { return config.Listener{Bind: addr, Advertise: addr} }
-	conf.Gossip.Listener, conf.Peer, conf.Client.Listener = at(c.gossipAddr()), at(net.JoinHostPort(c.Host, PeerPort)), at(c.ClientAddr())
+	at := func(port string) config.Listener {
+		return config.Listener{Bind: net.JoinHostPort(c.Host, port), Advertise: c.advertised(port)}
+	}
+	conf.Gossip.Listener, conf.Peer = at(GossipPort), at(PeerPort)
+	conf.Client.Listener = config.Listener{Bind: c.ClientAddr(), Advertise: c.ClientAddr()}
 	conf.Gossip.Timing, conf.Gossip.BootstrapExpect = "lan", 0
 	known := c.w.Computers // the first nodes may all be gone when a spare one starts
 	if first := known[:s.Nodes]; slices.Contains(first, c) {
@@ -163,7 +164,7 @@ func (c *Computer) config() *config.Config {
 		known = c.joins
 	}
 	for _, other := range known {
-		conf.Gossip.Join = append(conf.Gossip.Join, other.gossipAddr())
+		conf.Gossip.Join = append(conf.Gossip.Join, other.advertised(GossipPort))
 	}
 	if s.Configured {
 		for _, g := range s.Groups {

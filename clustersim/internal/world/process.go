@@ -124,6 +124,9 @@ func (c *Computer) engines() map[string]engine.Driver {
 func (p *Process) adjust(m *member.Config) {
 	w := p.Computer.w
 	m.Dial, m.Gossip.Listen, m.Gossip.Level = p.net.Dial, p.net.gossip, w.Plan.Setup.Level
+	if w.Names != nil {
+		m.Gossip.Resolver = w.Names
+	}
 	m.Node.FS, m.Node.Now, m.Node.Queues = p.fs, p.Computer.Clock.Now, w.Plan.Setup.Queues
 	m.Node.Memory, m.Node.Deploy = p.Computer.memory, p.deployConfig()
 	m.Node.Machines = func(group, machine string) (fsm.Factory, error) { return w.machine(p, group, machine) }
