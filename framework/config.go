@@ -201,7 +201,8 @@ const (
 // DeployConfig lets a node run deployed programs. With the zero value it takes none.
 type DeployConfig struct {
 	// Signers returns the keys that the node allows now. Start starts a machine from a bundle, whose file it must
-	// check before it runs. Both are called concurrently, and both or neither must be set.
+	// check before it runs. Both are called concurrently, and both or neither must be set. Start's context has the
+	// directories that the machine needs, so that Start can confine it, as plugins.Spec.Confinement does.
 	Signers func() (programs.Signers, error)
 	Start   func(ctx context.Context, group string, b programs.Bundle) (fsm.Machine, error)
 	// Grace is how long a program stays after it was last needed: first in the catalogue, and then on the disk

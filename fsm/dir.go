@@ -2,7 +2,10 @@ package fsm
 
 import "context"
 
-type dirKey struct{}
+type (
+	dirKey         struct{}
+	predecessorKey struct{}
+)
 
 // Dir returns the machine's own directory, from the context given to [Machine.Open].
 // Its files are still there when the machine is opened again, also by a new process
@@ -15,7 +18,19 @@ func Dir(ctx context.Context) string {
 }
 
 // WithDir is for hosts. It adds the machine's directory to Open's context. The
-// directory must exist; "" means none.
+// directory must exist; "" means none. A node adds it to the context of the [Factory] too.
 func WithDir(ctx context.Context, dir string) context.Context {
 	return context.WithValue(ctx, dirKey{}, dir)
+}
+
+// PredecessorDir returns the directory whose files a new machine may be asked to take over ([TakeOver]), from the context given
+// to its [Factory], or "". It is for factories that confine a process.
+func PredecessorDir(ctx context.Context) string {
+	dir, _ := ctx.Value(predecessorKey{}).(string)
+	return dir
+}
+
+// WithPredecessorDir is for hosts. It adds the directory for [PredecessorDir].
+func WithPredecessorDir(ctx context.Context, dir string) context.Context {
+	return context.WithValue(ctx, predecessorKey{}, dir)
 }

@@ -18,6 +18,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/system/memlimit"
+	"github.com/diarchy/diarchy/plugins/internal/confine"
 	"github.com/diarchy/diarchy/plugins/internal/oom"
 	"github.com/hashicorp/go-plugin"
 )
@@ -62,6 +63,7 @@ type child struct {
 	account   *user.User            // nil for the host's own user
 	instead   func(*exec.Cmd) error // Spec.Launch: starts the process instead of (*exec.Cmd).Start; may be nil
 	memory    *memoryGroup          // nil if no control group limits the memory
+	policy    *confine.Policy       // nil if the process is not confined
 	oom       *oom.Killer
 
 	// handshake passes the first line of standard output to go-plugin.
@@ -192,7 +194,12 @@ func (c *child) startUnlessKilled(cmd *exec.Cmd) error {
 	if c.instead != nil {
 		start = c.instead
 	}
-	err := start(cmd)
+	var err error
+	if c.policy != nil {
+		err = confine.Start(cmd, *c.policy, start)
+	} else {
+		err = start(cmd)
+	}
 	if err == nil {
 		c.proc = cmd.Process
 	}

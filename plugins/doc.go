@@ -15,11 +15,15 @@
 // Standard input is a pipe that closes when the host ends. On Linux the kernel also kills
 // the process when the host ends. The process's output goes to the host's log.
 //
+// A [Confinement] also keeps the process from the host's files and from other plugins. For that, the host's own
+// program is started again, and confines the process before it initializes package os.
+//
 // Plugins must not inherit the host's descriptors. So each start of a plugin marks all open
 // descriptors of the host as close-on-exec. This affects every other program that the host
 // starts, too.
 //
 // Read spec.go and host.go first. process.go controls one process, child.go starts and
 // ends it through the operating system, and stage.go checks and copies programs, into a directory of places.go.
+// confinement.go says what a confined process can reach.
 // attach.go connects to a process that runs under a debugger. plugins/fsmpb describes the protocol.
 package plugins

@@ -48,7 +48,7 @@ func (h *Host) Start(ctx context.Context, s Spec, group string, write func(io.Wr
 		h.releaseCopy(program)
 		return nil, &Error{Plugin: s.ID(), Err: err}
 	}
-	if err := p.start(ctx); err != nil {
+	if err := p.start(ctx, stateDirsOf(ctx)); err != nil {
 		return nil, err
 	}
 	return &instance{Client: p.machine, process: p}, nil

@@ -206,7 +206,7 @@ func (h *Host) start(ctx context.Context, s Spec, group string) (fsm.Machine, er
 	if err != nil {
 		return nil, &Error{Plugin: s.ID(), Err: err}
 	}
-	if err := p.start(ctx); err != nil {
+	if err := p.start(ctx, stateDirsOf(ctx)); err != nil {
 		return nil, err
 	}
 	return &instance{Client: p.machine, process: p, filesSHA256: program.filesSHA256}, nil

@@ -188,6 +188,13 @@ func (p *probe) Query(ctx context.Context, q fsm.Query) ([]byte, error) {
 		return nil, os.WriteFile(path, []byte(arg), 0o600)
 	case "env":
 		return []byte(strings.Join(os.Environ(), "\n")), nil
+	case "list":
+		entries, err := os.ReadDir(arg)
+		var names []string
+		for _, e := range entries {
+			names = append(names, e.Name())
+		}
+		return []byte(strings.Join(names, " ")), err
 	case "files":
 		return openFiles()
 	case "wait":

@@ -45,6 +45,7 @@ type process struct {
 	group   string
 	sha256  string
 	dir     string
+	state   stateDirs // as they were at the start
 	log     *slog.Logger
 	child   *child
 	client  *plugin.Client
@@ -111,7 +112,12 @@ func (dispenser) GRPCClient(_ context.Context, _ *plugin.GRPCBroker, conn *grpc.
 }
 
 // start waits for its turn, starts the process and connects to it. After an error nothing is left running.
-func (p *process) start(ctx context.Context) (err error) {
+func (p *process) start(ctx context.Context, state stateDirs) (err error) {
+	p.state = state
+	if err := p.confine(); err != nil {
+		p.stop(false)
+		return &Error{Plugin: p.spec.ID(), Err: err}
+	}
 	cancelled := p.host.starts.run(ctx, p.spec.ID()+" "+p.sha256, func(timeout time.Duration) { err = p.startWithin(ctx, timeout) })
 	if cancelled != nil {
 		p.stop(false)

@@ -354,7 +354,7 @@ func (p *process) startReader(ctx context.Context, dir string) (*process, error)
 	}
 	r.isReader.Store(true)
 	r.child.output.listener.Store(new(p.child.output.tell))
-	if err := r.start(ctx); err != nil {
+	if err := r.start(ctx, stateDirs{own: dir}); err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.host.options.StartTimeout)

@@ -47,6 +47,8 @@ type Spec struct {
 	// other account, the node must run as root.
 	User   string
 	Limits Limits
+	// Confinement, if set, limits what the plugin can reach. Without it, that is all that its user can.
+	Confinement *Confinement
 
 	// BatchDeadline is the time limit for a batch and most other calls; 0 means 30 s.
 	// LoadDeadline is the time limit for Open, a capture and each part of a restore; 0 means

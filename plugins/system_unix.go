@@ -50,6 +50,9 @@ func runAs(cmd *exec.Cmd, u *user.User) error {
 	for _, id := range ids {
 		c.Groups = append(c.Groups, parseID(id))
 	}
+	if cmd.SysProcAttr == nil {
+		cmd.SysProcAttr = new(syscall.SysProcAttr)
+	}
 	cmd.SysProcAttr.Credential = c
 	return nil
 }

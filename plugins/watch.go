@@ -2,7 +2,6 @@ package plugins
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io"
 	"strconv"
@@ -170,10 +169,8 @@ func (m *instance) Open(ctx context.Context) (fsm.Opened, error) {
 	p := m.process
 	p.calls.await(opening)
 	defer p.calls.answered()
-	if dir := fsm.Dir(ctx); dir != "" && p.child.account != nil {
-		if err := errors.Join(checkAccess(p.child.account, dir), setHomeOwner(dir, p.child.account)); err != nil {
-			return fsm.Opened{}, &Error{Plugin: p.spec.ID(), Err: fmt.Errorf("its data directory: %w", err)}
-		}
+	if err := p.admitDir(fsm.Dir(ctx)); err != nil {
+		return fsm.Opened{}, &Error{Plugin: p.spec.ID(), Err: err}
 	}
 	m.OnProgress(p.calls.progressed)
 	o, err := m.Client.Open(ctx)

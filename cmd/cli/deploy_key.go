@@ -13,6 +13,7 @@ import (
 	"os/exec"
 	"os/signal"
 	"path/filepath"
+	"strings"
 	"syscall"
 
 	"github.com/spf13/cobra"
@@ -23,7 +24,9 @@ import (
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/files/textfile"
+	"github.com/diarchy/diarchy/internal/base/system/shebang"
 	"github.com/diarchy/diarchy/internal/lab/dev"
+	"github.com/diarchy/diarchy/plugins"
 )
 
 const keyUsage = "the SSH key that signs: a private key's file, or a public one's if ssh-agent has the key"
@@ -148,7 +151,16 @@ func devDeploy() config.Deploy {
 	if d.Node, d.Python = find("node"), find(os.Getenv("DIARCHY_PYTHON")); d.Python == "" && os.Getenv("VIRTUAL_ENV") != "" {
 		d.Python = find("python3")
 	}
+	// The programs are the user's own. So they are confined only to show what a node would deny, and not where that takes
+	// configuration: on a system without Landlock, or behind a version manager's shim.
+	d.Unconfined = plugins.CheckConfinement() != nil || isShim(d.Python, "python") || isShim(d.Node, "node")
 	return d
+}
+
+// isShim reports whether an interpreter's path leads to a script, or to a program of another name.
+func isShim(path, name string) bool {
+	program, err := filepath.EvalSymlinks(path)
+	return path != "" && err == nil && (shebang.Of(program).Interpreter != "" || !strings.HasPrefix(filepath.Base(program), name))
 }
 
 // devDeployBlock is devDeploy for a file.
@@ -157,7 +169,8 @@ func devDeployBlock() string {
 	if d.SignersFile == "" {
 		return ""
 	}
-	return fmt.Sprintf("\ndeploy {\n  signers_file = %s\n  python       = %s\n  node         = %s\n}\n", dev.Quote(d.SignersFile), dev.Quote(d.Python), dev.Quote(d.Node))
+	return fmt.Sprintf("\ndeploy {\n  signers_file = %s\n  python       = %s\n  node         = %s\n  unconfined   = %t\n}\n",
+		dev.Quote(d.SignersFile), dev.Quote(d.Python), dev.Quote(d.Node), d.Unconfined)
 }
 
 // devSigners returns the file of signers for that key, and makes both if necessary. If it cannot, it returns "",

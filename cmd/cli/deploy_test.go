@@ -301,6 +301,7 @@ func TestDeployInTypeScript_long_typescript(t *testing.T) {
 }
 
 // A deploy builds with -trimpath, so it shares no compiled package with the tests. This project imports almost none.
+// It runs a program of the test instead, which works because the shim of a version manager turns the confinement off.
 func TestDevNeedsNoKey_extended(t *testing.T) {
 	t.Parallel()
 	project := tempHere(t)
@@ -311,9 +312,13 @@ import "syscall"
 
 func main() { panic(syscall.Exec(%q, []string{"diarchy", "plugin-serve", "kv"}, syscall.Environ())) }
 `, binary))
+	shim := filepath.Join(tempHere(t), "python")
+	if err := os.WriteFile(shim, []byte("#!/bin/sh\n"), 0o700); err != nil {
+		t.Fatal(err)
+	}
 	deployToDev(t, []string{project, "--name", "orders"}, func(addr string) {
 		must(t, "kv", "put", "apples", "1", "--group", "orders", "--addr", addr)
-	})
+	}, "DIARCHY_PYTHON="+shim)
 }
 
 func TestDevTakesANewProject_long(t *testing.T) {
@@ -326,8 +331,8 @@ func TestDevTakesANewProject_long(t *testing.T) {
 }
 
 // deployToDev deploys a project without a key, as the group "orders".
-func deployToDev(t *testing.T, project []string, use func(addr string)) {
-	d := start(t, []string{"TMPDIR=" + tempHere(t)}, smallDev...)
+func deployToDev(t *testing.T, project []string, use func(addr string), env ...string) {
+	d := start(t, append(env, "TMPDIR="+tempHere(t)), smallDev...)
 	addr := d.await(t, `DIARCHY_ADDR=(\S+)`)[1]
 	must(t, append([]string{"deploy", "--group", "orders", "--replicas", "1", "--addr", addr}, project...)...)
 	use(addr)

@@ -13,7 +13,7 @@ client {
   bind       = "0.0.0.0:7960"
   token_file = "/run/secrets/token"
 }
-deploy { signers_file = "/run/secrets/signers" } # whoever it names can do all that the nodes can
+deploy { signers_file = "/run/secrets/signers" } # whoever it names can run confined code on the nodes
 
 group "kv" {
   engine  = "vsr"

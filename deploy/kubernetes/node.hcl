@@ -17,7 +17,7 @@ client {
   token_file = "/run/diarchy/token"
 }
 tls { ca_file = "/run/diarchy/ca.pem" }
-deploy { signers_file = "/run/diarchy/signers" } # whoever it names can do all that the nodes can
+deploy { signers_file = "/run/diarchy/signers" } # whoever it names can run confined code on the nodes
 
 group "kv" {
   engine  = "vsr"

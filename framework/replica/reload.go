@@ -100,7 +100,7 @@ func (a *applier) open(purpose reuse.Purpose) error {
 	if a.machineDir, err = a.launcher.Dirs.Find(a.st.active); err != nil {
 		return err
 	}
-	m, err := a.launcher.NewOwn(a.ctx, a.st.active.Name)
+	m, err := a.launcher.NewOwn(a.ctx, a.st.active.Name, a.machineDir, "")
 	if err != nil {
 		return fmt.Errorf("start machine: %w", err)
 	}

@@ -156,7 +156,7 @@ func (next *inPlaceCandidate) hasEnded() bool {
 }
 
 func (next *inPlaceCandidate) start(name, files string) (err error) {
-	if next.Instance, err = next.job.Start(instance.Spec{Version: next.active.Name, Succeeds: name}); err != nil {
+	if next.Instance, err = next.job.Start(instance.Spec{Version: next.active.Name, Succeeds: name, Predecessor: files}); err != nil {
 		return err
 	}
 	if !instance.CanPassFiles(&next.Opened) {

@@ -21,7 +21,7 @@ func signUp(t *testing.T, c *cluster) {
 	const key = signed.Key("ann")
 	signers := filepath.Join(t.TempDir(), "signers")
 	check(t, os.WriteFile(signers, []byte(key.Line("desk")), 0o600))
-	c = c.start(t, 1, fmt.Sprintf("deploy {\n signers_file = %q\n python = \"/bin/sh\"\n}", signers), nil)
+	c = c.start(t, 1, fmt.Sprintf("deploy {\n signers_file = %q\n python = \"/bin/sh\"\n unconfined = true\n}", signers), nil)
 	self, err := os.Executable()
 	check(t, err)
 	script := fmt.Appendf(nil, "exec %q desk\n", self)

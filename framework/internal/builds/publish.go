@@ -159,12 +159,13 @@ func (rg *Registry) tryStart(ctx context.Context, q *peerpb.ProgramRequest) erro
 		return nil
 	}
 	return rg.cfg.Dir.WithTrialDir(func(dir string) error {
+		ctx := fsm.WithDir(ctx, dir)
 		m, err := rg.start(ctx, programs.Ref{Group: q.Group, Machine: q.Machine})
 		if err != nil {
 			return err
 		}
 		defer m.Close() // it has no state
-		_, err = m.Open(fsm.WithDir(ctx, dir))
+		_, err = m.Open(ctx)
 		return err
 	})
 }

@@ -16,7 +16,7 @@ func checks() []config.Check {
 	return []config.Check{
 		func(c *config.Config) (string, error) { return "data_dir", plugins.Check(pluginOptions(c, nil)) },
 		func(*config.Config) (string, error) { return "traces", tracing.Check() },
-		port.Check, backupjobs.Check, checkSigners, checkDeployedProcess,
+		port.Check, backupjobs.Check, checkSigners, checkDeployedProcess, checkConfinement,
 	}
 }
 

@@ -39,7 +39,14 @@ func (a *Agent) deployConfig() framework.DeployConfig {
 				}
 				s.Interpreter = programs.Command(b.Language, path)
 			}
-			return a.host.Start(ctx, s, group, func(w io.Writer) error { return b.Extract(w, programs.ThisSystem) })
+			if s.Confinement, err = confinementOf(ctx, a.c, s, b.Language); err != nil {
+				return nil, err
+			}
+			m, err := a.host.Start(ctx, s, group, func(w io.Writer) error { return b.Extract(w, programs.ThisSystem) })
+			if s.Confinement != nil {
+				err = explainDenial(err)
+			}
+			return m, err
 		},
 	}
 }

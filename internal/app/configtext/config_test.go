@@ -184,6 +184,8 @@ backup {
 deploy {
   signers_file   = "signers"
   user           = "machines"
+  read_paths     = ["/bin"]
+  unconfined     = true
   env            = { REGION = "eu" }
   python         = "/bin/sh"
   node           = "/bin/sh"
@@ -251,7 +253,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 			Schedule:   "@daily", To: "s3://backups/blue", Keep: 14, KeepFor: 720 * time.Hour, Recipients: []string{"age1x"},
 			S3: config.S3{Endpoint: "https://s3.example.org", Region: "eu-1", PathStyle: true, CredentialsFile: "keys", UseRole: true},
 		},
-		Deploy: config.Deploy{SignersFile: "signers", Python: "/bin/sh", Node: "/bin/sh", Process: config.Plugin{
+		Deploy: config.Deploy{SignersFile: "signers", Python: "/bin/sh", Node: "/bin/sh", ReadPaths: []string{"/bin"}, Unconfined: true, Process: config.Plugin{
 			User: "machines", Env: map[string]string{"REGION": "eu"}, BatchDeadline: 20 * time.Second, LoadDeadline: 2 * time.Minute,
 			Limits: config.PluginLimits{Memory: 4096, OpenFiles: 64, Answer: 2048},
 		}},

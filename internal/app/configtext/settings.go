@@ -73,6 +73,8 @@ var nodeSettings = []setting[config.Config]{
 	{"backup.s3.use_role", "get the keys for S3 from the cloud role of the server, task or pod", func(c *config.Config) any { return &c.Backup.S3.UseRole }},
 	{"deploy.signers_file", "file with the SSH keys that may sign builds for 'diarchy deploy' (default: the node takes none)", func(c *config.Config) any { return &c.Deploy.SignersFile }},
 	{"deploy.user", "account that deployed builds run as (default: the node's own)", func(c *config.Config) any { return &c.Deploy.Process.User }},
+	{"deploy.read_paths", "further files and directories that deployed builds may read", func(c *config.Config) any { return &c.Deploy.ReadPaths }},
+	{"deploy.unconfined", "let deployed builds reach all files and sockets that their account can", func(c *config.Config) any { return &c.Deploy.Unconfined }},
 	{"deploy.env", "environment of deployed builds: KEY=VALUE,…", func(c *config.Config) any { return &c.Deploy.Process.Env }},
 	{"deploy.python", "interpreter of deployed builds in Python (default /usr/bin/python3)", func(c *config.Config) any { return &c.Deploy.Python }},
 	{"deploy.node", "interpreter of deployed builds in TypeScript (default /usr/bin/node)", func(c *config.Config) any { return &c.Deploy.Node }},

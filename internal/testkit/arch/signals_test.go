@@ -19,7 +19,8 @@ var signalsByID = []string{
 	"internal/base/system/tether/tree_linux.go",     // finds its descendants itself, and checks the time at which each has started
 	"internal/base/system/tether/terminal_linux.go", // only asks whether the terminal's process group exists
 	"plugins/memory_linux.go", "plugins/system_unix.go",
-	"examples/ondisk/bank_test.go", // is meant to be copied, so it uses no internal package
+	"plugins/internal/confine/start_linux_test.go", // only asks, with signal 0, whether it may signal the test and its child
+	"examples/ondisk/bank_test.go",                 // is meant to be copied, so it uses no internal package
 }
 
 func TestOnlyOwnProcessesGetSignals(t *testing.T) {

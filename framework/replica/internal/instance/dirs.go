@@ -81,10 +81,15 @@ func (d *Dirs) Open(ctx context.Context, m fsm.Machine, dir string) (fsm.Opened,
 	if s, ok := m.(simulatedMachine); ok {
 		s.UseDir(d.fs, dir)
 	}
+	return m.Open(fsm.WithDir(ctx, d.osPath(dir)))
+}
+
+// osPath returns "" unless the directory is on the real file system, which alone a machine can reach.
+func (d *Dirs) osPath(dir string) string {
 	if d.fs != storage.OS {
-		dir = "" // a machine can reach only the real file system
+		return ""
 	}
-	return m.Open(fsm.WithDir(ctx, dir))
+	return dir
 }
 
 // Pass gives a directory to another version, and returns its new name. While "commit" changes its files, it has

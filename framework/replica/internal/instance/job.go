@@ -59,6 +59,8 @@ type Spec struct {
 	Bytes    int64 // of the state that it will load; 0 if unknown
 	// Since is the position from which it is active if it is promoted. It is 0 for one whose directory never passes to the replica.
 	Since engine.Position
+	// Predecessor is the directory whose files it may take over, or "".
+	Predecessor string
 }
 
 // An Instance is an open state machine that is not the replica's own.
@@ -114,7 +116,7 @@ func (j *Job) add(prefix string) (*Instance, error) {
 
 func (in *Instance) open(s Spec) (err error) {
 	ctx, l, what := in.job.Context(), in.job.launcher, strings.TrimSpace("machine "+s.Version)
-	if in.Machine, err = l.NewOwn(ctx, s.Version); err != nil {
+	if in.Machine, err = l.NewOwn(ctx, s.Version, in.Dir, s.Predecessor); err != nil {
 		return fmt.Errorf("start %s: %w", what, err)
 	}
 	in.ownsMachine = true

@@ -35,7 +35,9 @@ type Launcher struct {
 }
 
 // NewOwn makes the state machine of an applier, which opens and closes it. The version is a statefile.ActiveMachine.Name.
-func (l *Launcher) NewOwn(ctx context.Context, version string) (fsm.Machine, error) {
+// It will be opened in "dir", and may take over the files in "predecessor". A confined one can reach no other directory.
+func (l *Launcher) NewOwn(ctx context.Context, version, dir, predecessor string) (fsm.Machine, error) {
+	ctx = fsm.WithPredecessorDir(fsm.WithDir(ctx, l.Dirs.osPath(dir)), l.Dirs.osPath(predecessor))
 	m, err := l.NewUnlimited(ctx, version)
 	if limited, ok := m.(fsm.Limited); ok && err == nil && l.Limits != nil {
 		limits := l.Limits()
@@ -44,7 +46,7 @@ func (l *Launcher) NewOwn(ctx context.Context, version string) (fsm.Machine, err
 	return m, err
 }
 
-// NewUnlimited is NewOwn for a playback, which sets the limits of its own position.
+// NewUnlimited is NewOwn for a playback, which sets the limits of its own position. ctx has the directories.
 func (l *Launcher) NewUnlimited(ctx context.Context, version string) (fsm.Machine, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()

@@ -34,7 +34,7 @@ func (r *run) timeStepsInPlace(ctx context.Context) (took time.Duration, err err
 		return 0, fsm.ErrUnsupported
 	}
 	r.Progress.Enter("timing the new steps")
-	next, err := r.open(r.To.Machine, 0)
+	next, err := r.open(instance.Spec{Version: r.To.Machine, Predecessor: r.old.instance.Dir})
 	if err != nil {
 		return 0, err
 	}

@@ -68,7 +68,7 @@ func (r *run) check(ctx context.Context) (err error) {
 	}
 	r.Progress.Enter("starting the new version")
 	began := time.Now()
-	if r.next, err = r.open(r.To.Machine, r.StateBytes); err != nil {
+	if r.next, err = r.open(instance.Spec{Version: r.To.Machine, Bytes: r.StateBytes}); err != nil {
 		return err
 	}
 	r.pause.Copy = time.Since(began)
@@ -129,9 +129,10 @@ func (r *run) hold(s fsm.Snapshot, pages bool) {
 	r.state.Machine, r.state.Pages, r.release = s, pages, sync.OnceFunc(s.Release)
 }
 
-// open starts an empty machine for a state of so many bytes.
-func (r *run) open(version string, bytes int64) (player, error) {
-	in, err := r.job.Start(instance.Spec{Version: version, Succeeds: r.state.Info.MachineName, Bytes: bytes})
+// open starts an empty machine that can take the place of the group's.
+func (r *run) open(s instance.Spec) (player, error) {
+	s.Succeeds = r.state.Info.MachineName
+	in, err := r.job.Start(s)
 	if err != nil {
 		return player{}, err
 	}
@@ -152,7 +153,7 @@ func (r *run) load(ctx context.Context, to codec.Successor, c player, then strin
 func (r *run) copyOld(ctx context.Context) (err error) {
 	r.Progress.Enter("copying the running version")
 	running := codec.Successor{Machine: r.state.Info.Active.Name}
-	if r.old, err = r.open(running.Machine, r.StateBytes); err == nil {
+	if r.old, err = r.open(instance.Spec{Version: running.Machine, Bytes: r.StateBytes}); err == nil {
 		_, err = r.load(ctx, running, r.old, "")
 	}
 	if r.oldFailed = err != nil; err == nil {

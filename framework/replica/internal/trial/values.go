@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io"
 
+	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -103,7 +104,7 @@ func (r *run) loadAndCountRows(ctx context.Context) (*census.Tables, error) {
 // It returns the snapshot's census.
 func (r *run) reload(ctx context.Context) (*census.Tables, error) {
 	r.Progress.Enter("loading a snapshot of the new version")
-	spare, err := r.open(r.To.Machine, r.StateBytes)
+	spare, err := r.open(instance.Spec{Version: r.To.Machine, Bytes: r.StateBytes})
 	if err != nil {
 		return nil, fmt.Errorf("to load its own snapshot, %w", err)
 	}
