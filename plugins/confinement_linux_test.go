@@ -15,6 +15,7 @@ import (
 	"golang.org/x/sys/unix"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -48,6 +49,9 @@ func TestConfinedPluginReachesOnlyItsDirectories(t *testing.T) {
 			}
 			s, base := confined(t, "probe"), runDir(t)
 			s.User, s.Limits.OpenFiles, s.Confinement.Read = user, 64, []string{base}
+			if !race.Enabled { // whose runtime maps too much
+				s.Limits.MemoryBytes = 512 << 20
+			}
 			s.Confinement.Hide = []string{base + "/data"}
 			if err := errors.Join(os.Chmod(base, 0o755), os.MkdirAll(base+"/data/a", 0o755), os.Mkdir(base+"/data/b", 0o755), os.Mkdir(base+"/data/c", 0o755)); err != nil {
 				t.Fatal(err)

@@ -9,6 +9,8 @@ import (
 	"slices"
 	"strings"
 
+	"golang.org/x/sync/singleflight"
+
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/plugins"
@@ -27,20 +29,37 @@ func confines(c *config.Config, support error) (bool, error) {
 	return false, fmt.Errorf("a deployed build could read this node's secrets, because %w; set deploy.user, or accept that with deploy.unconfined = true", support)
 }
 
-// confinementOf returns the confinement for a deployed build's Spec, or nil for none.
-func confinementOf(ctx context.Context, c *config.Config, s plugins.Spec, language string) (*plugins.Confinement, error) {
+// A confiner makes the confinements of one node's deployed builds. It is safe for concurrent use.
+type confiner struct {
+	c *config.Config
+	// asking lets builds that start together, as all do after a restart, share one process of Python.
+	asking singleflight.Group
+}
+
+// confinementOf returns the confinement for a build's Spec, or nil for none.
+func (f *confiner) confinementOf(ctx context.Context, s plugins.Spec, language string) (*plugins.Confinement, error) {
+	c := f.c
 	if is, err := confines(c, plugins.CheckConfinement()); !is {
 		return nil, err
 	}
 	confinement := &plugins.Confinement{Read: c.Deploy.ReadPaths, Hide: c.PrivatePaths()}
 	if language == programs.Python { // at each start, because packages may be installed while the node runs
-		paths, err := plugins.PythonPaths(ctx, s)
+		paths, err := f.pythonPaths(ctx, s)
 		if err != nil {
 			return nil, fmt.Errorf("deploy.python: %w", err)
 		}
 		confinement.Read = slices.Concat(paths, confinement.Read)
 	}
 	return confinement, nil
+}
+
+func (f *confiner) pythonPaths(ctx context.Context, s plugins.Spec) ([]string, error) {
+	select {
+	case r := <-f.asking.DoChan("", func() (any, error) { return plugins.PythonPaths(context.WithoutCancel(ctx), s) }):
+		return r.Val.([]string), r.Err
+	case <-ctx.Done():
+		return nil, context.Cause(ctx)
+	}
 }
 
 // explainDenial adds the next step to the error of a confined build's start.

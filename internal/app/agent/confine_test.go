@@ -73,7 +73,7 @@ func TestWhatIsHiddenFromBuilds(t *testing.T) {
 	if err := plugins.CheckConfinement(); err != nil {
 		t.Skip(err)
 	}
-	got, err := confinementOf(t.Context(), conf, plugins.Spec{}, "native")
+	got, err := (&confiner{c: conf}).confinementOf(t.Context(), plugins.Spec{}, "native")
 	if err != nil || !slices.Equal(got.Read, []string{"/opt"}) || !slices.Equal(got.Hide, []string{"/backups", "/conf/node.hcl", "/usr/local/lib/data", "/usr/share/token"}) {
 		t.Errorf("%+v, %v", got, err)
 	}

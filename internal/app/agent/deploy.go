@@ -24,6 +24,7 @@ func (a *Agent) deployConfig() framework.DeployConfig {
 	if c.SignersFile == "" {
 		return framework.DeployConfig{}
 	}
+	confiner := &confiner{c: a.c}
 	return framework.DeployConfig{
 		Signers: func() (programs.Signers, error) { return programs.ReadSigners(c.SignersFile) },
 		Start: func(ctx context.Context, group string, b programs.Bundle) (fsm.Machine, error) {
@@ -39,7 +40,7 @@ func (a *Agent) deployConfig() framework.DeployConfig {
 				}
 				s.Interpreter = programs.Command(b.Language, path)
 			}
-			if s.Confinement, err = confinementOf(ctx, a.c, s, b.Language); err != nil {
+			if s.Confinement, err = confiner.confinementOf(ctx, s, b.Language); err != nil {
 				return nil, err
 			}
 			m, err := a.host.Start(ctx, s, group, func(w io.Writer) error { return b.Extract(w, programs.ThisSystem) })
