@@ -5,6 +5,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 
 	"connectrpc.com/connect"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -138,6 +139,12 @@ type RestoreOptions struct {
 	FromGroup string
 	// AcceptLoss restores even if the leader cannot save the present state first. Without it, that is CodeConflict.
 	AcceptLoss bool
+	// Access says whether a restore of the system group adds the backup's access rules, with tokens that may have been
+	// revoked since. With nil, another cluster's backup that has rules is refused with CodeConflict. A backup never gives
+	// rules back to its own cluster.
+	Access *bool
+	// InheritAccess is that setting for the groups that a restore of the system group creates.
+	InheritAccess bool
 }
 
 // Restore works like RestoreSnapshot, with options.
@@ -145,6 +152,13 @@ func (g *Group) Restore(ctx context.Context, r io.Reader, o RestoreOptions) (*pb
 	n, err := g.c.reachAny(ctx)
 	if err != nil {
 		return nil, err
+	}
+	if o.Access != nil && !*o.Access {
+		if version, err := n.rpc.Version(ctx, &pb.VersionRequest{}); err != nil {
+			return nil, fromConnect(err)
+		} else if !slices.Contains(version.Features, pb.FeatureNoAccess) {
+			return nil, &Error{Code: pb.CodeUnsupported, Message: "the node at " + n.addr + " runs a release that cannot leave the access rules out: upgrade it first; nothing was restored"}
+		}
 	}
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
@@ -154,6 +168,7 @@ func (g *Group) Restore(ctx context.Context, r io.Reader, o RestoreOptions) (*pb
 	}
 	buf := make([]byte, chunkBytes)
 	m := &pb.RestoreSnapshotRequest{Group: g.name, OnlyEmpty: o.OnlyEmpty, AnyVersion: o.AnyVersion, FromGroup: o.FromGroup, AcceptLoss: o.AcceptLoss}
+	m.Access, m.InheritAccess = o.Access, o.InheritAccess
 	for !m.Complete {
 		k, err := io.ReadFull(r, buf)
 		m.Chunk = buf[:k]

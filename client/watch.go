@@ -56,7 +56,7 @@ func watchError(err error) error {
 		code = pb.CodeCompacted
 	case errors.Is(err, kv.ErrOtherHistory):
 		code = pb.CodeOtherHistory
-	case errors.Is(err, kvwatch.ErrNoWatch):
+	case errors.Is(err, kvwatch.ErrNoWatch), errors.Is(err, kvwatch.ErrNoBound):
 		code = pb.CodeUnsupported
 	default:
 		return err

@@ -44,24 +44,28 @@ func (n *Node) SetAccess(ctx context.Context, g service.Grant) error {
 	if err := g.Validate(); err != nil {
 		return err
 	}
-	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g}, func(s *catalogue.State) (err error) {
-		if g.Owner != "" {
-			g.Owner, err = ownerBehind(s.Access, g.Owner)
+	// Not the system group's time, which stays ahead once a leader's clock was. An existing grant keeps its own.
+	g.Since = time.Now().UnixNano()
+	return n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g}, func(s *catalogue.State) error {
+		if g.Owner == "" {
+			return nil
 		}
+		old, err := replacedGrant(s.Access, g.Owner)
+		g.Owner, g.Since = old.OwnerName(), old.Since
 		return err
 	})
 }
 
-// ownerBehind returns the name under which the sessions of a grant are kept. So they pass from one
+// replacedGrant returns the grant with a name, or else one that has replaced it. So sessions and Grant.Since pass from one
 // token to the next through any number of replacements.
-func ownerBehind(list []service.Grant, name string) (string, error) {
+func replacedGrant(list []service.Grant, name string) (service.Grant, error) {
 	if i := slices.IndexFunc(list, func(g service.Grant) bool { return g.Name == name }); i >= 0 {
-		return list[i].OwnerName(), nil
+		return list[i], nil
 	}
-	if slices.ContainsFunc(list, func(g service.Grant) bool { return g.Owner == name }) {
-		return name, nil
+	if i := slices.IndexFunc(list, func(g service.Grant) bool { return g.Owner == name }); i >= 0 {
+		return list[i], nil
 	}
-	return "", engine.ErrInvalid.Because("the access to replace does not exist; 'diarchy access list' shows all. " +
+	return service.Grant{}, engine.ErrInvalid.Because("the access to replace does not exist; 'diarchy access list' shows all. " +
 		"To get the sessions of one that was removed, add the new one under its name")
 }
 
@@ -92,6 +96,11 @@ func (n *Node) changeAccess(ctx context.Context, c catalogue.Command, check func
 	}
 	if slices.ContainsFunc(c.Grant.Rules, service.AccessRule.IsNarrow) {
 		if err := n.views.Get().NeedsLevel("an access rule for commands, queries and consumers", level.NarrowRights); err != nil {
+			return err
+		}
+	}
+	if slices.ContainsFunc(c.Grant.Rules, service.AccessRule.IsForHistory) {
+		if err := n.views.Get().NeedsLevel("an access rule for the history", level.HistoryRight); err != nil {
 			return err
 		}
 	}

@@ -103,7 +103,7 @@ func (n *Node) Restore(ctx context.Context, group string, r io.Reader, o service
 		return service.SnapshotReport{}, err
 	}
 	if t.Info.System {
-		rep, err := n.restoreCatalogue(ctx, r)
+		rep, err := n.restoreCatalogue(ctx, r, o)
 		return rep, n.router.ClientError(err)
 	}
 	id := t.Info.ID

@@ -21,7 +21,7 @@ import (
 // because the cluster's nodes and groups have changed since the backup. Instead it creates the
 // groups that the cluster lacks, which refuse commands until they are restored too, and may add access rules (restoreAccess). It
 // uses ordinary commands for this, so nodes of all releases get the same result.
-func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.SnapshotReport, err error) {
+func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader, o service.RestoreOptions) (rep service.SnapshotReport, err error) {
 	info, state, err := replica.ReadBackup(r, catalogue.OpenedName, catalogue.SnapshotBytesMax)
 	if err != nil {
 		return rep, err
@@ -38,6 +38,10 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 	if was, is := old.FeatureLevel(), v.State.FeatureLevel(); was > is {
 		return rep, engine.ErrInvalid.Because("the backup is at feature level %d and the cluster at level %d: upgrade all nodes first, see 'diarchy upgrade status'; nothing was changed", was, is)
 	}
+	withAccess, err := restoresAccess(v.State, old, o.Access)
+	if err != nil {
+		return rep, err
+	}
 	rep, done := info.SnapshotReport, &service.CatalogueReport{}
 	rep.Catalogue = done
 	var missing []*catalogue.Group
@@ -47,6 +51,10 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 		case v.ByName[g.Name] != nil:
 			done.Existed = append(done.Existed, g.Name)
 		default:
+			g.InheritAccess = o.InheritAccess
+			if err := catalogue.CheckName(v.State, g.GroupSpec); err != nil {
+				return rep, err
+			}
 			missing = append(missing, g)
 		}
 	}
@@ -61,7 +69,9 @@ func (n *Node) restoreCatalogue(ctx context.Context, r io.Reader) (rep service.S
 		}
 		done.Created = append(done.Created, spec.Name)
 	}
-	done.Access, err = n.restoreAccess(ctx, old)
+	if withAccess {
+		done.Access, err = n.restoreAccess(ctx, old)
+	}
 	return rep, err
 }
 
@@ -123,20 +133,33 @@ func (n *Node) createAgain(ctx context.Context, old *catalogue.State, g *catalog
 	return n.PlaceLeader(ctx, g.Name, at)
 }
 
-// restoreAccess stores the access rules of another cluster's backup if this cluster has no
-// rules. If an earlier restore of the same backup was interrupted, restoreAccess adds the rules
-// that are still missing. It ignores the rules in a backup of this cluster itself, because that
-// backup may have tokens that were removed since.
-func (n *Node) restoreAccess(ctx context.Context, old *catalogue.State) (names []string, err error) {
-	if old.Cluster == n.Cluster() {
-		return nil, nil
+// restoresAccess reports whether a restore adds the grants of a backup, given service.RestoreOptions.Access. The cluster's
+// own backup adds none, because the cluster knows which were revoked since.
+func restoresAccess(s, backup *catalogue.State, wanted *bool) (bool, error) {
+	isBegun := s.Restored != nil && s.Restored.Cluster == backup.Cluster && s.Restored.Number == backup.Number
+	switch {
+	case len(backup.Access) == 0, backup.Cluster == s.Cluster:
+		return false, nil
+	case wanted == nil:
+		return false, engine.ErrConflict.Because("the backup has access rules: add --access to let this cluster accept its tokens, " +
+			"also those that were revoked since, or --no-access to leave them out; nothing was restored")
+	case *wanted && !isBegun && (s.Restored != nil || len(s.Access) > 0):
+		return false, engine.ErrConflict.Because("this cluster has access rules, or has got those of another backup, and so takes none from this one: " +
+			"restore with --no-access, or into a new cluster; nothing was restored")
 	}
+	return *wanted, nil
+}
+
+// restoreAccess stores the access rules of a backup. If an earlier restore of the same backup was interrupted, it adds
+// those that are still missing.
+func (n *Node) restoreAccess(ctx context.Context, old *catalogue.State) (names []string, err error) {
 	for _, g := range old.Access {
 		r := catalogue.RestoredGrant{Cluster: old.Cluster, Number: old.Number, Name: g.Name}
 		if !n.views.Get().State.NeedsGrant(r) {
 			continue
 		}
-		if err := n.changeAccess(ctx, catalogue.Command{Op: catalogue.OpGrant, Grant: &g, Restored: &r}, nil); err != nil {
+		c := catalogue.Command{Op: catalogue.OpGrant, Grant: &g, Restored: &r, Destroyed: catalogue.DestroyedNames(old, &g)}
+		if err := n.changeAccess(ctx, c, nil); err != nil {
 			return names, engine.ErrMaybe.Because("access %q: %s; restore the backup again to restore this access and those after it", g.Name, err)
 		}
 		names = append(names, g.Name)

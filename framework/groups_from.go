@@ -48,7 +48,7 @@ func (n *Node) createFrom(ctx context.Context, given service.GroupSpec, by, sour
 		return g.GroupInfo, checkRepeat(g.GroupSpec, given, from.GroupSpec)
 	}
 	spec := inherit(given, from.GroupSpec)
-	if err := cmp.Or(n.CheckSpec(spec), n.checkNodesRun(v, spec)); err != nil {
+	if err := cmp.Or(n.CheckSpec(spec), catalogue.CheckName(v.State, spec), n.checkNodesRun(v, spec)); err != nil {
 		return info, err
 	}
 	if service.IsDeployed(spec.Machine) {

@@ -47,7 +47,7 @@ func (r *rig) must(err error) {
 
 func (r *rig) restoreSystem(n *rigNode, backup []byte) *service.CatalogueReport {
 	r.t.Helper()
-	rep, err := n.Restore(r.ctx(30*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{})
+	rep, err := n.Restore(r.ctx(30*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{Access: new(true)})
 	r.must(err)
 	return rep.Catalogue
 }
@@ -127,7 +127,7 @@ func checkRestoreIntoNewCluster(t *testing.T, r *rig, backup []byte) {
 	other := newRig(t, r.driver)
 	small := other.form(1)[0]
 	other.atLevel(level.Max, small)
-	_, err := small.Restore(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{})
+	_, err := small.Restore(r.ctx(15*time.Second), SystemGroup, bytes.NewReader(backup), service.RestoreOptions{Access: new(true)})
 	if !errors.Is(err, ErrInvalid) || !strings.Contains(err.Error(), "3 replicas and the cluster has 1 live nodes") {
 		t.Errorf("restored into a cluster that is too small: %v", err)
 	}

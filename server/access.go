@@ -53,6 +53,8 @@ const (
 	// groupData is about all data of a group. An access rule for only some of the group's
 	// keys is not enough.
 	groupData
+	// groupHistory is about a group's log and the results of its commands, which have deleted data: see sender.since.
+	groupHistory
 	// keyData is about the keys or the name in one command or query: see checkLimited.
 	keyData
 	// topicData is about the events of some topics: see checkTopic.
@@ -66,6 +68,7 @@ type caller struct {
 	name  string     // for the audit log
 	all   permission // the caller's rights to the cluster and all groups
 	rules []service.AccessRule
+	added int64         // see service.Grant.Since
 	owner service.Owner // of its sessions; zero if everybody is an administrator
 	// These are nil without a limit. The last two are for the upkeep of sessions.
 	rate, listings, keepAlives, endings *rateLimit
@@ -88,7 +91,7 @@ const listingsMin = 100
 
 func grantCaller(g *service.Grant) *caller {
 	return &caller{
-		name: g.Name, rules: g.Rules, owner: service.OwnerOf(g.OwnerName()), rate: newRateLimit(g, "requests", 0),
+		name: g.Name, rules: g.Rules, added: g.Since, owner: service.OwnerOf(g.OwnerName()), rate: newRateLimit(g, "requests", 0),
 		keepAlives: newRateLimit(g, "keep-alives", keepAlivesMin), endings: newRateLimit(g, "ends of sessions and calls", 0),
 		listings: newRateLimit(g, "lists of nodes", listingsMin),
 	}
@@ -96,10 +99,11 @@ func grantCaller(g *service.Grant) *caller {
 
 // sameAs reports whether two callers have the same name and the same rights.
 func (c *caller) sameAs(o *caller) bool {
-	return c.name == o.name && c.all == o.all && slices.Equal(c.rules, o.rules) && c.owner == o.owner && c.rate.perSecond() == o.rate.perSecond()
+	return c.name == o.name && c.all == o.all && slices.Equal(c.rules, o.rules) && c.added == o.added &&
+		c.owner == o.owner && c.rate.perSecond() == o.rate.perSecond()
 }
 
-var permissionOf = map[service.Right]permission{service.MayRead: reader, service.MayWrite: writer, service.MayAdmin: admin}
+var permissionOf = map[service.Right]permission{service.MayRead: reader, service.MayReadHistory: reader, service.MayWrite: writer, service.MayAdmin: admin}
 
 // sender is who sent a request, and how. The zero sender may use only what is public.
 type sender struct {
@@ -154,6 +158,10 @@ func (s sender) known(n need) error {
 func (s sender) check(n need, group string) (limited bool, err error) {
 	if err := s.known(n); err != nil || n.permission == anyone || s.all >= n.permission {
 		return false, err
+	}
+	if n.about == groupHistory && s.since(group, "") != 0 {
+		return false, engine.ErrDenied.Because("access %q does not include the right to read the history of group %s, which has deleted data: "+
+			"add --history to its rules with 'diarchy access change'", s.name, quote(group))
 	}
 	for i := range s.rules {
 		switch coverageOf(&s.rules[i], n, group) {
@@ -280,6 +288,46 @@ func (s sender) hasRule(right permission, group, key string) bool {
 	return slices.ContainsFunc(s.rules, func(r service.AccessRule) bool {
 		return permissionOf[r.Right] >= right && r.Covers(group) && strings.HasPrefix(key, r.Keys)
 	})
+}
+
+// since returns the time before which the sender may see no change of the keys or topics with a prefix, in Unix
+// nanoseconds. It is 0 if the sender's right to read them includes their history.
+func (s sender) since(group, prefix string) int64 {
+	if s.caller == nil || s.added == 0 || slices.ContainsFunc(s.rules, func(r service.AccessRule) bool {
+		return (r.IsForHistory() || r.Right == service.MayAdmin) && r.Covers(group) && strings.HasPrefix(prefix, r.Keys)
+	}) {
+		return 0
+	}
+	return s.added
+}
+
+// boundQuery returns a client's query as the state machine gets it. The query of a watch reads past changes, so it
+// gets the sender's bound.
+func (s sender) boundQuery(ctx context.Context, srv *Server, group string, query []byte) ([]byte, error) {
+	if s.since(group, "") == 0 {
+		return query, nil
+	}
+	bounded := kv.WatchSince(query, s.added)
+	if bounded == nil {
+		return query, nil
+	}
+	if uses, err := kv.Uses(query); err == nil && s.since(group, uses[0].Key) == 0 {
+		return query, nil
+	}
+	switch machine, err := srv.machineOf(ctx, group); {
+	case err != nil:
+		return nil, err
+	case machine.name == kv.Name:
+		return bounded, nil
+	case !machine.isCurrent:
+		return nil, s.errUnchecked(group)
+	}
+	return query, nil
+}
+
+// errUnchecked is an error that clients retry, unlike a denial.
+func (s sender) errUnchecked(group string) error {
+	return engine.ErrMachineDown.Because("access %q cannot be checked until the state machine of group %s has started", s.name, quote(group))
 }
 
 // checkTopic checks the sender's right to the events of a topic, or of the topics that begin with it. A rule

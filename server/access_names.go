@@ -65,8 +65,8 @@ func (s *Server) checkLimited(ctx context.Context, who sender, p permission, gro
 		return s.checkKeys(ctx, who, group, data)
 	case machine.hasTypedCalls:
 		return who.checkName(p, group, data)
-	case !machine.isCurrent: // clients retry this, and not a denial
-		return engine.ErrMachineDown.Because("access %q cannot be checked until the state machine of group %s has started", who.name, quote(group))
+	case !machine.isCurrent:
+		return who.errUnchecked(group)
 	}
 	return engine.ErrDenied.Because("access %q is limited to named commands and queries, and the state machine of group %s does not declare typed calls: "+
 		"deploy one with typed handlers that is built with the current library, or grant read or write access", who.name, quote(group))

@@ -24,6 +24,12 @@ func withRule(right service.Right, groups, keys string) sender {
 	return sender{caller: &caller{name: "ann", rules: []service.AccessRule{{Right: right, Groups: groups, Keys: keys}}}, most: admin}
 }
 
+// addedAt returns a sender that was added from level.HistoryRight on.
+func addedAt(time int64, s sender) sender {
+	s.added = time
+	return s
+}
+
 // TestPermissionTable compares the permission check of every route and gRPC method with a
 // table. "keys" means that the result depends on the keys or the name in the request. A new route or
 // method needs a new row.
@@ -38,6 +44,8 @@ func TestPermissionTable(t *testing.T) {
 		{"read:*", withRule(service.MayRead, "*", "")},
 		{"admin:*", withRule(service.MayAdmin, "*", "")},
 		{"read:orders", withRule(service.MayRead, "orders", "")},
+		{"new:read:orders", addedAt(1, withRule(service.MayRead, "orders", ""))},
+		{"new:history:orders", addedAt(1, withRule(service.MayReadHistory, "orders", ""))},
 		{"write:orders", withRule(service.MayWrite, "orders", "")},
 		{"admin:orders", withRule(service.MayAdmin, "orders", "")},
 		{"write:orders:a/", withRule(service.MayWrite, "orders", "a/")},

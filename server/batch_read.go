@@ -29,6 +29,9 @@ func (r *run) read(m *pb.Run) {
 			err = b.s.checkLimited(r.ctx, b.who, reader, r.group, q.Data)
 		}
 		if err == nil {
+			query.Data, err = b.who.boundQuery(r.ctx, b.s, r.group, query.Data)
+		}
+		if err == nil {
 			err = b.who.rate.take()
 		}
 		if err != nil {

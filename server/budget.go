@@ -140,7 +140,7 @@ func weightOf(path string, n need) int {
 		return 0
 	case n == need{reader, clusterData}, path == "/v1/debug", path == programsPath && n == need{reader, groupData}: // the list of programs asks every node
 		return 256
-	case n == need{reader, groupData}: // backups and checksums
+	case n == need{reader, groupData}, n == need{reader, groupHistory}: // backups and checksums
 		return 8
 	}
 	return 0

@@ -17,7 +17,7 @@ import (
 // followEvents calls send with pages of events: one at the start, and then at least one every tailIdle. It
 // asks for a page only when the one before has been sent, so a client that does not read holds one page.
 // It ends when send fails, the client leaves or loses its rights, or the server stops.
-func (s *Server) followEvents(ctx context.Context, group string, q service.EventQuery, send func(service.EventPage) error) error {
+func (s *Server) followEvents(ctx context.Context, who sender, group string, q service.EventQuery, send func(service.EventPage) error) error {
 	source, err := s.opt.events.get()
 	if err != nil {
 		return err
@@ -30,6 +30,7 @@ func (s *Server) followEvents(ctx context.Context, group string, q service.Event
 		return err
 	}
 	q.Client = t.owner
+	start, since := q.After, who.since(group, q.Topic)
 	first := tailFirst
 	if q.After == (service.EventPosition{}) { // the answer needs no event
 		first = s.cfg.RequestTimeout
@@ -53,6 +54,9 @@ func (s *Server) followEvents(ctx context.Context, group string, q service.Event
 		case page.Position == service.EventPosition{}:
 			return engine.ErrNoQuorum.Because("no replica of group %s has told its position in time", quote(group))
 		}
+		if page.Events, err = eventsSince(page.Events, start, since); err != nil {
+			return err
+		}
 		size := 0
 		for _, e := range page.Events {
 			size += len(e.Topic) + len(e.Data)
@@ -69,6 +73,20 @@ func (s *Server) followEvents(ctx context.Context, group string, q service.Event
 			period, cancel = s.waitContext(ctx, tailIdle)
 		}
 	}
+}
+
+// eventsSince returns the events that a follower with the bound "since" may get (see sender.since), or an error if it
+// would miss one. It misses nothing of the ticks directly after the command at which it starts: a read returns that
+// command's number also when it has seen them.
+func eventsSince(events []service.Event, start service.EventPosition, since int64) ([]service.Event, error) {
+	afterCommand := start.Tick == 0 && start.Count == service.AllOutputs
+	for ; since != 0 && len(events) > 0 && events[0].Time.UnixNano() < since; events = events[1:] {
+		if !afterCommand || events[0].Position.Number != start.Number {
+			return nil, engine.ErrCompacted.Because("some events after this position are older than the access token: read the state anew, " +
+				"and follow from there, or add --history to its rules with 'diarchy access change'")
+		}
+	}
+	return events, nil
 }
 
 // eventStart returns where events begin: at a position in its text form, or else after a command.
@@ -91,7 +109,7 @@ func (p *rpc) Events(ctx context.Context, m *pb.EventsRequest, out *connect.Serv
 	if q.After, err = eventStart(m.After, command); err != nil {
 		return toConnect(err)
 	}
-	err = p.s.followEvents(ctx, m.Group, q, func(page service.EventPage) error {
+	err = p.s.followEvents(ctx, callInfoFrom(ctx).sender, m.Group, q, func(page service.EventPage) error {
 		return out.Send(&pb.EventsResponse{Events: each(page.Events, eventPB), Position: page.Position.String(), Incarnation: p.s.incarnation()})
 	})
 	return toConnect(callInfoFrom(ctx).errorFor(m.Group, err))
@@ -136,7 +154,7 @@ func (s *Server) getGroupEvents(w http.ResponseWriter, r *request) error {
 		return err
 	}
 	out := newLines(w, r.Request)
-	err = s.followEvents(r.Context(), r.group, q, func(page service.EventPage) error {
+	err = s.followEvents(r.Context(), r.who, r.group, q, func(page service.EventPage) error {
 		for _, e := range page.Events {
 			if len(out.out) >= linesPartBytes {
 				if err := out.flush(); err != nil {

@@ -24,6 +24,9 @@ const (
 // outputNeeds is the right to a plugin's output. No backup contains that, and it may quote the plugin's environment.
 var outputNeeds = need{admin, groupData}
 
+// historyNeeds is the right to a group's recent commands and events.
+var historyNeeds = need{reader, groupHistory}
+
 func (s *Server) state(ctx context.Context, group string, q service.StateQuery) (service.State, error) {
 	inspector, err := s.opt.inspector.get()
 	switch {
@@ -88,14 +91,22 @@ func (s *Server) getActivity(w http.ResponseWriter, r *request) error {
 	if err != nil {
 		return err
 	}
-	return s.serveJSON(w, r, func(ctx context.Context) (any, error) { return inspector.Activity(ctx, r.group, q) })
+	return s.serveJSON(w, r, func(ctx context.Context) (any, error) {
+		a, err := inspector.Activity(ctx, r.group, q)
+		if _, denied := r.who.check(historyNeeds, r.group); denied != nil {
+			a = a.WithoutHistory()
+		}
+		return a, err
+	})
 }
 
-// pageShowsOutput lets an administrator's browser see the output. A browser's rights are capped so that other
+// pageShows returns whether a viewer of the page meets a need, also one of an administrator. A browser's rights are capped so that other
 // sites cannot make it change something, and they cannot read the page.
-func (s *Server) pageShowsOutput(r *http.Request, group string) bool {
-	_, err := sender{caller: s.callers.sender(r).caller, most: admin}.check(outputNeeds, group)
-	return err == nil
+func (s *Server) pageShows(n need) func(r *http.Request, group string) bool {
+	return func(r *http.Request, group string) bool {
+		_, err := sender{caller: s.callers.sender(r).caller, most: admin}.check(n, group)
+		return err == nil
+	}
 }
 
 func (p *rpc) ReadState(ctx context.Context, m *pb.ReadStateRequest) (*pb.ReadStateResponse, error) {

@@ -93,6 +93,9 @@ func (n need) right() string {
 	if n == toConsume {
 		return "consume"
 	}
+	if n.about == groupHistory {
+		return "history"
+	}
 	return rightWords[n.permission]
 }
 

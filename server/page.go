@@ -15,7 +15,8 @@ import (
 func (s *Server) newPage() *page.Page {
 	return page.New(page.Config{
 		Source: s.svc, NumbersOf: s.numbers, Keys: true, Name: s.svc.Self().Name, Version: s.cfg.Version,
-		TermText: s.cfg.TermText, Explain: s.cfg.Explain, Missing: s.missing, ShowsOutput: s.pageShowsOutput, Logger: s.cfg.Logger,
+		TermText: s.cfg.TermText, Explain: s.cfg.Explain, Missing: s.missing, Logger: s.cfg.Logger,
+		ShowsOutput: s.pageShows(outputNeeds), ShowsHistory: s.pageShows(historyNeeds),
 	})
 }
 

@@ -136,6 +136,10 @@ func (s *Server) queryHTTP(ctx context.Context, r *request, q []byte) (service.A
 	if err := s.checkData(ctx, r.who, reader, r.group, q); err != nil {
 		return service.Answer{}, err
 	}
+	q, err := r.who.boundQuery(ctx, s, r.group, q)
+	if err != nil {
+		return service.Answer{}, err
+	}
 	return s.query(ctx, r.group, service.ReadQuery{Data: q, Consistency: level, After: after, NoForward: noForward})
 }
 

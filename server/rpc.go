@@ -25,7 +25,7 @@ var procedures = map[string]need{
 	pb.DiarchyGiveUpProcedure:           {writer, groupStatus},
 	pb.DiarchyEventsProcedure:           {reader, topicData},
 	pb.DiarchyWatchKeysProcedure:        {reader, noData}, // it checks the rights to each watch
-	pb.DiarchyTailProcedure:             {reader, groupData},
+	pb.DiarchyTailProcedure:             {reader, groupHistory},
 	pb.DiarchyWaitIndexProcedure:        {reader, groupStatus},
 	pb.DiarchyListGroupsProcedure:       {reader, clusterData},
 	pb.DiarchyGroupStatusProcedure:      {reader, groupStatus},
@@ -48,8 +48,8 @@ var procedures = map[string]need{
 	pb.DiarchyChecksumProcedure:         {reader, groupData},
 	pb.DiarchyReadStateProcedure:        {reader, groupData},
 	pb.DiarchySelectProcedure:           {reader, groupData},
-	pb.DiarchySaveSnapshotProcedure:     {reader, groupData},
-	pb.DiarchyExportProcedure:           {reader, groupData},
+	pb.DiarchySaveSnapshotProcedure:     {reader, groupHistory},
+	pb.DiarchyExportProcedure:           {reader, groupHistory},
 	pb.DiarchyRestoreSnapshotProcedure:  {admin, groupData},
 	// ListNodes hides most of its answer from senders without the right to read the cluster's
 	// data.
@@ -182,6 +182,9 @@ func (p *rpc) Query(ctx context.Context, m *pb.QueryRequest) (*pb.QueryResponse,
 	q, err := readFromPB(m.Data, m.Consistency, m.After, m.NoForward)
 	if err == nil {
 		err = p.s.checkQuerySize(m.Group, m.Data)
+	}
+	if err == nil {
+		q.Data, err = callInfoFrom(ctx).boundQuery(ctx, p.s, m.Group, q.Data)
 	}
 	if err != nil {
 		return nil, toConnect(err)

@@ -15,7 +15,7 @@ func (p *rpc) ListAccess(context.Context, *pb.ListAccessRequest) (*pb.ListAccess
 	}
 	list, _ := access.AccessRules()
 	return &pb.ListAccessResponse{Access: each(list, func(g service.Grant) *pb.Access {
-		return &pb.Access{Name: g.Name, Certificate: g.Certificate, Owner: g.Owner, RateLimit: g.RateLimit, Rules: each(g.Rules, func(r service.AccessRule) *pb.AccessRule {
+		return &pb.Access{Name: g.Name, Certificate: g.Certificate, Owner: g.Owner, RateLimit: g.RateLimit, Since: g.Since, Rules: each(g.Rules, func(r service.AccessRule) *pb.AccessRule {
 			return &pb.AccessRule{Right: string(r.Right), Groups: r.Groups, Keys: r.Keys}
 		})}
 	})}, nil
@@ -24,6 +24,14 @@ func (p *rpc) ListAccess(context.Context, *pb.ListAccessRequest) (*pb.ListAccess
 // errNoTokenFile refuses access rules on a node without an administrator token, because
 // the rules would protect nothing.
 var errNoTokenFile = engine.ErrInvalid.Because("this node has no client.token_file, so everybody may do everything, and rules would have no effect: set it on every node first")
+
+// checkRestore refuses the access rules of a backup for the same reason.
+func (c *callers) checkRestore(o service.RestoreOptions) error {
+	if c.open && o.Access != nil && *o.Access {
+		return engine.ErrConflict.Because("%s, or restore with --no-access; nothing was restored", errNoTokenFile.Message)
+	}
+	return nil
+}
 
 func (p *rpc) SetAccess(ctx context.Context, m *pb.SetAccessRequest) (*pb.SetAccessResponse, error) {
 	access, err := p.opt.access.get()

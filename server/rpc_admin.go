@@ -148,6 +148,9 @@ func (p *rpc) RestoreSnapshot(ctx context.Context, in *connect.ClientStream[pb.R
 	if err != nil {
 		return nil, toConnect(engine.ErrInvalid.Because("the backup did not arrive: %s; nothing was restored", err))
 	}
+	if err := p.s.callers.checkRestore(o); err != nil {
+		return nil, toConnect(err)
+	}
 	rep, err := p.opt.restorer.Restore(ctx, group, r, o)
 	return reportPB(rep), toConnect(err)
 }
@@ -242,5 +245,5 @@ func (s *Server) features() (all []string) {
 	if s.opt.downgrades.RefusesDowngrades() {
 		all = append(all, pb.FeatureRefuseDowngrade)
 	}
-	return all
+	return append(all, pb.FeatureNoAccess)
 }

@@ -1,6 +1,7 @@
 package server
 
 import (
+	"cmp"
 	"errors"
 	"io"
 	"net/http"
@@ -78,15 +79,17 @@ func (l *backupWriter) Write(p []byte) (int, error) {
 }
 
 func (s *Server) putSnapshot(w http.ResponseWriter, r *request) error {
-	anyVersion, err := r.flag("any_version")
-	if err != nil {
+	anyVersion, badVersion := r.flag("any_version")
+	acceptLoss, badLoss := r.flag("accept_loss")
+	access, badAccess := r.flag("access")
+	inheritAccess, badInherit := r.flag("inherit_access")
+	o := service.RestoreOptions{AnyVersion: anyVersion, FromGroup: r.query.Get("from_group"), AcceptLoss: acceptLoss, InheritAccess: inheritAccess}
+	if r.query.Has("access") {
+		o.Access = &access
+	}
+	if err := cmp.Or(badVersion, badLoss, badAccess, badInherit, s.callers.checkRestore(o)); err != nil {
 		return err
 	}
-	acceptLoss, err := r.flag("accept_loss")
-	if err != nil {
-		return err
-	}
-	o := service.RestoreOptions{AnyVersion: anyVersion, FromGroup: r.query.Get("from_group"), AcceptLoss: acceptLoss}
 	rep, err := s.opt.restorer.Restore(r.Context(), r.group, r.Body, o)
 	if err != nil {
 		return err
@@ -161,5 +164,7 @@ func (c *chunkReader) restoreHead() (group string, o service.RestoreOptions, err
 	}
 	m := c.in.Msg()
 	c.held, c.whole = m.Chunk, m.Complete
-	return m.Group, service.RestoreOptions{OnlyEmpty: m.OnlyEmpty, AnyVersion: m.AnyVersion, FromGroup: m.FromGroup, AcceptLoss: m.AcceptLoss}, nil
+	return m.Group, service.RestoreOptions{
+		OnlyEmpty: m.OnlyEmpty, AnyVersion: m.AnyVersion, FromGroup: m.FromGroup, AcceptLoss: m.AcceptLoss, Access: m.Access, InheritAccess: m.InheritAccess,
+	}, nil
 }

@@ -45,6 +45,7 @@ func (s *Server) watchKeys(w http.ResponseWriter, r *request) error {
 	}
 	out := newLines(w, r.Request)
 	source := &watchSource{s: s, group: r.group, timeout: s.cfg.RequestTimeout, last: service.Token{Number: kvwatch.StartsAfter(after)}}
+	source.since = r.who.since(r.group, watch.Prefix())
 	err = source.run(r.Context(), watch, func(step kvwatch.Step) error {
 		if len(step.Changes) == 0 {
 			return nil
@@ -97,7 +98,7 @@ func watchError(err error) error {
 		return engine.ErrCompacted.Because("%s: watch without ?from, which first returns all items that exist", err)
 	case errors.Is(err, kv.ErrOtherHistory):
 		return engine.ErrOtherHistory.Because("%s: watch without ?from, which first returns all items that exist", err)
-	case errors.Is(err, kvwatch.ErrNoWatch):
+	case errors.Is(err, kvwatch.ErrNoWatch), errors.Is(err, kvwatch.ErrNoBound):
 		return engine.ErrUnsupported.Because("%s", err)
 	}
 	return err

@@ -21,6 +21,8 @@ type watchSource struct {
 	group   string
 	timeout time.Duration // of a read
 	last    service.Token // the newest state that this watch has heard of
+	// since is the result of sender.since, until the watch has caught up. Later changes are new, whatever the clocks say.
+	since int64
 	// confirmed is a position up to which the watch has all changes, or gets them before its next wait.
 	confirmed service.EventPosition
 	shared    *[]byte // the answer in hand, if it is long: see sharedAnswers
@@ -93,6 +95,9 @@ func (w *watchSource) Ask(ctx context.Context, q []byte, fresh bool) ([]byte, [1
 	}
 	ctx, cancel := context.WithTimeout(ctx, w.timeout)
 	defer cancel()
+	if w.since != 0 {
+		q = kv.WatchSince(q, w.since)
+	}
 	query := service.ReadQuery{Data: q, Consistency: service.Stale, After: w.last}
 	var a service.Answer
 	var err error
@@ -124,7 +129,7 @@ func (w *watchSource) askLeader(ctx context.Context, query service.ReadQuery) (a
 // Wait implements kvwatch.Source.
 func (w *watchSource) Wait(ctx context.Context, watch *kv.Watch) (confirm bool, err error) {
 	tabOf(ctx).forgetAnswer()
-	w.shared = nil
+	w.shared, w.since = nil, 0
 	if w.streamed != nil {
 		w.s.feeds.ride(ctx, w, watch)
 		w.streamed.awaitOffered()

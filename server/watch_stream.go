@@ -124,7 +124,7 @@ func (w *watchStream) begin(ctx context.Context, m *pb.WatchKeysRequest) error {
 	if err != nil {
 		return engine.ErrInvalid.Because("%s", err)
 	}
-	source := &watchSource{s: w.s, group: m.Group, timeout: min(watchReadMax, w.s.cfg.RequestTimeout)}
+	source := &watchSource{s: w.s, group: m.Group, timeout: min(watchReadMax, w.s.cfg.RequestTimeout), since: w.call.since(m.Group, watch.Prefix())}
 	if source.last, err = positionFromPB(m.History, kvwatch.StartsAfter(at)); err != nil {
 		return err
 	}

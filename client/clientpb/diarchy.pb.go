@@ -2713,7 +2713,10 @@ type GroupSpec struct {
 	OnCrash string `protobuf:"bytes,10,opt,name=on_crash,json=onCrash,proto3" json:"on_crash,omitempty"`
 	// Only for CreateGroup: the group refuses commands (busy) until a backup is restored into it. A group in
 	// memory ignores this field, and so does a cluster below feature level 6.
-	ForRestore    bool `protobuf:"varint,11,opt,name=for_restore,json=forRestore,proto3" json:"for_restore,omitempty"`
+	ForRestore bool `protobuf:"varint,11,opt,name=for_restore,json=forRestore,proto3" json:"for_restore,omitempty"`
+	// Only for a new group: create it although an access rule has its name, and a group of that name was
+	// destroyed. Without it, that is refused (conflict) from feature level 10.
+	InheritAccess bool `protobuf:"varint,12,opt,name=inherit_access,json=inheritAccess,proto3" json:"inherit_access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -2821,6 +2824,13 @@ func (x *GroupSpec) GetOnCrash() string {
 func (x *GroupSpec) GetForRestore() bool {
 	if x != nil {
 		return x.ForRestore
+	}
+	return false
+}
+
+func (x *GroupSpec) GetInheritAccess() bool {
+	if x != nil {
+		return x.InheritAccess
 	}
 	return false
 }
@@ -9479,7 +9489,12 @@ type RestoreSnapshotRequest struct {
 	// group's backup without it.
 	FromGroup string `protobuf:"bytes,6,opt,name=from_group,json=fromGroup,proto3" json:"from_group,omitempty"`
 	// In the first message: restore even if the present state cannot be saved first.
-	AcceptLoss    bool `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	AcceptLoss bool `protobuf:"varint,7,opt,name=accept_loss,json=acceptLoss,proto3" json:"accept_loss,omitempty"`
+	// In the first message, for the group "system": whether to restore the access rules. Another cluster's
+	// backup that has some is refused (conflict) without this field. A node without a token refuses true.
+	Access *bool `protobuf:"varint,8,opt,name=access,proto3,oneof" json:"access,omitempty"`
+	// In the first message, for the group "system": GroupSpec.inherit_access for the groups that it creates.
+	InheritAccess bool `protobuf:"varint,9,opt,name=inherit_access,json=inheritAccess,proto3" json:"inherit_access,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -9559,6 +9574,20 @@ func (x *RestoreSnapshotRequest) GetFromGroup() string {
 func (x *RestoreSnapshotRequest) GetAcceptLoss() bool {
 	if x != nil {
 		return x.AcceptLoss
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetAccess() bool {
+	if x != nil && x.Access != nil {
+		return *x.Access
+	}
+	return false
+}
+
+func (x *RestoreSnapshotRequest) GetInheritAccess() bool {
+	if x != nil {
+		return x.InheritAccess
 	}
 	return false
 }
@@ -10839,7 +10868,8 @@ func (x *VersionResponse) GetFeatures() []string {
 type AccessRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// "read", "write" or "admin". Each includes the ones before it. From feature level 8 also "command",
-	// "query" and "consume", which include nothing else.
+	// "query" and "consume", which include nothing else. From level 10 also "history", which includes "read",
+	// and is included in "admin".
 	Right string `protobuf:"bytes,1,opt,name=right,proto3" json:"right,omitempty"`
 	// A group's name, or the beginning of names and a star.
 	Groups string `protobuf:"bytes,2,opt,name=groups,proto3" json:"groups,omitempty"`
@@ -10912,7 +10942,11 @@ type Access struct {
 	Owner string `protobuf:"bytes,4,opt,name=owner,proto3" json:"owner,omitempty"`
 	// How many requests a second each node takes from the holder. In a change, 0 removes the limit,
 	// and without the field it stays. A change with this field and no rules keeps the rules.
-	RateLimit     *uint32 `protobuf:"varint,5,opt,name=rate_limit,json=rateLimit,proto3,oneof" json:"rate_limit,omitempty"`
+	RateLimit *uint32 `protobuf:"varint,5,opt,name=rate_limit,json=rateLimit,proto3,oneof" json:"rate_limit,omitempty"`
+	// Only in ListAccess: when it was added, or the first of those that it has replaced, in Unix nanoseconds.
+	// Without the right "history" it gets no earlier change. 0 if it is from before feature level 10: then
+	// "read" includes "history".
+	Since         int64 `protobuf:"varint,6,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -10978,6 +11012,13 @@ func (x *Access) GetOwner() string {
 func (x *Access) GetRateLimit() uint32 {
 	if x != nil && x.RateLimit != nil {
 		return *x.RateLimit
+	}
+	return 0
+}
+
+func (x *Access) GetSince() int64 {
+	if x != nil {
+		return x.Since
 	}
 	return 0
 }
@@ -12336,7 +12377,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x04keys\x18\a \x01(\x03R\x04keys\x12\x1f\n" +
 	"\vkey_seconds\x18\b \x01(\x03R\n" +
 	"keySeconds\x12#\n" +
-	"\rbacklog_bytes\x18\t \x01(\x03R\fbacklogBytes\"\x9b\x03\n" +
+	"\rbacklog_bytes\x18\t \x01(\x03R\fbacklogBytes\"\xc2\x03\n" +
 	"\tGroupSpec\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x16\n" +
 	"\x06engine\x18\x02 \x01(\tR\x06engine\x12\x18\n" +
@@ -12352,7 +12393,8 @@ const file_diarchy_proto_rawDesc = "" +
 	"\bon_crash\x18\n" +
 	" \x01(\tR\aonCrash\x12\x1f\n" +
 	"\vfor_restore\x18\v \x01(\bR\n" +
-	"forRestore\x1a:\n" +
+	"forRestore\x12%\n" +
+	"\x0einherit_access\x18\f \x01(\bR\rinheritAccess\x1a:\n" +
 	"\fOptionsEntry\x12\x10\n" +
 	"\x03key\x18\x01 \x01(\tR\x03key\x12\x14\n" +
 	"\x05value\x18\x02 \x01(\tR\x05value:\x028\x01\"\xda\x02\n" +
@@ -12844,7 +12886,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\"`\n" +
 	"\x14SaveSnapshotResponse\x12\x14\n" +
 	"\x05chunk\x18\x01 \x01(\fR\x05chunk\x122\n" +
-	"\x06report\x18\x02 \x01(\v2\x1a.diarchy.v1.SnapshotReportR\x06report\"\xe0\x01\n" +
+	"\x06report\x18\x02 \x01(\v2\x1a.diarchy.v1.SnapshotReportR\x06report\"\xaf\x02\n" +
 	"\x16RestoreSnapshotRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x14\n" +
 	"\x05chunk\x18\x02 \x01(\fR\x05chunk\x12\x1a\n" +
@@ -12856,7 +12898,10 @@ const file_diarchy_proto_rawDesc = "" +
 	"\n" +
 	"from_group\x18\x06 \x01(\tR\tfromGroup\x12\x1f\n" +
 	"\vaccept_loss\x18\a \x01(\bR\n" +
-	"acceptLoss\"\x99\x02\n" +
+	"acceptLoss\x12\x1b\n" +
+	"\x06access\x18\b \x01(\bH\x00R\x06access\x88\x01\x01\x12%\n" +
+	"\x0einherit_access\x18\t \x01(\bR\rinheritAccessB\t\n" +
+	"\a_access\"\x99\x02\n" +
 	"\bNodeInfo\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\tR\x02id\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x16\n" +
@@ -12942,14 +12987,15 @@ const file_diarchy_proto_rawDesc = "" +
 	"AccessRule\x12\x14\n" +
 	"\x05right\x18\x01 \x01(\tR\x05right\x12\x16\n" +
 	"\x06groups\x18\x02 \x01(\tR\x06groups\x12\x12\n" +
-	"\x04keys\x18\x03 \x01(\tR\x04keys\"\xb5\x01\n" +
+	"\x04keys\x18\x03 \x01(\tR\x04keys\"\xcb\x01\n" +
 	"\x06Access\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12 \n" +
 	"\vcertificate\x18\x02 \x01(\tR\vcertificate\x12,\n" +
 	"\x05rules\x18\x03 \x03(\v2\x16.diarchy.v1.AccessRuleR\x05rules\x12\x14\n" +
 	"\x05owner\x18\x04 \x01(\tR\x05owner\x12\"\n" +
 	"\n" +
-	"rate_limit\x18\x05 \x01(\rH\x00R\trateLimit\x88\x01\x01B\r\n" +
+	"rate_limit\x18\x05 \x01(\rH\x00R\trateLimit\x88\x01\x01\x12\x14\n" +
+	"\x05since\x18\x06 \x01(\x03R\x05sinceB\r\n" +
 	"\v_rate_limit\"\x13\n" +
 	"\x11ListAccessRequest\"@\n" +
 	"\x12ListAccessResponse\x12*\n" +
@@ -13576,6 +13622,7 @@ func file_diarchy_proto_init() {
 	if File_diarchy_proto != nil {
 		return
 	}
+	file_diarchy_proto_msgTypes[137].OneofWrappers = []any{}
 	file_diarchy_proto_msgTypes[162].OneofWrappers = []any{}
 	file_diarchy_proto_msgTypes[172].OneofWrappers = []any{}
 	type x struct{}

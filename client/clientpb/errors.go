@@ -56,6 +56,9 @@ const FeatureKeys = "idempotency_keys"
 // FeatureRefuseDowngrade is in VersionResponse.Features once the whole cluster honors UpgradeRequest.RefuseDowngrade.
 const FeatureRefuseDowngrade = "refuse_downgrade"
 
+// FeatureNoAccess is in VersionResponse.Features if the node honors false in RestoreSnapshotRequest.Access.
+const FeatureNoAccess = "no_access"
+
 // Codes. The first group comes from the framework, the second from the server's API
 // layer, the third from the client library itself.
 const (
@@ -153,7 +156,7 @@ var Table = []Row{
 	{CodeSessionOrder, no, connect.CodeAborted, http.StatusConflict, 1, Later,
 		"An earlier command of this ordered session has not arrived yet."},
 	{CodeCompacted, no, connect.CodeOutOfRange, http.StatusGone, 1, Return,
-		"The requested commands or events are no longer kept; `index` is the oldest command that is. For a consumer, `last_event` is the last event that is gone."},
+		"The requested commands or events are no longer kept; `index` is the oldest command that is. Or the events are older than the access token. For a consumer, `last_event` is the last event that is gone."},
 	{CodeOtherHistory, no, connect.CodeFailedPrecondition, http.StatusPreconditionFailed, 1, Return,
 		"The group was restored, recovered or created again after the token or position was issued: read again without it."},
 	{CodeUnsupported, no, connect.CodeUnimplemented, http.StatusNotImplemented, 1, Return,

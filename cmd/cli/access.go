@@ -9,6 +9,7 @@ import (
 	"slices"
 	"strconv"
 	"strings"
+	"time"
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -31,7 +32,10 @@ func accessCommand(io stdio) *cobra.Command {
 const rulesHelp = `Each rule is a group's name, the beginning of names with a star ('orders-*'), or '*' for
 all groups and the cluster itself. In groups that run the key-value state machine,
 'orders:users/' means only the keys that begin with 'users/'; it needs no star. --admin
-includes --write, and --write includes --read.
+includes --write and --history, and each of these includes --read.
+
+--history allows reading what may have been deleted: tails, exports, backups, recent commands,
+and the changes and events from before the token was made.
 
 --command 'orders:buy,cancel' and --query 'orders:price' allow only the named calls of a
 state machine with typed handlers. --consume allows only fetching and acknowledging
@@ -47,6 +51,7 @@ func ruleFlags(cmd *cobra.Command) func() ([]*pb.AccessRule, error) {
 		values []string
 	}{
 		{right: service.MayRead, usage: "a group, or GROUP:KEYS, that may be read"},
+		{right: service.MayReadHistory, usage: "a group, or GROUP:KEYS, whose history may be read too"},
 		{right: service.MayWrite, usage: "a group, or GROUP:KEYS, that may be written"},
 		{right: service.MayAdmin, usage: "a group that may be administered"},
 		{right: service.MayCommand, usage: "the commands that may be sent, as GROUP:NAME,NAME"},
@@ -115,7 +120,7 @@ func accessAddCommand(stdio) *cobra.Command {
 		Args: exactly("NAME"),
 	}
 	rulesOf, rateOf := ruleFlags(cmd), rateFlag(cmd)
-	cmd.Flags().StringVar(&replaces, "replaces", "", "the name of an access whose sessions this one takes over; that one stays valid until it is removed")
+	cmd.Flags().StringVar(&replaces, "replaces", "", "the name of an access whose sessions and start time this one takes over; that one stays valid until it is removed")
 	cmd.Flags().StringVar(&certificate, "certificate", "", "the name in a certificate of role client, or ROLE/NAME, instead of a token")
 	cmd.Flags().StringVar(&file, "save", "", "write the token to this new file instead of printing it")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
@@ -124,7 +129,7 @@ func accessAddCommand(stdio) *cobra.Command {
 			return err
 		}
 		if len(rules) == 0 {
-			return usagef("'%s' needs at least one of --read, --write, --admin, --command, --query and --consume", cmd.CommandPath())
+			return usagef("'%s' needs at least one of --read, --history, --write, --admin, --command, --query and --consume", cmd.CommandPath())
 		}
 		a := &pb.Access{Name: args[0], Rules: rules, Owner: replaces, RateLimit: rateOf()}
 		if certificate != "" {
@@ -193,7 +198,7 @@ func accessChangeCommand(stdio) *cobra.Command {
 		a, what := &pb.Access{Name: args[0], Rules: rules, RateLimit: rateOf()}, "rules"
 		switch {
 		case len(rules) == 0 && a.RateLimit == nil:
-			return usagef("'%s' needs at least one of --read, --write, --admin, --command, --query, --consume and --rate-limit", cmd.CommandPath())
+			return usagef("'%s' needs at least one of --read, --history, --write, --admin, --command, --query, --consume and --rate-limit", cmd.CommandPath())
 		case len(rules) == 0:
 			what = "rate limit"
 		case a.RateLimit != nil:
@@ -226,16 +231,18 @@ func accessListCommand(stdio) *cobra.Command {
 
 func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 	type row struct {
-		Name        string   `json:"name"`
-		Certificate string   `json:"certificate,omitempty"`
-		Read        []string `json:"read"`
-		Write       []string `json:"write"`
-		Admin       []string `json:"admin"`
-		Command     []string `json:"command,omitempty"`
-		Query       []string `json:"query,omitempty"`
-		Consume     []string `json:"consume,omitempty"`
-		RateLimit   uint32   `json:"rate_limit,omitempty"`
-		Owner       string   `json:"owner,omitempty"`
+		Name        string    `json:"name"`
+		Certificate string    `json:"certificate,omitempty"`
+		Read        []string  `json:"read"`
+		Write       []string  `json:"write"`
+		Admin       []string  `json:"admin"`
+		Command     []string  `json:"command,omitempty"`
+		Query       []string  `json:"query,omitempty"`
+		Consume     []string  `json:"consume,omitempty"`
+		History     []string  `json:"history,omitempty"`
+		Since       time.Time `json:"since,omitzero"`
+		RateLimit   uint32    `json:"rate_limit,omitempty"`
+		Owner       string    `json:"owner,omitempty"`
 	}
 	value, rows := make([]row, 0, len(list)), [][]string{}
 	for _, a := range list {
@@ -247,10 +254,15 @@ func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 			}
 			by[r.GetRight()] = append(by[r.GetRight()], rule)
 		}
+		since, sinceText := time.Time{}, "always"
+		if a.GetSince() != 0 {
+			since = time.Unix(0, a.GetSince()).UTC()
+			sinceText = since.Format(time.RFC3339)
+		}
 		value = append(value, row{
 			Name: a.GetName(), Certificate: a.GetCertificate(), RateLimit: a.GetRateLimit(), Owner: a.GetOwner(),
 			Read: notNil(by["read"]), Write: notNil(by["write"]), Admin: notNil(by["admin"]),
-			Command: by["command"], Query: by["query"], Consume: by["consume"],
+			Command: by["command"], Query: by["query"], Consume: by["consume"], History: by["history"], Since: since,
 		})
 		rate := "-"
 		if a.GetRateLimit() != 0 {
@@ -264,9 +276,10 @@ func printAccess(cmd *cobra.Command, list []*pb.Access) error {
 			orDash(strings.Join(by["read"], " ")), orDash(strings.Join(by["write"], " ")), orDash(strings.Join(by["admin"], " ")),
 			rate, cmp.Or(a.GetOwner(), a.GetName()),
 			orDash(strings.Join(by["command"], " ")), orDash(strings.Join(by["query"], " ")), orDash(strings.Join(by["consume"], " ")),
+			orDash(strings.Join(by["history"], " ")), sinceText,
 		}))
 	}
-	return table(cmd, value, []string{"NAME", "HOLDER", "READ", "WRITE", "ADMIN", "RATE LIMIT", "SESSIONS OF", "COMMAND", "QUERY", "CONSUME"}, rows)
+	return table(cmd, value, []string{"NAME", "HOLDER", "READ", "WRITE", "ADMIN", "RATE LIMIT", "SESSIONS OF", "COMMAND", "QUERY", "CONSUME", "HISTORY", "READS SINCE"}, rows)
 }
 
 func accessRemoveCommand(stdio) *cobra.Command {

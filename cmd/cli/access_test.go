@@ -63,7 +63,7 @@ func TestAccess_extended(t *testing.T) {
 	first, second, third := cl.Nodes[0], cl.Nodes[1], cl.Nodes[2]
 	eventually.True(t, "the rules are stored", func() bool {
 		_ = os.Remove(dir + "/billing")
-		_, code := on(first, "admin", "access", "add", "billing", "--read", "orders", "--write", "orders:invoices/", "--save", dir+"/billing")
+		_, code := on(first, "admin", "access", "add", "billing", "--history", "orders", "--write", "orders:invoices/", "--save", dir+"/billing")
 		return code == 0
 	})
 	eventually.True(t, "another node accepts the token", func() bool {
@@ -80,6 +80,10 @@ func TestAccess_extended(t *testing.T) {
 	want(second, "admin", "access list", 0, "7/s")
 	want(second, "admin", "access change billing-2 --rate-limit 9", 0, "the new rate limit")
 	want(second, "admin", "access list -o json", 0, `"owner": "billing"`)
+	want(second, "stock", "group export orders -", 1, "add --history")
+	want(second, "billing", "group snapshot save orders "+dir+"/orders.backup", 0, "is in")
+	want(second, "admin", "backup restore "+dir+"/none --access --no-access", 2, "either")
+	want(second, "admin", "backup restore "+dir+"/none --access --group orders", 2, "needs the group system")
 	want(second, "admin", "access add shop --command orders", 2, "has no names")
 	want(second, "admin", "access add shop --consume orders:", 2, "has no names")
 	want(second, "admin", "access add shop --command orders:buy,cancel --consume orders --save "+dir+"/shop", 0, "wrote the token")

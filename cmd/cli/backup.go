@@ -16,6 +16,7 @@ import (
 	"github.com/spf13/cobra"
 	"github.com/spf13/pflag"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/app/backupjobs"
 	"github.com/diarchy/diarchy/internal/app/configtext"
@@ -352,15 +353,16 @@ func backupRestoreCommand(stdio) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "restore [FILE]", Short: "Restore a cluster, or some of its groups",
 		Long: "Restore a cluster from a backup. On a new cluster this creates all groups with their\n" +
-			"settings, loads their data, and brings the access rules back. Groups that have data\n" +
-			"already are kept, so it is safe to run the command again after an interruption. It exits\n" +
-			"with 0 only if each group was restored from this backup, now or by an earlier run.\n\n" +
+			"settings, and loads their data. If the backup has access rules, it needs --access or\n" +
+			"--no-access. Groups that have data already are kept, so it is safe to run the command\n" +
+			"again after an interruption. It exits with 0 only if each group was restored from this\n" +
+			"backup, now or by an earlier run.\n\n" +
 			"--group restores only some groups. --confirm replaces the data of a group that has some.\n" +
 			"Its leader saves that data first. If it cannot, the restore needs --i-accept-loss.\n\n" +
 			"--until restores from the continuous backup: each group gets its own last command up to\n" +
 			"that time. --as restores one group under another name, beside the one that runs.\n" +
 			"A destination that has a continuous backup needs --until, or the name of one of its files.",
-		Example: "  diarchy backup restore cluster.backup\n  diarchy backup restore -c /etc/diarchy/node.hcl --identity key.txt\n" +
+		Example: "  diarchy backup restore cluster.backup --access\n  diarchy backup restore -c /etc/diarchy/node.hcl --identity key.txt --no-access\n" +
 			"  diarchy backup restore cluster.backup --group orders --confirm orders\n" +
 			"  diarchy backup restore s3://backups/prod --group orders --until 2027-01-05T14:31:00Z --as orders-before",
 		Args: between(nil, []string{"FILE"}),
@@ -372,8 +374,12 @@ func backupRestoreCommand(stdio) *cobra.Command {
 	untilFlags(cmd)
 	signAgainFlag(cmd)
 	anyVersionFlag(cmd, &o.AnyVersion)
-	keysOf := identityFlag(cmd)
-	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+	inheritAccessFlag(cmd, &o.InheritAccess)
+	keysOf, accessOf := identityFlag(cmd), restoreAccessFlags(cmd)
+	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
+		if o.Access, err = accessOf(len(o.Only) == 0 || slices.Contains(o.Only, service.SystemGroup)); err != nil {
+			return err
+		}
 		if o.As != "" && !cmd.Flags().Changed("until") {
 			return usagef("--as needs --until, and a continuous backup")
 		}

@@ -105,6 +105,7 @@ func groupSpecFlags(cmd *cobra.Command) func(name string) (*pb.GroupSpec, error)
 	f.StringVar(&quota, "quota", "none", "maximum size of the group's state, such as 2GiB; 'diarchy group quota' changes it")
 	f.StringVar(&spec.OnCrash, "on-crash", "", "what to do with a command that crashes the state machine: halt (default) or skip; see 'diarchy group on-crash'")
 	f.BoolVar(&spec.ForRestore, "for-restore", false, "the new group refuses commands and reads until a backup is restored into it")
+	inheritAccessFlag(cmd, &spec.InheritAccess)
 	complete(cmd, "on-crash", "halt", "skip")
 	complete(cmd, "engine", engineNames()...)
 	complete(cmd, "durability", "disk", "memory")
@@ -113,6 +114,10 @@ func groupSpecFlags(cmd *cobra.Command) func(name string) (*pb.GroupSpec, error)
 		spec.Quota, err = parseQuota(quota)
 		return spec, err
 	}
+}
+
+func inheritAccessFlag(cmd *cobra.Command, to *bool) {
+	cmd.Flags().BoolVar(to, "inherit-access", false, "create a group although the access rules of a destroyed one with that name will apply to it")
 }
 
 func groupDestroyCommand() *cobra.Command {

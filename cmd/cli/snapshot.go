@@ -14,6 +14,7 @@ import (
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/files/durable"
 	"github.com/spf13/cobra"
 )
@@ -170,6 +171,7 @@ func openBackup(cmd *cobra.Command, path string) (io.ReadCloser, error) {
 func snapshotRestoreCommand() *cobra.Command {
 	var confirm string
 	var o client.RestoreOptions
+	var accessOf func(bool) (*bool, error)
 	cmd := &cobra.Command{
 		Use: "restore GROUP FILE --confirm GROUP", Short: "Replace a group's state by a backup",
 		Long: "Replace the state of a live group by a backup, on all replicas at once. The group's\n" +
@@ -181,9 +183,12 @@ func snapshotRestoreCommand() *cobra.Command {
 			"A backup of the group system has the list of all groups. Restoring it creates the groups\n" +
 			"that the cluster lacks, and changes nothing else. They refuse commands and reads until\n" +
 			"you restore their own backups.\n" +
-			"A new cluster without access rules also gets those of the backup.",
+			"If it is another cluster's and has access rules, it needs --access or --no-access.",
 		Example: "  diarchy group snapshot restore orders orders.backup --confirm orders", Args: exactly("GROUP", "FILE"),
-		RunE: func(cmd *cobra.Command, args []string) error {
+		RunE: func(cmd *cobra.Command, args []string) (err error) {
+			if o.Access, err = accessOf(args[0] == service.SystemGroup); err != nil {
+				return err
+			}
 			warn := func(ctx context.Context, t *target) {
 				if again := stepsRunAgain(ctx, t, args[0], args[1]); again != "" {
 					fmt.Fprintln(cmd.ErrOrStderr(), "warning: "+again)
@@ -227,7 +232,27 @@ func snapshotRestoreCommand() *cobra.Command {
 	cmd.Flags().StringVar(&o.FromGroup, "from-group", "", "the group that the backup is of, if that is another one")
 	discardUnsavedFlag(cmd, &o.AcceptLoss)
 	anyVersionFlag(cmd, &o.AnyVersion)
+	inheritAccessFlag(cmd, &o.InheritAccess)
+	accessOf = restoreAccessFlags(cmd)
 	return cmd
+}
+
+// restoreAccessFlags adds the flags that decide on a backup's access rules. The returned function returns nil if neither
+// was given. Its argument says whether the system group, which has the rules, is restored.
+func restoreAccessFlags(cmd *cobra.Command) func(withSystem bool) (*bool, error) {
+	with := cmd.Flags().Bool("access", false, "restore the backup's access rules: this cluster then accepts its tokens, also those that were revoked since")
+	without := cmd.Flags().Bool("no-access", false, "leave the backup's access rules out")
+	return func(withSystem bool) (*bool, error) {
+		switch {
+		case *with && *without:
+			return nil, usagef("give either --access or --no-access")
+		case *with && !withSystem:
+			return nil, usagef("--access needs the group %s, which has the access rules", service.SystemGroup)
+		case !withSystem, !*with && !*without:
+			return nil, nil
+		}
+		return with, nil
+	}
 }
 
 func (t *target) restore(ctx context.Context, group string, backup io.Reader, o client.RestoreOptions) (rep *pb.SnapshotReport, err error) {

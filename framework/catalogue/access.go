@@ -24,6 +24,9 @@ func (s *State) changeAccess(c Command) error {
 	if s.FeatureLevel() < level.GrantSettings {
 		g.Owner, g.RateLimit = "", nil // as earlier releases do, which do not know these fields
 	}
+	if s.FeatureLevel() < level.HistoryRight {
+		g.Since = 0 // likewise
+	}
 	i, exists := slices.BinarySearchFunc(s.Access, g.Name, func(g service.Grant, name string) int { return cmp.Compare(g.Name, name) })
 	switch isNew := len(g.Token) > 0 || g.Certificate != ""; {
 	case c.Op == OpRevoke && exists:
@@ -55,6 +58,9 @@ func (s *State) changeAccess(c Command) error {
 // isValidGrant decides as the earlier releases do that may share the log.
 func (s *State) isValidGrant(g *service.Grant) bool {
 	if s.FeatureLevel() < level.NarrowRights && slices.ContainsFunc(g.Rules, service.AccessRule.IsNarrow) {
+		return false
+	}
+	if s.FeatureLevel() < level.HistoryRight && slices.ContainsFunc(g.Rules, service.AccessRule.IsForHistory) {
 		return false
 	}
 	return g.Validate() == nil
@@ -102,6 +108,11 @@ func (s *State) restoreGrant(c Command) error {
 	if !exists {
 		if err := s.changeAccess(c); err != nil {
 			return err
+		}
+	}
+	if s.FeatureLevel() >= level.UsedNames {
+		for _, name := range c.Destroyed {
+			s.UsedNames = s.UsedNames.with(name)
 		}
 	}
 	s.Restored = c.Restored

@@ -179,3 +179,23 @@ func TestNarrowRights(t *testing.T) {
 		}
 	}
 }
+
+func TestHistoryRightHasItsLevel(t *testing.T) {
+	grant := func(name string, right service.Right, since int64) Command {
+		rules := []service.AccessRule{{Right: right, Groups: "orders"}}
+		return Command{Op: OpGrant, Grant: &service.Grant{Name: name, Certificate: "client/" + name, Rules: rules, Since: since}}
+	}
+	f := newFeed(t)
+	f.ok(Command{Op: OpRaise, Level: level.HistoryRight - 1, Nodes: allNodes(3)})
+	if err := f.do(grant("ann", service.MayReadHistory, 1), nil); err == nil || err.Error() != "invalid access" {
+		t.Errorf("below its level: %v, want the result of earlier releases", err)
+	}
+	f.ok(grant("ann", service.MayRead, 1))
+	f.ok(Command{Op: OpRaise, Level: level.HistoryRight, Nodes: allNodes(3)})
+	f.ok(grant("bob", service.MayRead, 2))
+	f.ok(grant("ann", service.MayWrite, 3))
+	f.ok(grant("bob", service.MayReadHistory, 4))
+	if all := f.c.state.Load().Access; all[0].Since != 0 || all[1].Since != 2 {
+		t.Errorf("want no bound for the earlier grant, and the first one for the later: %+v", all)
+	}
+}

@@ -29,7 +29,7 @@ const (
 	OpDrain       Op = "drain"        // Target, Cancel: the node gets no new replicas; with Cancel, it can get them again
 	OpForget      Op = "forget"       // Target: the node has left for good
 	OpRaise       Op = "raise"        // Level, Nodes: the nodes that are ready for the new feature level
-	OpGrant       Op = "grant"        // Grant: a new token or certificate with its rules, or new rules for an existing grant; Restored, if it is from a backup
+	OpGrant       Op = "grant"        // Grant: a new token or certificate with its rules, or new rules for an existing grant; Restored and Destroyed (see DestroyedNames), if it is from a backup
 	OpLimit       Op = "limit"        // Grant: the name of an existing grant, and its new rate limit
 	OpRevoke      Op = "revoke"       // Grant: the grant's name
 	OpMove        Op = "move"         // ID, Move, Nodes: the group's Placed when the move was chosen
@@ -70,6 +70,7 @@ type Command struct {
 	Zone        string             `json:"zone,omitempty"`
 	Grant       *service.Grant     `json:"grant,omitempty"`
 	Restored    *RestoredGrant     `json:"restored,omitempty"`
+	Destroyed   []string           `json:"destroyed,omitempty"`
 	Move        *Move              `json:"move,omitempty"`
 	Stage       Stage              `json:"stage,omitempty"`
 	Quota       int64              `json:"quota,omitempty"`
@@ -307,7 +308,7 @@ func (s *State) create(c Command) (any, error) {
 		spec.Limits.Keys, spec.Limits.KeySeconds, spec.Limits.BacklogBytes = 0, 0, 0 // likewise
 	}
 	restoreFirst := spec.ForRestore && s.FeatureLevel() >= level.RestoreFirst && spec.Durability != "memory"
-	spec.ForRestore = false // so that a copy of the settings makes an ordinary group
+	spec.ForRestore, spec.InheritAccess = false, false // so that a copy of the settings makes an ordinary group
 	if err := spec.Validate(); err != nil {
 		return nil, err
 	}
@@ -325,6 +326,9 @@ func (s *State) create(c Command) (any, error) {
 	}
 	if c.Level != 0 && c.Level != s.FeatureLevel() && s.FeatureLevel() >= level.RaftPacked { // new replicas would have other defaults
 		return nil, engine.ErrConflict.Because("group %q was created at feature level %d, and the cluster's has risen since", spec.Name, c.Level)
+	}
+	if err := CheckName(s, *c.Spec); err != nil && c.Level == 0 {
+		return nil, err
 	}
 	if len(s.Groups) >= GroupsMax {
 		return nil, engine.ErrTooLarge.Because("the cluster has %d groups already, the most it takes", GroupsMax)

@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"testing"
 
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -31,6 +32,37 @@ func TestNoUsedNameIsForgotten(t *testing.T) {
 	for i := range 2 * usedNamesMax {
 		if u = u.with(fmt.Sprint(i)); !u.has("0") || len(u.Names) > usedNamesMax || u.has("new") != (i >= usedNamesMax) {
 			t.Fatalf("after %d names, it has %d, and all: %t", i+1, len(u.Names), u.All)
+		}
+	}
+}
+
+func TestRuleOfADestroyedGroupNeedsAFlag(t *testing.T) {
+	for _, c := range []struct {
+		what, groups string
+		level        int
+		change       func(*Command)
+		isRefused    bool
+	}{
+		{what: "its name", groups: "old", level: level.UsedNames, isRefused: true},
+		{what: "below the level", groups: "old", level: level.UsedNames - 1},
+		{what: "a star", groups: "old*", level: level.UsedNames},
+		{what: "the flag", groups: "old", level: level.UsedNames, change: func(c *Command) { c.Spec.InheritAccess = true }},
+		{what: "a new name", groups: "new", level: level.UsedNames, change: func(c *Command) { c.Spec.Name = "new" }},
+		{what: "it runs already", groups: "old", level: level.UsedNames, change: func(c *Command) { c.Level = level.UsedNames }},
+	} {
+		f := movesFeed(t, c.level)
+		spec := f.c.state.Load().group(fixedUUID(1)).GroupSpec
+		spec.Name = "old"
+		create := Command{Op: OpCreate, ID: fixedUUID(50), Spec: &spec, Nodes: allNodes(5)}
+		f.ok(create)
+		f.ok(Command{Op: OpGrant, Grant: &service.Grant{Name: "ann", Certificate: "client/ann", Rules: []service.AccessRule{{Right: service.MayConsume, Groups: c.groups}}}})
+		f.ok(Command{Op: OpDestroy, ID: create.ID})
+		if create.ID = fixedUUID(51); c.change != nil {
+			c.change(&create)
+		}
+		err := f.do(create, nil)
+		if g := f.c.state.Load().group(create.ID); IsNameRefused(err) != c.isRefused || (g == nil) != c.isRefused || g != nil && g.InheritAccess {
+			t.Errorf("%s: %v, and the group is %+v", c.what, err, g)
 		}
 	}
 }

@@ -40,6 +40,10 @@ type Grant struct {
 	// RateLimit is how many requests a second each node takes from the holder. Nil and zero mean no
 	// limit. If an existing grant is changed, nil keeps its limit and zero removes it.
 	RateLimit *uint32 `json:"rate_limit,omitempty"`
+	// Since is when the grant was added, in Unix nanoseconds, or the Since of the one that it has replaced. Without
+	// MayReadHistory, the holder gets no earlier change, and no log. It is 0 for a grant from before feature level 10, whose
+	// right to read includes the history. SetAccess ignores the caller's value.
+	Since int64 `json:"since,omitempty"`
 }
 
 // OwnerName returns the name under which the holder's sessions are kept.
@@ -57,8 +61,8 @@ type AccessRule struct {
 	Keys string `json:"keys,omitempty"`
 }
 
-// Right is what a rule allows. MayWrite includes MayRead, and MayAdmin includes both. For a whole group,
-// MayRead includes MayQuery, and MayWrite includes MayCommand and MayConsume.
+// Right is what a rule allows. MayWrite and MayReadHistory include MayRead, and MayAdmin includes all three. For a
+// whole group, MayRead includes MayQuery, and MayWrite includes MayCommand and MayConsume.
 type Right string
 
 // Rights.
@@ -66,6 +70,10 @@ const (
 	MayRead  Right = "read"
 	MayWrite Right = "write"
 	MayAdmin Right = "admin"
+
+	// MayReadHistory also allows reading what may have been deleted: changes and events from before Grant.Since, and for a
+	// whole group its tails, exports, backups and recent commands. It needs feature level 10.
+	MayReadHistory Right = "history"
 
 	// MayCommand allows the named commands, of a state machine with fsm.Capabilities.TypedCalls.
 	MayCommand Right = "command"
@@ -79,6 +87,9 @@ const (
 func (r AccessRule) IsNarrow() bool {
 	return r.Right == MayCommand || r.Right == MayQuery || r.Right == MayConsume
 }
+
+// IsForHistory reports whether the rule has MayReadHistory.
+func (r AccessRule) IsForHistory() bool { return r.Right == MayReadHistory }
 
 const (
 	tokenHashBytes      = 32
@@ -124,8 +135,8 @@ func (g *Grant) Validate() error {
 func (r *AccessRule) validate() error {
 	start, _ := strings.CutSuffix(r.Groups, "*")
 	switch {
-	case !r.IsNarrow() && !slices.Contains([]Right{MayRead, MayWrite, MayAdmin}, r.Right):
-		return engine.ErrInvalid.Because("unknown right %q: expected read, write, admin, command, query or consume", r.Right)
+	case !r.IsNarrow() && !slices.Contains([]Right{MayRead, MayReadHistory, MayWrite, MayAdmin}, r.Right):
+		return engine.ErrInvalid.Because("unknown right %q: expected read, history, write, admin, command, query or consume", r.Right)
 	case r.Groups == "" || start != "" && ValidName(start) != nil:
 		return engine.ErrInvalid.Because("groups %q: expected a group's name, or the beginning of names and a star", r.Groups)
 	case r.IsNarrow():

@@ -177,6 +177,9 @@ type GroupSpec struct {
 	// settings of a group that exists: see GroupInfo.RestoreFirst. A group in memory ignores it, and so does a cluster
 	// below feature level 6.
 	ForRestore bool `json:"for_restore,omitempty"`
+	// InheritAccess creates the group although an access rule has its name, and a group of that name was destroyed. Without
+	// it, that is ErrConflict from feature level 10. It is never set in the settings of a group that exists.
+	InheritAccess bool `json:"inherit_access,omitempty"`
 }
 
 // Limits influence the results of commands, so all replicas of a group must use the same

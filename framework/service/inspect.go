@@ -134,6 +134,16 @@ type Activity struct {
 	ExampleQueries  [][]byte `json:"example_queries,omitempty"`
 }
 
+// WithoutHistory returns the activity without what needs MayReadHistory: the commands that were executed or have
+// crashed the machine, and the events. Waiting calls are a part of the present state.
+func (a Activity) WithoutHistory() Activity {
+	a.Commands, a.Events = nil, nil
+	if a.Halt != nil {
+		a.Halt = &SeenHalt{Exception: a.Halt.Exception, Stack: a.Halt.Stack}
+	}
+	return a
+}
+
 // An Excerpt is the beginning of Size bytes.
 type Excerpt struct {
 	Data []byte `json:"data"`

@@ -28,6 +28,12 @@ type RestoreOptions struct {
 	FromGroup string
 	// AcceptLoss restores even if the leader cannot save the present state first. Without it, that is ErrConflict.
 	AcceptLoss bool
+	// Access says whether a restore of the system group adds the backup's access rules, with tokens that may have been
+	// revoked since. With nil, another cluster's backup that has rules is refused with ErrConflict. A backup never gives
+	// rules back to its own cluster.
+	Access *bool
+	// InheritAccess is that setting for the groups that a restore of the system group creates.
+	InheritAccess bool
 }
 
 // Restorer is for services that can restore a backup with options. *Node implements it.

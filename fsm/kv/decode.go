@@ -20,7 +20,8 @@ type request struct {
 	limit    int // items of a list, bytes of the answer to a watch
 	keysOnly bool
 
-	position       Position // position, begin and listing are only for a watch
+	since          int64    // see WatchSince
+	position       Position // since, position, begin and listing are only for a watch
 	begin, listing bool
 }
 
@@ -112,6 +113,9 @@ func (r *request) fields(c *cursor) {
 		r.keysOnly, r.begin, r.listing = c.flag(), c.flag(), c.flag()
 		if r.position = c.position(); len(c.b) > 0 {
 			r.limit = int(min(c.uvarint(), math.MaxInt32))
+		}
+		if len(c.b) > 0 {
+			r.since = c.varint()
 		}
 	default:
 		c.fail(unknownCode(byte(r.op)))

@@ -33,6 +33,7 @@ type changed struct {
 	// at orders the changes that no command has asked for, and is 0 for the others. It is the item's
 	// expiry, or the time of the tick with the notice, which is later than that of any earlier Position.
 	at   int64
+	time int64 // the group's, at the change
 	kind ChangeKind
 }
 
@@ -40,14 +41,20 @@ type changed struct {
 // budget, so a machine may keep fewer (budget.go).
 const recentBytesMax = 8 << 20
 
-const changedOverhead = 96
+const changedOverhead = 104
 
 // size is the memory that keeping the change takes.
 func (c *changed) size() int { return len(c.key) + len(c.value) + changedOverhead }
 
+// isTickAfter reports whether no command has asked for the change, and the position is only the number of the command
+// before it. A read returns that number also when it has seen the change.
+func (c *changed) isTickAfter(p Position) bool {
+	return c.at != 0 && p == Position{Number: c.number - 1}
+}
+
 // note records a change that the present command or tick has made.
 func (m *Machine) note(kind ChangeKind, it *item) {
-	c := changed{item: it, number: m.exec.index, kind: kind}
+	c := changed{item: it, number: m.exec.index, time: m.exec.now, kind: kind}
 	switch {
 	case kind == Expired:
 		// Drop the value. A watch can skip the commands that do not concern it, but not the expiries
@@ -167,6 +174,9 @@ func (m *Machine) watch(r *request, q fsm.Query) []byte {
 		return appendWatched(&w)
 	}
 	ahead := m.changesAfter(&w, r, here)
+	if w.gone {
+		return appendWatched(&watched{gone: true, at: r.position})
+	}
 	if !w.more && (!ahead || r.listing) { // the existing items are those of this replica's position
 		w.at = here
 		w.more = r.listing && !m.existing(&w, r)
@@ -176,8 +186,9 @@ func (m *Machine) watch(r *request, q fsm.Query) []byte {
 	return appendWatched(&w)
 }
 
-// changesAfter adds the changes after w.at, and sets w.more if there is no room for all. It reports whether
-// the watch is ahead: it has seen a tick or a time that this replica, which is at "here", has not reached yet.
+// changesAfter adds the changes after w.at, and sets w.more if there is no room for all, or w.gone if one is
+// from before r.since. It reports whether the watch is ahead: it has seen a tick or a time that this replica, which
+// is at "here", has not reached yet.
 func (m *Machine) changesAfter(w *watched, r *request, here Position) (ahead bool) {
 	changes, seen := m.recent.after(w.at.Number), uint64(0)
 	for i := range changes {
@@ -189,6 +200,12 @@ func (m *Machine) changesAfter(w *watched, r *request, here Position) (ahead boo
 			continue
 		}
 		wanted := bytes.HasPrefix(c.key, r.key) && (!r.listing || bytes.Compare(c.key, r.after) <= 0)
+		if wanted && c.time < r.since {
+			if w.gone = !c.isTickAfter(r.position); w.gone {
+				return false
+			}
+			wanted = false
+		}
 		if w.more = wanted && !w.add(c, r.keysOnly); w.more {
 			return false
 		}

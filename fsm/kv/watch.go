@@ -44,7 +44,22 @@ func CopyWatch(query []byte, at Position) (*Watch, error) {
 		return nil, invalid("the query is %v, not watch", r.op)
 	}
 	r.position.history = at.history
-	return &Watch{prefix: string(r.key), after: string(r.after), keysOnly: r.keysOnly, at: r.position, begin: r.begin, listing: r.listing}, nil
+	return r.watch(), nil
+}
+
+func (r *request) watch() *Watch {
+	return &Watch{prefix: string(r.key), after: string(r.after), keysOnly: r.keysOnly, at: r.position, begin: r.begin, listing: r.listing}
+}
+
+// WatchSince returns the query of a watch that yields no change from before a time, in Unix nanoseconds. If the watch
+// would miss such a change, it gets ErrCompacted. The result is nil if the argument is no query of a watch. Machines of
+// earlier releases refuse the result.
+func WatchSince(query []byte, since int64) []byte {
+	var r request
+	if len(query) == 0 || Op(query[0]) != OpWatch || r.decode(query, nil, 0) != "" {
+		return nil
+	}
+	return binary.AppendVarint(binary.AppendUvarint(r.watch().Query(), uint64(r.limit)), since)
 }
 
 // Prefix returns the beginning of the watched keys.
@@ -200,7 +215,7 @@ func (w *Watch) CaughtUp() bool { return w.caughtUp }
 // Errors of Watch.Answer. After either of them, begin a new watch with NewWatch, which yields
 // the items that exist now.
 var (
-	ErrCompacted    = errors.New("the changes after this position are no longer kept")
+	ErrCompacted    = errors.New("the changes after this position are no longer kept, or are older than the access token")
 	ErrOtherHistory = errors.New("the group was restored, recovered or created again since this position")
 )
 

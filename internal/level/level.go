@@ -161,7 +161,10 @@ const (
 	// FormerWriters: snapshots have the versions of the state machine that have written the state before the present one.
 	FormerWriters = 10
 	// UsedNames: the catalogue has the names of destroyed groups, and the numbers of a new group with such a name jump.
+	// It needs GroupSpec.InheritAccess if an access rule has the name.
 	UsedNames = 10
+	// HistoryRight: access rules may have the right "history", and a grant has the time before which it reads nothing without that.
+	HistoryRight = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -335,7 +335,7 @@ func (y *year) restoreCluster() {
 	}
 	y.stopShop()
 	y.bootstrap(sharedDirectory)
-	y.must("backup", "restore", "backups", "--cluster", lost.Cluster.String(), "--until", "latest")
+	y.must("backup", "restore", "backups", "--cluster", lost.Cluster.String(), "--until", "latest", "--access")
 	y.reloadProxy()
 	y.startShop()
 }

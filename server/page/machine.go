@@ -40,7 +40,7 @@ type machineView struct {
 	Examples                    []exampleView
 	Recent                      []stepView // the newest first
 	Tree                        treeView
-	ShowsOutput                 bool
+	ShowsOutput, HidesHistory   bool
 	Output                      []lineView
 	Callers, Calls              []callView
 	CallerCount, CallCount      string
@@ -87,12 +87,15 @@ func (p *Page) inspect(ctx context.Context, v *view, q query, last *inspection) 
 	}
 	ctx, cancel := context.WithTimeout(ctx, inspectWithin)
 	defer cancel()
-	m := &machineView{Group: q.group, Keys: v.Groups[0].Keys, Token: p.cfg.CommandToken, ShowsOutput: q.output}
+	m := &machineView{Group: q.group, Keys: v.Groups[0].Keys, Token: p.cfg.CommandToken, ShowsOutput: q.output, HidesHistory: q.hidesHistory}
 	var noActivity, noState error
 	var both sync.WaitGroup
 	both.Go(func() {
 		var a service.Activity
 		if a, noActivity = source.Activity(ctx, q.group, service.ActivityQuery{Output: q.output}); noActivity == nil {
+			if q.hidesHistory {
+				a = a.WithoutHistory()
+			}
 			last.activity = a
 		}
 	})

@@ -62,6 +62,8 @@ type Config struct {
 	Panel func(Scene) (template.HTML, error)
 	// ShowsOutput reports whether a viewer may see what a group's plugin prints. With nil, nobody may.
 	ShowsOutput func(r *http.Request, group string) bool
+	// ShowsHistory reports whether a viewer may see a group's recent commands and events. With nil, everybody may.
+	ShowsHistory func(r *http.Request, group string) bool
 	// CommandToken, if set, lets the form send commands, and not only queries. The form posts to the routes
 	// of the API, with the token in the header TokenHeader.
 	CommandToken string

@@ -22,6 +22,8 @@ type query struct {
 	path   string
 	from   int64
 	output bool // the viewer may see the plugin's output
+	// hidesHistory: the viewer may not see recent commands and events.
+	hidesHistory bool
 }
 
 func (p *Page) queryOf(r *http.Request) query {
@@ -30,6 +32,7 @@ func (p *Page) queryOf(r *http.Request) query {
 	from, _ := strconv.ParseInt(v.Get("from"), 10, 64)
 	q := query{group: v.Get("group"), filter: v.Get("filter"), page: page, path: v.Get("path"), from: max(from, 0)}
 	q.output = q.group != "" && p.cfg.ShowsOutput != nil && p.cfg.ShowsOutput(r, q.group)
+	q.hidesHistory = p.cfg.ShowsHistory != nil && !p.cfg.ShowsHistory(r, q.group)
 	return q
 }
 

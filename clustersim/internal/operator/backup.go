@@ -186,7 +186,7 @@ func (b *clusterBackup) restore(ctx context.Context, r *rand.Rand, replace []str
 		return false
 	}
 	b.o.w.Say("operator", "diarchy backup restore --confirm %v, through %s", replace, b.process.Computer.Name)
-	outcomes, err := backup.Restore(ctx, b, bytes.NewReader(b.file.Bytes()), backup.RestoreOptions{Replace: replace, AcceptLoss: true})
+	outcomes, err := backup.Restore(ctx, b, bytes.NewReader(b.file.Bytes()), backup.RestoreOptions{Replace: replace, AcceptLoss: true, Access: new(false), InheritAccess: true})
 	b.o.w.Say("operator", "diarchy backup restore: %v, error %v", outcomes, err)
 	if err != nil || slices.ContainsFunc(outcomes, func(o backup.Outcome) bool { return o.Result == backup.Failed }) {
 		return false

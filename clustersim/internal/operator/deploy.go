@@ -100,7 +100,7 @@ func (o *Operator) signUp(ctx context.Context, r *rand.Rand) {
 	if o.finish(ctx, r, deploy(nameOf(s), bundle, machine)) != nil {
 		return
 	}
-	spec := &pb.GroupSpec{Name: name, Replicas: 3}
+	spec := &pb.GroupSpec{Name: name, Replicas: 3, InheritAccess: true}
 	if nameOf(s) == inMemory { // crashes may lose such a group, and the operator renews only that one
 		spec.Durability = "disk"
 	}

@@ -52,7 +52,7 @@ func (o *Operator) createWithQuota(g plan.Group, quota int64) command {
 	return commandf(func(ctx context.Context, cl *client.Client) error {
 		_, err := cl.CreateGroup(ctx, &pb.GroupSpec{
 			Name: g.Name, Engine: g.Engine, Machine: ledger.OldMachine, Replicas: int64(g.Replicas), Options: g.Options, Quota: quota,
-			Limits: &pb.Limits{Sessions: int64(g.Sessions), SessionWindow: int64(g.SessionWindow)},
+			Limits: &pb.Limits{Sessions: int64(g.Sessions), SessionWindow: int64(g.SessionWindow)}, InheritAccess: true,
 		})
 		return err
 	}, "group create %s --engine %s --replicas %d --quota %s", g.Name, g.Engine, g.Replicas, quotaText(quota))

@@ -69,7 +69,7 @@ func (o *Operator) restoreToACommand(ctx context.Context, r *rand.Rand) {
 	if w.until = plan.OneOf(r, service.Until{Number: &e.Number}, service.Until{Number: &e.Number}, service.Until{Time: e.Time}); !world.Sleep(ctx, time.Second) || !w.connect(r) {
 		return
 	}
-	options := backup.RestoreOptions{Only: []string{group}, As: fmt.Sprintf("p%d", r.IntN(1000)), AcceptLoss: true}
+	options := backup.RestoreOptions{Only: []string{group}, As: fmt.Sprintf("p%d", r.IntN(1000)), AcceptLoss: true, InheritAccess: true}
 	if r.IntN(2) == 0 {
 		options.As, options.Replace = "", options.Only
 	}

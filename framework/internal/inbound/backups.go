@@ -79,7 +79,7 @@ func (s *Server) Restore(stream grpc.ClientStreamingServer[peerpb.Chunk, peerpb.
 	reply, err := replyWith(s, first.Group, func(g *replica.Group) (*peerpb.ReportReply, error) {
 		id, r := engine.UUID(first.Group), &peer.ChunkReader{Next: stream.Recv, Rest: first.Data}
 		if id == s.cfg.Identity.SystemID() { // only nodes of earlier releases forward this request
-			return reportReply(s.cfg.RestoreCatalogue(stream.Context(), r))
+			return reportReply(s.cfg.RestoreCatalogue(stream.Context(), r, service.RestoreOptions{}))
 		}
 		o := service.RestoreOptions{OnlyEmpty: first.OnlyEmpty, AnyVersion: first.AnyVersion, FromGroup: first.FromGroup, AcceptLoss: first.AcceptLoss}
 		return reportReply(s.cfg.Rollout.Restore(stream.Context(), id, g, r, o))

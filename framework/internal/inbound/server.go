@@ -56,7 +56,7 @@ type Config struct {
 
 	Downtime *placer.Downtime
 	// RestoreCatalogue restores a backup of the system group.
-	RestoreCatalogue func(context.Context, io.Reader) (service.SnapshotReport, error)
+	RestoreCatalogue func(context.Context, io.Reader, service.RestoreOptions) (service.SnapshotReport, error)
 
 	Running context.Context // ends when the node begins to close
 	Serving context.Context // ends when every replica is closed; until then, accepted requests get their responses

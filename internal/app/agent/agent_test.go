@@ -14,6 +14,7 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/app/assembly"
@@ -146,6 +147,23 @@ func TestAgentsInOneProcess(t *testing.T) {
 		}
 		if done != (i == 2) || a.Err() != nil {
 			t.Errorf("%s: done: %t, error: %v", a.c.Name, done, a.Err())
+		}
+	}
+}
+
+func TestNodeStartsWithoutADestroyedGroupThatARuleNames(t *testing.T) {
+	o := optionsOfCluster(t, 1)[0]
+	a := start(t, o)
+	awaitReady(t, a)
+	grant := service.Grant{Name: "ann", Certificate: "client/ann", Rules: []service.AccessRule{{Right: service.MayRead, Groups: "kv"}}}
+	if err := errors.Join(a.Node().SetAccess(t.Context(), grant), a.Node().DestroyGroup(t.Context(), "kv", "kv")); err != nil {
+		t.Fatal(err)
+	}
+	for _, inherits := range []bool{false, true} {
+		a.c.Groups[0].InheritAccess = inherits
+		a.ensureGroups(t.Context()) // as at a start
+		if _, err := a.Node().GroupStatus(t.Context(), "kv"); errors.Is(err, engine.ErrNoSuchGroup) == inherits || a.Err() != nil {
+			t.Errorf("with inherit_access = %t: the group's status has %v, and the node %v", inherits, err, a.Err())
 		}
 	}
 }

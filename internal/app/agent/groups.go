@@ -6,6 +6,7 @@ import (
 	"slices"
 	"time"
 
+	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
@@ -45,7 +46,9 @@ func (a *Agent) ensureGroups(ctx context.Context) {
 		return
 	}
 	for _, g := range a.c.Groups {
-		if err := a.ensureGroup(ctx, groupSpecOf(g)); err != nil {
+		if err := a.ensureGroup(ctx, groupSpecOf(g)); catalogue.IsNameRefused(err) { // the other groups need this node
+			a.log.Warn("a group of the configuration stays destroyed", "group", g.Name, "err", err)
+		} else if err != nil {
 			if ctx.Err() == nil {
 				a.end(fmt.Errorf("group %q of the configuration: %w", g.Name, err))
 			}
@@ -76,7 +79,7 @@ const ensureTry = 2 * time.Second
 func groupSpecOf(g config.Group) service.GroupSpec {
 	return service.GroupSpec{
 		Name: g.Name, Engine: g.Engine, Machine: g.Machine, Replicas: g.Replicas, Durability: g.Durability, Options: g.Options, Quota: g.Quota,
-		OnCrash: service.OnCrash(g.OnCrash),
+		OnCrash: service.OnCrash(g.OnCrash), InheritAccess: g.InheritAccess,
 		Limits: service.Limits{
 			CommandBytes: g.Limits.CommandBytes, ResultBytes: g.Limits.ResultBytes, Sessions: g.Limits.Sessions,
 			SessionWindow: g.Limits.SessionWindow, SessionResultBytes: g.Limits.SessionResultBytes,

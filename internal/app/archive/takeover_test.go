@@ -194,7 +194,7 @@ func TestTheOldSiteTakesNoTokenOfTheNewOneAway_extended(t *testing.T) {
 		fresh := newRig(t, memstore.New(), testPace)
 		fresh.rest()
 		moment := backup.Moment{Archive: next.archive(), Until: when}
-		out, err := backup.RestoreUntil(r.ctx, fresh.node(), moment, backup.RestoreOptions{TempDir: t.TempDir()})
+		out, err := backup.RestoreUntil(r.ctx, fresh.node(), moment, backup.RestoreOptions{TempDir: t.TempDir(), Access: new(true)})
 		r.must(err)
 		fresh.rest()
 		if grants, _ := fresh.node().AccessRules(); len(grants) != 1 || grants[0].Name != "new" {

@@ -307,7 +307,7 @@ func TestARestoreToAnEarlierTimeLeavesRemovedTokensOut_extended(t *testing.T) {
 			t.Helper()
 			fresh := newRig(t, memstore.New(), testPace)
 			fresh.rest()
-			out, err := backup.RestoreUntil(r.ctx, fresh.node(), backup.Moment{Archive: lost, Until: before}, backup.RestoreOptions{TempDir: t.TempDir()})
+			out, err := backup.RestoreUntil(r.ctx, fresh.node(), backup.Moment{Archive: lost, Until: before}, backup.RestoreOptions{TempDir: t.TempDir(), Access: new(true)})
 			r.must(err)
 			fresh.rest()
 			grants, _ := fresh.node().AccessRules()

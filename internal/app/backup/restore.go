@@ -31,6 +31,9 @@ type RestoreOptions struct {
 	Replace []string
 	// AcceptLoss replaces a group's data even if it cannot be saved.
 	AcceptLoss bool
+	// Access and InheritAccess are those of service.RestoreOptions. The latter is for every group that the restore creates.
+	Access        *bool
+	InheritAccess bool
 	// As is another name for the only group of RestoreUntil.
 	As string
 	// AnyVersion loads each group's data into the machine that the group runs, whichever version
@@ -100,6 +103,8 @@ type restorer struct {
 	RestoreOptions
 	out   []Outcome
 	began time.Time
+	// refused ends the restore: the cluster has refused the system group's backup, and needs the operator's decision.
+	refused error
 	// These are the backup's.
 	groups   []service.GroupInfo
 	saved    []GroupResult
@@ -138,6 +143,9 @@ func (r *restorer) run(ctx context.Context, file io.ReadSeeker, f func(context.C
 		out := f(ctx, g, spool)
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
+		}
+		if r.refused != nil {
+			return r.refused
 		}
 		r.add(summary, out)
 		return nil
@@ -332,7 +340,8 @@ func (r *restorer) ensure(ctx context.Context, from string, spec service.GroupSp
 		}
 		spec.Nodes = nil                        // these nodes may not exist in this cluster
 		spec.ForRestore = !IsScratch(spec.Name) // no client knows such a group, and it is no problem
-		if _, err = r.CreateGroup(ctx, spec); err != nil && strings.HasPrefix(spec.Machine, "plugin:") {
+		spec.InheritAccess = r.InheritAccess
+		if _, err = r.CreateGroup(ctx, spec); err != nil && !errors.Is(err, engine.ErrConflict) && strings.HasPrefix(spec.Machine, "plugin:") {
 			err = fmt.Errorf("%w; if this node lacks the plugin, add it to the configuration of every node (docs/reference/configuration.md, plugin) and restore again", err)
 		}
 		return err
@@ -368,12 +377,15 @@ func (r *restorer) lastCommand(ctx context.Context, group string) (at service.To
 }
 
 // restoreSystem creates the missing groups without their data, and gives the access rules to a new
-// cluster. It changes nothing else. If restoreSystem fails, the method "restore" still creates each
-// missing group.
+// cluster. It changes nothing else. If restoreSystem fails without setting r.refused, the method "restore" still
+// creates each missing group.
 func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome {
 	r.deployMissing(ctx)
 	// The new groups refuse commands until they are loaded. Nodes of earlier releases do that only with OnlyEmpty.
 	rep, err := r.load(ctx, service.SystemGroup, archive, true)
+	if errors.Is(err, engine.ErrConflict) {
+		r.refused = err
+	}
 	if err != nil {
 		return failed(service.SystemGroup, fmt.Errorf("the access rules are not restored yet: %w", err))
 	}
@@ -401,6 +413,9 @@ func (r *restorer) restoreSystem(ctx context.Context, archive *os.File) Outcome 
 // load replaces a group's state.
 func (r *restorer) load(ctx context.Context, group string, archive *os.File, onlyEmpty bool) (rep service.SnapshotReport, err error) {
 	o := service.RestoreOptions{OnlyEmpty: onlyEmpty, AnyVersion: r.AnyVersion, AcceptLoss: r.AcceptLoss}
+	if group == service.SystemGroup {
+		o.Access, o.InheritAccess = r.Access, r.InheritAccess
+	}
 	if r.As != "" {
 		o.FromGroup = r.Only[0]
 	}

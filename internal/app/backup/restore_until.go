@@ -82,6 +82,9 @@ func withPast(ctx context.Context, c PlayingCluster, m Moment, o RestoreOptions,
 		if ctx.Err() != nil {
 			return r.out, context.Cause(ctx)
 		}
+		if r.refused != nil {
+			return r.out, r.refused
+		}
 		r.report(out)
 	}
 	return r.out, nil
@@ -102,7 +105,11 @@ func (r *rewinder) choose(ctx context.Context) (chosen []service.GroupInfo, _ er
 		if g.System && (r.As != "" || r.past.Until.Number != nil) || r.As == service.SystemGroup {
 			return nil, fmt.Errorf("the group %s is restored only as itself, and to a time", service.SystemGroup)
 		}
-		chosen = append(chosen, g)
+		if g.System { // its refusal must come before any change
+			chosen = slices.Insert(chosen, 0, g)
+		} else {
+			chosen = append(chosen, g)
+		}
 	}
 	for _, name := range r.Replace {
 		if !slices.ContainsFunc(chosen, func(g service.GroupInfo) bool { return cmp.Or(r.As, g.Name) == name }) {
@@ -163,7 +170,7 @@ func (r *rewinder) restoreCatalogue(ctx context.Context) Outcome {
 		return failed(service.SystemGroup, err)
 	}
 	out := r.restoreSystem(ctx, r.file)
-	if out.Result == Restored {
+	if out.Result == Restored && (r.Access == nil || *r.Access) {
 		out.Why = joinSaid(out.Why, removed.String())
 	}
 	return out

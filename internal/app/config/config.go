@@ -162,6 +162,8 @@ type Group struct {
 	Quota int64
 	// OnCrash is what a new group does with a command that crashes its machine: "halt" or "skip"; "" if not set.
 	OnCrash string
+	// InheritAccess creates the group although the access rules of a destroyed one with that name will apply to it.
+	InheritAccess bool
 	Block
 }
 

@@ -143,6 +143,7 @@ group "orders" {
   options    = { log_store = "wal" }
   quota      = "2GiB"
   on_crash   = "skip"
+  inherit_access = true
   limits {
     command_bytes        = "2MiB"
     result_bytes         = 4096
@@ -240,7 +241,7 @@ func TestEveryKeyIsRead(t *testing.T) {
 		}},
 		Groups: []config.Group{{
 			Name: "orders", Engine: "raft", Machine: "plugin:orders", Replicas: 3, Durability: "disk",
-			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30, OnCrash: "skip",
+			Options: map[string]string{"log_store": "wal"}, Quota: 2 << 30, OnCrash: "skip", InheritAccess: true,
 			Limits: config.Limits{CommandBytes: 2 << 20, ResultBytes: 4096, Sessions: 100, SessionWindow: 16, SessionResultBytes: 1024, CompareSeconds: 5, Keys: 500, KeySeconds: 60, BacklogBytes: 1 << 20},
 		}},
 		Timing: config.Timing{

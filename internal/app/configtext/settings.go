@@ -108,6 +108,7 @@ var groupSettings = []setting[config.Group]{
 	{"options", "", func(g *config.Group) any { return &g.Options }},
 	{"quota", "", func(g *config.Group) any { return size{&g.Quota} }},
 	{"on_crash", "", func(g *config.Group) any { return &g.OnCrash }},
+	{"inherit_access", "", func(g *config.Group) any { return &g.InheritAccess }},
 	{"limits.command_bytes", "", func(g *config.Group) any { return sizeInt{&g.Limits.CommandBytes} }},
 	{"limits.result_bytes", "", func(g *config.Group) any { return sizeInt{&g.Limits.ResultBytes} }},
 	{"limits.sessions", "", func(g *config.Group) any { return &g.Limits.Sessions }},

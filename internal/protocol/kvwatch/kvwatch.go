@@ -14,7 +14,11 @@ import (
 // ErrNoWatch means that a replica runs an earlier release, which does not know watches.
 var ErrNoWatch = errors.New("a replica of an earlier release cannot watch: upgrade all nodes")
 
-// Parts of the errors of machines that do not know watches, and of those that do not know kv.Watch.Limit.
+// ErrNoBound means that the group runs a key-value plugin that does not know kv.WatchSince.
+var ErrNoBound = errors.New("the group's key-value plugin cannot withhold changes that are older than the access token: " +
+	"rebuild it with the current library, or add --history to the token's rules")
+
+// Parts of the errors of machines that do not know watches, and of those that do not know kv.Watch.Limit or kv.WatchSince.
 const unknownQuery, unknownLimit = "unknown command code 0x0a", "something follows its end"
 
 // A Source is a group that Run reads.
@@ -118,6 +122,8 @@ func ask(ctx context.Context, w *kv.Watch, s Source, fresh bool) (step Step, err
 		step.Changes, err = w.Answer(step.Answer, step.History)
 	case strings.Contains(err.Error(), unknownQuery):
 		err = ErrNoWatch
+	case strings.Contains(err.Error(), unknownLimit):
+		err = ErrNoBound
 	}
 	return step, err
 }

@@ -13,8 +13,8 @@ func Spec(m *pb.GroupSpec) service.GroupSpec {
 	spec := service.GroupSpec{
 		Name: m.GetName(), Engine: m.GetEngine(), Machine: m.GetMachine(), Replicas: int(m.GetReplicas()),
 		Durability: m.GetDurability(), Options: m.GetOptions(), Quota: m.GetQuota(), OnCrash: service.OnCrash(m.GetOnCrash()),
-		ForRestore: m.GetForRestore(),
-		Limits:     Limits(m.GetLimits()),
+		ForRestore: m.GetForRestore(), InheritAccess: m.GetInheritAccess(),
+		Limits: Limits(m.GetLimits()),
 	}
 	for _, n := range m.GetNodes() {
 		spec.Nodes = append(spec.Nodes, engine.NodeID(n))
@@ -26,7 +26,7 @@ func Spec(m *pb.GroupSpec) service.GroupSpec {
 func Message(s service.GroupSpec) *pb.GroupSpec {
 	m := &pb.GroupSpec{
 		Name: s.Name, Engine: s.Engine, Machine: s.Machine, Replicas: int64(s.Replicas), Durability: s.Durability, Options: s.Options, Quota: s.Quota,
-		OnCrash: string(s.OnCrash), ForRestore: s.ForRestore,
+		OnCrash: string(s.OnCrash), ForRestore: s.ForRestore, InheritAccess: s.InheritAccess,
 		Limits: LimitsMessage(s.Limits),
 	}
 	for _, n := range s.Nodes {

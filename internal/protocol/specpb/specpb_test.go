@@ -11,7 +11,7 @@ import (
 // TestEveryFieldIsConverted fails if a new setting of groups is missing in a conversion: a
 // restored backup would lose the setting.
 func TestEveryFieldIsConverted(t *testing.T) {
-	spec := service.GroupSpec{Nodes: []engine.NodeID{"n1"}, Options: map[string]string{"a": "b"}, ForRestore: true}
+	spec := service.GroupSpec{Nodes: []engine.NodeID{"n1"}, Options: map[string]string{"a": "b"}, ForRestore: true, InheritAccess: true}
 	fill(t, reflect.ValueOf(&spec).Elem())
 	if got := Spec(Message(spec)); !reflect.DeepEqual(got, spec) {
 		t.Errorf("got  %+v\nwant %+v", got, spec)

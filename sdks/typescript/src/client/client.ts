@@ -54,7 +54,8 @@ export class Client implements AsyncDisposable {
    */
   async createGroupFrom(source: string, name: string, options: CreateOptions = {}): Promise<void> {
     if (typeof source !== "string" || typeof name !== "string") throw new TypeError("expected the names of two groups");
-    const spec = { name, replicas: BigInt(options.replicas ?? 0), quota: BigInt(options.quota ?? 0) };
+    const { replicas, quota, inheritAccess = false } = options;
+    const spec = { name, replicas: BigInt(replicas ?? 0), quota: BigInt(quota ?? 0), inheritAccess };
     const [route, limit] = [{ cluster: this.#cluster, group: name, address: "" }, this.#cluster.limit(options)];
     const attempts = new Attempts(route, limit, { writes: true, waitsMs: limit.leftMs });
     await attempts.ask((rpc, call) => rpc.createGroupFrom({ source, spec }, call));

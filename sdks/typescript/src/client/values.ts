@@ -44,6 +44,8 @@ export interface CreateOptions extends RequestOptions {
   replicas?: number;
   /** The limit on the size of its state, in bytes. */
   quota?: number;
+  /** Creates it although the access rules of a destroyed group with that name will apply to it. */
+  inheritAccess?: boolean;
 }
 
 export type Consistency = "linearizable" | "leader" | "stale";

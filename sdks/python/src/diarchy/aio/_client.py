@@ -55,14 +55,23 @@ class Client:
         return KV(self.group(name))
 
     async def create_group_from(
-        self, source: str, name: str, *, replicas: int = 0, quota: int = 0, timeout: float | None = None
+        self,
+        source: str,
+        name: str,
+        *,
+        replicas: int = 0,
+        quota: int = 0,
+        inherit_access: bool = False,
+        timeout: float | None = None,
     ) -> None:
         """Creates the empty group `name`, with the build that `source` runs. The token must administer both.
 
         It has the source's settings, except for `replicas` and `quota` (in bytes) if they are given.
+        If an access rule names a destroyed group `name`, this needs `inherit_access`.
         This may be repeated, and succeeds if such a group exists already.
         """
-        request = pb.CreateGroupFromRequest(source=source, spec=pb.GroupSpec(name=name, replicas=replicas, quota=quota))
+        spec = pb.GroupSpec(name=name, replicas=replicas, quota=quota, inherit_access=inherit_access)
+        request = pb.CreateGroupFromRequest(source=source, spec=spec)
 
         async def create(scope: Scope) -> None:
             attempts = Attempts(Route(scope.cluster, name), timeout, writes=True)
