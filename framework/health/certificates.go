@@ -38,7 +38,7 @@ func certificateProblems(node string, c service.CertificateInfo) (found []servic
 	return found
 }
 
-// secretProblems finds a node that lacks a token or a key which its cluster uses.
+// secretProblems finds a node that lacks a token or a key which its cluster uses, or whose token file is unusable.
 func secretProblems(node string, s *service.NodeSecrets, hasRules bool) (found []service.Problem) {
 	if s == nil {
 		return nil
@@ -46,6 +46,10 @@ func secretProblems(node string, s *service.NodeSecrets, hasRules bool) (found [
 	if s.LacksToken && hasRules {
 		found = append(found, service.Problem{Name: "token-missing", Severity: service.Warning, Node: node, Command: "diarchy explain token-missing",
 			Text: "node " + node + " serves no clients, because the cluster has access rules and the node has no token: set client.token_file, and restart it"})
+	}
+	if s.TokenFileErr != "" {
+		found = append(found, service.Problem{Name: "token-file", Severity: service.Warning, Node: node, Command: "diarchy explain token-file",
+			Text: "node " + node + " cannot use a token file, and may not start again with it: " + s.TokenFileErr})
 	}
 	if len(s.GossipKeys) > 1 && slices.Contains(s.GossipKeys, "plain") {
 		found = append(found, service.Problem{Name: "gossip-unencrypted", Severity: service.Warning, Node: node, Command: "diarchy keyring",

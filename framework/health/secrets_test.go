@@ -16,6 +16,7 @@ func TestSecretProblems(t *testing.T) {
 		{&service.NodeSecrets{GossipKeys: []string{"a", "b"}}, true, ""},
 		{&service.NodeSecrets{GossipKeys: []string{"plain"}, LacksToken: true}, false, ""},
 		{&service.NodeSecrets{LacksToken: true}, true, "token-missing"},
+		{&service.NodeSecrets{TokenFileErr: "no such file"}, false, "token-file"},
 		{&service.NodeSecrets{GossipKeys: []string{"a", "plain"}}, false, "gossip-unencrypted"},
 	} {
 		got := ""

@@ -390,6 +390,8 @@ type NodeSecrets struct {
 	GossipKeys []string `json:"gossip_keys"`
 	// LacksToken is true if the node has a client port without an administrator token.
 	LacksToken bool `json:"lacks_token,omitempty"`
+	// TokenFileErr says why a token file cannot be used as it is now.
+	TokenFileErr string `json:"token_file_error,omitempty"`
 	// Certificate is nil without TLS.
 	Certificate *CertificateInfo `json:"certificate,omitempty"`
 }

@@ -66,8 +66,9 @@ type Member struct {
 	// Other goroutines may read node and boot before they are set.
 	node atomic.Pointer[framework.Node]
 	boot atomic.Pointer[discovery.Bootstrapper]
-	// lacksToken is for service.NodeSecrets.
-	lacksToken atomic.Bool
+	// These are for service.NodeSecrets.
+	lacksToken   atomic.Bool
+	tokenFileErr atomic.Pointer[string]
 	// expiry has the metrics for the expiry of the certificates.
 	expiry []prometheus.Collector
 	// These end followMoves and followTwins, and wait for them. They are set before the pool is.

@@ -11,6 +11,9 @@ import (
 // secrets is the function for framework.NodeConfig.Secrets.
 func (m *Member) secrets() *service.NodeSecrets {
 	s := &service.NodeSecrets{LacksToken: m.lacksToken.Load()}
+	if text := m.tokenFileErr.Load(); text != nil {
+		s.TokenFileErr = *text
+	}
 	if p := m.Pool(); p != nil {
 		s.GossipKeys = p.Keys()
 	}
@@ -29,6 +32,9 @@ func (m *Member) secrets() *service.NodeSecrets {
 
 // NoteNoToken makes the node report that its client port has no administrator token.
 func (m *Member) NoteNoToken() { m.lacksToken.Store(true) }
+
+// NoteTokenFiles makes the node report why a token file cannot be used. "" ends that.
+func (m *Member) NoteTokenFiles(problem string) { m.tokenFileErr.Store(&problem) }
 
 // registerExpiry registers the metrics for the expiry and the reloading of the certificates.
 func (m *Member) registerExpiry() error {

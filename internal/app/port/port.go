@@ -63,7 +63,7 @@ func (p *Port) Open(ctx context.Context, n *assembly.Node) error {
 }
 
 func (p *Port) followTokens(n *assembly.Node, admin, reader string) {
-	p.tokens = &tokens{set: p.server.SetTokensSuspending, log: n.Log}
+	p.tokens = &tokens{set: p.server.SetTokensSuspending, note: n.Member.NoteTokenFiles, log: n.Log}
 	p.tokens.use(n.Config.Client, admin, reader)
 	ctx, cancel := context.WithCancel(context.Background())
 	p.stopTokens = cancel

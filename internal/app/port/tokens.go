@@ -30,8 +30,9 @@ var nobody = rand.Text()
 
 // tokens keeps the client port's tokens equal to those in the files.
 type tokens struct {
-	set func(admin, reader, suspended string) error
-	log *slog.Logger
+	set  func(admin, reader, suspended string) error
+	note func(problem string) // for status
+	log  *slog.Logger
 
 	mu            sync.Mutex
 	admin, reader tokenFile
@@ -104,6 +105,7 @@ func (t *tokens) look() {
 	}
 	t.admin.report(adminErr, t.log)
 	t.reader.report(readerErr, t.log)
+	t.note(cmp.Or(t.admin.problem, t.reader.problem))
 }
 
 // read follows the file. That may be half written, so a change counts only when two readings in a row agree.

@@ -15,7 +15,8 @@ func TestOnlyTokensThatTheFileHasAreValid(t *testing.T) {
 	const reader = "the-token-that-may-only-read"
 	dir, got := t.TempDir(), [3]string{}
 	files := config.Client{TokenFile: write(t, dir+"/admin", oldToken), ReadonlyTokenFile: write(t, dir+"/reader", reader)}
-	k := &tokens{log: slog.New(slog.DiscardHandler), set: func(admin, reader, suspended string) error {
+	var problem string
+	k := &tokens{log: slog.New(slog.DiscardHandler), note: func(text string) { problem = text }, set: func(admin, reader, suspended string) error {
 		got = [3]string{admin, reader, suspended}
 		return server.CheckTokens(admin, reader)
 	}}
@@ -50,14 +51,17 @@ func TestOnlyTokensThatTheFileHasAreValid(t *testing.T) {
 			t.Fatalf("after %d readings of %q in %s: %q, expected %q", step.looks, step.text, step.file, got, step.want)
 		}
 	}
+	if problem != "" {
+		t.Errorf("with two good files, status would say %q", problem)
+	}
 	if err := os.Remove(files.ReadonlyTokenFile); err != nil {
 		t.Fatal(err)
 	}
 	write(t, files.TokenFile, oldToken)
 	k.look()
 	k.look()
-	if got != [3]string{oldToken, reader} {
-		t.Errorf("with a file that cannot be read: %q", got)
+	if got != [3]string{oldToken, reader} || problem == "" {
+		t.Errorf("with a file that cannot be read: %q, and the problem %q", got, problem)
 	}
 }
 
