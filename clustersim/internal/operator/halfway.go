@@ -46,7 +46,7 @@ func HalfwayKinds(o *Operator) []world.Kind {
 		task(NarrowKind, 15, 1, 0, 0, o.afterwards(o.onLeader(o.narrowPort))),
 		task(FlappingKind, 15, 1, 0, 0, o.afterwards(o.onLeader(o.flapLeader))),
 		task(NoGossipKind, 20, 1, 0, 0, o.afterwards(o.onLeader(o.blockGossip))),
-		task(NoNamesKind, 20, 1, 0, 0, o.afterwards(o.restartWithoutNames)),
+		task(NoNamesKind, 20, 1, 0, 0, o.afterwards(func(ctx context.Context, r *rand.Rand) { restartWithoutNames(ctx, o, r) })),
 	}
 }
 
@@ -187,14 +187,14 @@ func (o *Operator) blockGossip(ctx context.Context, v victim) {
 }
 
 // ChooseNames makes the nodes use host names for the whole run, if it has the step that breaks their name service.
-func (o *Operator) ChooseNames() {
+func ChooseNames(o *Operator) {
 	if o.stepOf(NoNamesKind) >= 0 {
 		o.w.Names = new(world.Names)
 	}
 }
 
 // restartWithoutNames breaks the name service, and mostly closes the gossip port too. It then kills all nodes.
-func (o *Operator) restartWithoutNames(ctx context.Context, r *rand.Rand) {
+func restartWithoutNames(ctx context.Context, o *Operator, r *rand.Rand) {
 	const (
 		noticedAfter = 15 * time.Second // by the nodes that follow their names, and by gossip
 		within       = 30 * time.Second
