@@ -31,6 +31,7 @@ func TestWrongAdviceIsFound_long(t *testing.T) {
 		{"a refused command changes nothing", atSecond(3.2, "stranger upgrades the machine"), atSecond(3, "make a mistake")},
 		{ledger.Agree, plan.Step{Kind: "invariants are not checked", At: plan.BeforeStart}, atSecond(3, "stranger upgrades to the broken machine")},
 		{"a quota applies once it is set", plan.Step{Kind: "machines get another quota", At: plan.BeforeStart}, atSecond(3, "set a quota")},
+		{ledger.Agree, plan.Step{Kind: "each node has its own seed", At: plan.BeforeStart}, atSecond(3, "take a snapshot")},
 		{"only what was signed runs", plan.Step{Kind: "nodes allow a stranger's key", At: plan.BeforeStart}, atSecond(3, "forge a program")},
 		{"a removed key starts no group", plan.Step{Kind: "nodes keep a removed key", At: plan.BeforeStart}, atSecond(3, "remove a key")},
 		{"a stale build never runs", plan.Step{Kind: "versions have no order", At: plan.BeforeStart}, atSecond(3, "deploy a stale build")},

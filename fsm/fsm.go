@@ -208,6 +208,9 @@ type Capabilities struct {
 	// RejectionsChangeState: a rejected command may change the state on purpose, as to count failed logins. Without it,
 	// 'diarchy plugin verify' takes such a change for a bug. A node ignores it.
 	RejectionsChangeState bool
+	// Seeded: the machine derives its identifiers and random numbers from Batch.Seed, as [Typed] does. A group gets a seed
+	// when it is created with such a machine, or upgraded to one. A replica whose machine then lacks it stops executing.
+	Seeded bool
 }
 
 // A Batch is a sequence of consecutive committed commands, in log order.
@@ -225,6 +228,8 @@ type Batch struct {
 	Notices []Notice
 	// Late is set only for machines with Capabilities.LateTimers.
 	Late Late
+	// Seed is set only for machines with Capabilities.Seeded, in a group that has one. It is equal on all replicas.
+	Seed Seed
 }
 
 // HostBytesMax is the largest size of Batch.Host.

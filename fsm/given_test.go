@@ -71,3 +71,22 @@ func TestGeneratorIsStable(t *testing.T) {
 		t.Error(got)
 	}
 }
+
+// So must these.
+func TestSeededGeneratorIsStable(t *testing.T) {
+	var seed fsm.Seed
+	for i := range seed {
+		seed[i] = byte(i + 1)
+	}
+	g := seed.Generator(fsm.Entry{Index: 42, Time: 1_700_000_000e9})
+	if got := g.NewID(); got != "018bcfe5-6800-7000-b705-14f2090c606c" {
+		t.Error(got)
+	}
+	var words [65]uint64 // the last is of the second block
+	for i := range words {
+		words[i] = g.Random().Uint64()
+	}
+	if words[0] != 1042647609527465036 || words[64] != 11655432713626918251 {
+		t.Error(words)
+	}
+}

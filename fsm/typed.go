@@ -64,6 +64,7 @@ type Typed[C, R any] struct {
 	// The time, the outputs and the generator of the command or tick that is being executed.
 	now       int64
 	out       []Output
+	seed      Seed
 	generator Generator
 	// What is being executed, for a panic.
 	source  CrashSource
@@ -72,6 +73,7 @@ type Typed[C, R any] struct {
 
 // Apply implements [Machine].
 func (t *Typed[C, R]) Apply(ctx context.Context, b Batch, results []Result) error {
+	t.seed = b.Seed
 	if len(b.Entries) == 0 {
 		t.tick(ctx, b.Time, b.Notices)
 		results[0], t.out = Result{Out: t.out}, nil
@@ -98,7 +100,8 @@ func (t *Typed[C, R]) Executing() (source CrashSource, command uint64) { return 
 // handlers that get no Entry. After an outage it is much later than the At of a timer that fires.
 func (t *Typed[C, R]) Now() int64 { return t.now }
 
-// NewID is [Generator.NewID], for the command or tick that is being executed.
+// NewID is [Generator.NewID], for the command or tick that is being executed. Declare Capabilities.Seeded, or
+// anybody can compute its values and those of Random.
 func (t *Typed[C, R]) NewID() string { return t.generator.NewID() }
 
 // Random is [Generator.Random], for the command or tick that is being executed.
@@ -137,7 +140,7 @@ func (t *Typed[C, R]) step(ctx context.Context, time int64, run func()) {
 		t.Locker.Lock()
 		defer t.Locker.Unlock()
 	}
-	t.now, t.generator = time, Generator{index: t.command, time: time}
+	t.now, t.generator = time, Generator{seed: t.seed, index: t.command, time: time}
 	if t.Timers.fire != nil {
 		next := t.source
 		t.source = InTimer

@@ -235,8 +235,12 @@ func (a *applier) flush(to engine.Position) error {
 // into different batches, so with the group's time their machines could get different times.
 func (a *applier) callApply(to engine.Position) error {
 	b := &a.batch
+	seed, err := a.seed()
+	if err != nil {
+		return err
+	}
 	last := len(b.entries) - 1
-	fb := fsm.Batch{Entries: b.entries, Time: b.entries[last].Time, Host: a.hostFor(to), Late: lateFor(a.opened.Capabilities, a.st.level, 0)}
+	fb := fsm.Batch{Entries: b.entries, Time: b.entries[last].Time, Host: a.hostFor(to), Late: lateFor(a.opened.Capabilities, a.st.level, 0), Seed: seed}
 	start := time.Now()
 	a.executedAt = start
 	a.handle.BeginCall(start, to)
@@ -244,7 +248,7 @@ func (a *applier) callApply(to engine.Position) error {
 	a.handle.NoteChange(to)
 	a.recorder.Begin(to)
 	a.valves.commands.BeginBatch(len(b.entries))
-	err := a.applyInPortions(fb)
+	err = a.applyInPortions(fb)
 	a.valves.commands.EndBatch(to, err == nil)
 	a.recorder.End()
 	if err != nil {
@@ -390,6 +394,7 @@ func (a *applier) advanceTo(to engine.Position) {
 func (a *applier) publish() {
 	a.st.keys.Expire(a.st.time)
 	a.publishUsage()
+	a.seedIsDue.Store(a.opened.Capabilities.Seeded && a.st.takesFirstSeed())
 	a.reach(a.at, a.st.number)
 	a.progress.Set(a.at, a.st.number, a.st.time, a.history)
 	a.valves.commands.Applied(a.at)

@@ -104,6 +104,8 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 		return nil, a.changeQuota(&d, at)
 	case codec.ControlLimits:
 		return nil, a.changeLimits(&d, at)
+	case codec.ControlSeed:
+		return nil, a.setFirstSeed(&d, at)
 	case codec.ControlConsumer:
 		return a.changeConsumer(&d, at)
 	case codec.ControlExpireResults:
@@ -112,11 +114,7 @@ func (a *applier) executeControl(h *codec.Header, data []byte, at engine.Positio
 	case codec.ControlPurge:
 		return nil, beginPurge(a, &d, at)
 	case codec.ControlRecovered:
-		incarnation := d.Uvarint()
-		if d.Bad {
-			return nil, unknownEntry(at, errUnknownControl)
-		}
-		return nil, a.recovered(uint32(incarnation), h.Time, at)
+		return nil, a.recovered(&d, h.Time, at)
 	case codec.ControlDecision:
 		s := poison.ReadDecision(&d)
 		if d.Bad {
@@ -204,7 +202,11 @@ func (a *applier) callTick(at engine.Position, late int, notices ...fsm.Notice) 
 		a.missOutputs(at)
 		return a.syncTickEvents(at)
 	}
-	fb := fsm.Batch{Time: a.st.time, Notices: notices, Host: a.hostFor(at), Late: lateFor(a.opened.Capabilities, a.st.level, late)}
+	seed, err := a.seed()
+	if err != nil {
+		return err
+	}
+	fb := fsm.Batch{Time: a.st.time, Notices: notices, Host: a.hostFor(at), Late: lateFor(a.opened.Capabilities, a.st.level, late), Seed: seed}
 	began := time.Now()
 	due, err := a.applyTick(fb, service.EventPosition{Number: a.st.number, Tick: at})
 	if err != nil {

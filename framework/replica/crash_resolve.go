@@ -76,6 +76,11 @@ func (g *Group) Resolve(ctx context.Context, r service.Resolution) error {
 
 // ResolveDropping is Resolve with service.UpgradeOptions.DropFields.
 func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, fields []string) error {
+	return Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.Resolve(ctx, g, r)
+}
+
+// Resolve is [Group.Resolve] with the options of the trial of r.Upgrade.
+func (t Trial) Resolve(ctx context.Context, g *Group, r service.Resolution) error {
 	release, err := g.holdRetries(ctx)
 	if err != nil {
 		return err
@@ -90,12 +95,15 @@ func (g *Group) ResolveDropping(ctx context.Context, r service.Resolution, field
 	}
 	d := poison.Decision{Number: r.At, Tick: h.Tick, Restore: h.Restore && r.Skip, At: h.Position, Overrules: h.Tried}
 	if !r.Skip {
-		to, err := Trial{Machine: r.Upgrade, UpgradeOptions: service.UpgradeOptions{DropFields: fields}}.target(g.a.shared)
+		to, err := t.target(g.a.shared)
 		if err != nil {
 			return err
 		}
 		defer g.trials.ShowSwitch(to.Machine)()
 		d.Machine, d.DropFields = to.Machine, to.DropFields
+		if t.Seeded { // no new seed: the commands from the halt on may have been acknowledged
+			d.Seed = g.a.handle.Seed()
+		}
 	}
 	if _, err = g.proposer.controlUnchecked(ctx, d.Body()); err != nil {
 		return err
@@ -268,6 +276,9 @@ func (t Trial) tryHalted(ctx context.Context, s *member, m fsm.Machine, can fsm.
 		return nil
 	}
 	b := fsm.Batch{Time: max(w.Info.Time, h.Time), Host: w.Host, Notices: stop.Notices}
+	if can.Seeded {
+		b.Seed = w.Info.Active.Seed
+	}
 	late := 0
 	if kind, d := codec.ControlOf(&entries[i]); kind == codec.ControlTick {
 		late = d.Tick()

@@ -1,6 +1,7 @@
 package replica
 
 import (
+	"crypto/rand"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -76,4 +77,44 @@ func (x *execution) hostBytes(to engine.Position) []byte {
 func (x *execution) addSkipped(numbers ...uint64) {
 	x.st.skipped = poison.AddRecent(x.st.skipped, numbers...)
 	x.skipped.Store(new(x.st.skipped))
+}
+
+// A seed belongs to the active machine, and DESIGN.md says why no replica can diverge through it. The first machine gets its
+// seed from a codec.ControlSeed, and every later one from the entry that makes it active.
+
+// takesFirstSeed reports whether a codec.ControlSeed counts at this point of the log.
+func (st *replicatedState) takesFirstSeed() bool {
+	return st.number == 0 && st.active.Name == "" && st.active.Seed.IsZero()
+}
+
+// setFirstSeed executes a codec.ControlSeed.
+func (x *execution) setFirstSeed(d *codec.Decoder, at engine.Position) error {
+	seed := d.Seed()
+	if d.Bad {
+		return unknownEntry(at, errUnknownControl)
+	}
+	if x.st.takesFirstSeed() {
+		x.st.active.Seed = seed
+		x.handle.Announce(x.opened, x.st.active)
+	}
+	return nil
+}
+
+var errTakesNoSeed = engine.ErrUnsupported.Because("the group has a seed for its ids and random numbers, and this build of its state machine " +
+	"takes none, so it could compute other results: put the group's build back, or rebuild this one with the current SDK")
+
+// seed returns fsm.Batch.Seed. A playback may try any build, because it compares the results.
+func (x *execution) seed() (fsm.Seed, error) {
+	switch {
+	case x.opened.Capabilities.Seeded:
+		return x.st.active.Seed, nil
+	case x.st.active.Seed.IsZero() || x.isPlayback():
+		return fsm.Seed{}, nil
+	}
+	return fsm.Seed{}, errTakesNoSeed
+}
+
+func drawSeed() (s fsm.Seed) {
+	_, _ = rand.Read(s[:]) // never fails
+	return s
 }

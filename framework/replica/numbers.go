@@ -112,7 +112,11 @@ func (p *proposer) renumberFirst(ctx context.Context, kind codec.Control) error 
 }
 
 // recovered executes a codec.ControlRecovered. Only the first entry for an incarnation counts.
-func (a *applier) recovered(incarnation uint32, clock int64, at engine.Position) error {
+func (a *applier) recovered(d *codec.Decoder, clock int64, at engine.Position) error {
+	incarnation := uint32(d.Uvarint())
+	if d.Bad {
+		return unknownEntry(at, errUnknownControl)
+	}
 	if incarnation <= a.st.incarnation {
 		return nil
 	}

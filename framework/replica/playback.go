@@ -32,7 +32,7 @@ type Export struct {
 	ahead []engine.Entry
 	// first is the position of the state, and end the last position to play. Later entries are only for looking ahead.
 	first, end engine.Position
-	// actives has the machine of the state, and each that has taken over since.
+	// actives has the machine of the state, and each that has taken over since. Only those of upgrades have their seeds.
 	actives []statefile.ActiveMachine
 }
 
@@ -92,12 +92,13 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 	for at, d := range guard.Decisions() {
 		changes[at] = d.Machine
 	}
-	reverts := map[engine.Position]codec.Restore{}
+	reverts, seeds := map[engine.Position]codec.Restore{}, map[engine.Position]fsm.Seed{}
 	for i := range upgrades {
 		switch kind, d := codec.ControlOf(&upgrades[i]); {
 		case kind == codec.ControlUpgrade:
 			d.Uvarint()
-			changes[upgrades[i].Position] = d.Successor().Machine
+			to := d.Successor()
+			changes[upgrades[i].Position], seeds[upgrades[i].Position] = to.Machine, to.Seed
 		case !guard.Decisions()[upgrades[i].Position].Restore: // otherwise the group has skipped it
 			reverts[upgrades[i].Position] = d.Restore(kind)
 		}
@@ -123,7 +124,7 @@ func (x *Export) findMachines(head *statefile.ExportHead, upgrades []engine.Entr
 		switch outcome {
 		case outcomeCommit:
 			active, x.Machines = changes[at], append(x.Machines, changes[at])
-			x.actives = append(x.actives, statefile.ActiveMachine{Name: active, Since: at})
+			x.actives = append(x.actives, statefile.ActiveMachine{Name: active, Since: at, Seed: seeds[at]})
 		case outcomePending:
 			return
 		}
@@ -245,6 +246,7 @@ func (p *Playback) Next() (note string, err error) {
 	case err != nil:
 		return "", err
 	}
+	active.Seed = a.st.active.Seed // the first seed is no change of the machine
 	switch st := &a.st; {
 	case st.history != history && st.active != active:
 		note = fmt.Sprintf("the group returns to machine %s and its state, and the numbers go on after %d", st.active.Name, st.number)

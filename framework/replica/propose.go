@@ -30,7 +30,7 @@ type proposer struct {
 // the later commands are refused too, so that no command overtakes another. The errors are
 // those of Propose.
 func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done func(i int, r service.Receipt, err error)) {
-	if r := g.leaderLoop.restriction(); r.why != "" || g.proposer.screening.commands.Load() > 0 {
+	if r := g.leaderLoop.restriction(); r.why != "" || g.proposer.screening.commands.Load() > 0 || g.proposer.mayOweSeed() {
 		g.proposer.screen(ctx, r, cs, done)
 		return
 	}
@@ -39,7 +39,7 @@ func (g *Group) ProposeAsync(ctx context.Context, cs []service.Command, done fun
 
 // Propose executes a command and returns its result. Errors:
 //   - did not happen: ErrNotLeader, ErrBusy, ErrHalted, ErrTooLarge, ErrDeadline,
-//     ErrStopped, ErrWindow, ErrOutOfOrder, ErrNoRoom, ErrKeyReused, ErrTooManyKeys
+//     ErrStopped, ErrMachineDown, ErrWindow, ErrOutOfOrder, ErrNoRoom, ErrKeyReused, ErrTooManyKeys
 //   - may have happened: ErrMaybe (also when ctx ends after the command was sent),
 //     ErrSessionExpired
 //   - happened: ErrResultGone, ErrWaiting, ErrGivenUp
@@ -106,21 +106,74 @@ func (p *proposer) submitAfter(ctx context.Context, waited time.Duration, kind e
 		cs = p.unquoteKeys(cs, refused)
 		p.checkCommands(ctx, cs, refused)
 	}
+	seed := p.enqueueSeed(len(cs), refused)
 	batch := p.enqueue(w, kind, cs, refused)
 	for i, err := range refused {
 		w.Complete(i, service.Receipt{}, err)
 	}
-	if len(batch) == 0 {
-		return
-	}
-	if ctx.Done() != nil {
+	if len(batch) > 0 && ctx.Done() != nil {
 		refs := make([]uint64, len(batch))
 		for i := range batch {
 			refs[i] = batch[i].Ref
 		}
 		w.OnCancel(ctx, func() { p.abandon(refs, ctx.Err()) })
 	}
-	p.consensus.propose(batch)
+	if len(seed) > 0 {
+		batch = append(seed, batch...)
+	}
+	if len(batch) > 0 {
+		p.consensus.propose(batch)
+	}
+}
+
+// enqueueSeed returns the codec.ControlSeed that must precede n entries, if one is due. Each batch brings its own until one
+// is applied, so no command of a new group waits for that. If the seed is refused, so are the entries.
+func (p *proposer) enqueueSeed(n int, refused map[int]error) []engine.Proposal {
+	if !p.seedIsDue.Load() || !p.allRead(level.Seeds) || len(refused) == n {
+		return nil
+	}
+	w := pending.NewCall(1, func(int, service.Receipt, error) {})
+	defer w.Submitted()
+	w.Control = codec.ControlSeed
+	seed, own := drawSeed(), map[int]error{}
+	batch := p.enqueue(w, engine.KindControl, []service.Command{{Data: append([]byte{byte(codec.ControlSeed)}, seed[:]...)}}, own)
+	if own[0] != nil {
+		refuseAll(n, refused, own[0])
+	}
+	return batch
+}
+
+func refuseAll(n int, refused map[int]error, err error) {
+	for i := range n {
+		refused[i] = cmp.Or(refused[i], err)
+	}
+}
+
+// mayOweSeed reports whether the group may be new, and its machine has yet to say whether it takes a seed.
+func (p *proposer) mayOweSeed() bool {
+	select {
+	case <-p.loaded:
+		return false
+	default:
+		return p.allRead(level.Seeds) && p.consensus.status().Snapshot == 0
+	}
+}
+
+// awaitFirstMachine returns nil once mayOweSeed is false. Its errors mean "did not happen".
+func (p *proposer) awaitFirstMachine(ctx context.Context) error {
+	for p.mayOweSeed() {
+		if err := cmp.Or(p.consensus.mustLead(), p.canPropose(context.WithoutCancel(ctx))); err != nil {
+			return err
+		}
+		select {
+		case <-p.loaded:
+		case <-time.After(leadEvery):
+		case <-ctx.Done():
+			return engine.ErrMachineDown.Because("the leader's state machine has not started yet: "+
+				"retry, and if this lasts see 'diarchy group status %s'", p.cfg.Identity.Name)
+		}
+	}
+	return nil
 }
 
 // canPropose returns an error if this replica cannot propose anything now.
@@ -172,9 +225,7 @@ func (p *proposer) enqueue(w *pending.Call, kind engine.Kind, cs []service.Comma
 	began := now.Sub(p.openedAt) - w.Waited
 	now, ok := p.cfg.ClusterTime(now)
 	if !ok {
-		for i := range cs {
-			refused[i] = cmp.Or(refused[i], p.notYet())
-		}
+		refuseAll(len(cs), refused, p.notYet())
 		return nil
 	}
 	batch := w.Single[:0]

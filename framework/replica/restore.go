@@ -203,7 +203,7 @@ func (a *applier) restoreStaged(r codec.Restore, clock int64, at engine.Position
 		return loadFailure{err}
 	}
 	if r.Machine != "" { // it gets a directory of its own, so the machine that has come here has not stored this entry
-		a.st.active = statefile.ActiveMachine{Name: r.Machine, Since: at}
+		a.st.active = statefile.ActiveMachine{Name: r.Machine, Since: at, Seed: p.Info.Active.Seed}
 	}
 	if at > a.machineStoredTo { // otherwise a durable machine has stored the restored state already
 		old := oldFilesOf(a, at)

@@ -131,7 +131,8 @@ func (s *screening) enter(cs []service.Command, limits QueueLimits) (turn <-chan
 }
 
 // screen proposes the commands that free room, and refuses the others because of the restriction. Without
-// one it proposes all, behind those that wait: no command overtakes another when a shortage ends.
+// one it proposes all, behind those that wait: no command overtakes another when a shortage ends. The first commands of a
+// new group wait here too, until its machine has started.
 func (p *proposer) screen(ctx context.Context, r restriction, cs []service.Command, done func(int, service.Receipt, error)) {
 	turn, leave := p.screening.enter(cs, p.cfg.Queues)
 	if leave == nil {
@@ -149,6 +150,14 @@ func (p *proposer) screen(ctx context.Context, r restriction, cs []service.Comma
 	go func() {
 		defer leave()
 		refused := map[int]error{}
+		if err := p.awaitFirstMachine(ctx); err != nil {
+			refuseAll(len(cs), refused, err)
+			p.submit(ctx, engine.KindCommand, cs, refused, done) // now, because an earlier batch may have more time
+			if turn != nil {
+				<-turn
+			}
+			return
+		}
 		if r.why != "" {
 			p.askMachine(ctx, r, cs, refused)
 		}

@@ -52,6 +52,7 @@ type shared struct {
 	snapshotFailures snapshotFailures
 	usage            usage
 	machineTimers    machineTimers
+	seedIsDue        atomic.Bool // the group's first machine takes a seed, and can still get one
 	noticeFailure    atomic.Pointer[noticeFailure]
 	snapshotBytes    atomic.Int64 // bytes written so far of the current snapshot; -1 for none
 	changed          func()

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 )
 
@@ -52,6 +53,7 @@ const (
 type pendingUpgrade struct {
 	service.UpgradeStatus
 	timeout time.Duration
+	seed    fsm.Seed
 }
 
 func (u *pendingUpgrade) status() *service.UpgradeStatus {
@@ -75,7 +77,7 @@ func encodeUpgradeOutcome(at engine.Position, yes bool) []byte {
 func (a *applier) upgrade(h *codec.Header, d *codec.Decoder, at engine.Position) (refusal, err error) {
 	up := pendingUpgrade{timeout: time.Duration(min(d.Uvarint(), uint64(upgradeTimeoutMax.Milliseconds()))) * time.Millisecond}
 	to := d.Successor()
-	up.At, up.Machine = at, to.Machine
+	up.At, up.Machine, up.seed = at, to.Machine, to.Seed
 	if d.Bad || up.Machine == "" {
 		return nil, unknownEntry(at, errUnknownControl)
 	}

@@ -221,7 +221,7 @@ func (a *applier) upgradeInPlace(ahead *outcomeScanner, up pendingUpgrade, outco
 	if err != nil {
 		return outcome, err
 	}
-	next.isTaken = true
+	next.isTaken, next.active.Seed = true, up.seed
 	if outcome, err = a.upgrades.awaitOutcome(ahead, up, next.candidate, outcome); err != nil || outcome == outcomeAbort {
 		return outcome, err
 	}

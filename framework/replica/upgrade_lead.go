@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/life"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/level"
 )
 
 const (
@@ -36,6 +37,9 @@ func (t Trial) Commit(ctx context.Context, g *Group, timeout time.Duration) (uin
 	to, err := t.target(g.a.shared)
 	if err != nil {
 		return 0, err
+	}
+	if t.Seeded && g.a.allRead(level.Seeds) {
+		to.Seed = drawSeed()
 	}
 	defer g.trials.ShowSwitch(t.Machine)()
 	g.lastAbort.Store(nil)

@@ -90,7 +90,7 @@ func (u *upgrader) prepare(to codec.Successor, since engine.Position, check bool
 	if check {
 		why = budget.Upgrade
 	}
-	s := newCandidate(u.launcher.Begin(u.ctx, why), statefile.ActiveMachine{Name: to.Machine, Since: since})
+	s := newCandidate(u.launcher.Begin(u.ctx, why), statefile.ActiveMachine{Name: to.Machine, Since: since, Seed: to.Seed})
 	state, err := u.stateFor(s.job, to, since, check)
 	if err != nil { // the state machine gives no state
 		leave()

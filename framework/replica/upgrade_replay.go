@@ -6,6 +6,7 @@ import (
 	"errors"
 	"fmt"
 	"io"
+	"slices"
 	"sync"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -15,6 +16,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/instance"
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/replica/internal/staging"
+	"github.com/diarchy/diarchy/framework/replica/internal/statefile"
 	"github.com/diarchy/diarchy/framework/replica/internal/trial"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
@@ -142,7 +144,7 @@ func (r *fixedReplay) run(ctx context.Context, x *Export, fixed *replayer) error
 	}
 	if !fixed.isMended {
 		fixed.isMended = true
-		if err := fixed.a.switchMachine(poison.Decision{Machine: r.to.Machine, At: r.to.After}); err != nil {
+		if err := fixed.a.switchMachine(poison.Decision{Machine: r.to.Machine, At: r.to.After, Seed: fixed.a.st.active.Seed}); err != nil {
 			return err
 		}
 	}
@@ -271,8 +273,11 @@ func (p *replayer) step(to engine.Position) (err error) {
 	}
 	switch kind, _ := codec.ControlOf(&p.next); {
 	case kind == codec.ControlUpgrade && p.isMended:
+		if i := slices.IndexFunc(p.export.actives, func(m statefile.ActiveMachine) bool { return m.Since == p.next.Position }); i >= 0 {
+			p.a.st.active.Seed = p.export.actives[i].Seed
+		}
 		p.readNext()
-	case kind.Restores() && p.isMended: // it must be refused exactly if the group has refused it
+	case (kind.Restores() || kind == codec.ControlSeed) && p.isMended: // it must be refused exactly if the group has refused it
 		p.a.st.active.Name = p.export.activeAt(p.next.Position)
 		_, err = p.Next()
 	case p.next.Kind == engine.KindControl:

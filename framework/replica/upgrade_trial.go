@@ -29,6 +29,8 @@ type Trial struct {
 	CompareFields bool
 	// ReplayAfter is the leader's [Group.ReplayBase]. It is only for Replay.
 	ReplayAfter engine.Position
+	// Seeded is that of the fsm.Capabilities which Run has returned. Commit and Resolve need it.
+	Seeded bool
 	service.UpgradeOptions
 
 	basis *codec.Basis // nil without Pin
@@ -127,7 +129,7 @@ func (t Trial) target(s *shared) (to codec.Successor, err error) {
 }
 
 // targetBytesMax leaves room for the rest of a control entry.
-const targetBytesMax = service.ControlBytesMax - 64
+const targetBytesMax = service.ControlBytesMax - 64 - len(fsm.Seed{})
 
 // on returns the trial with what it needs of a replica.
 func (t Trial) on(g *Group, to codec.Successor, progress *trial.Progress) *trial.Trial {

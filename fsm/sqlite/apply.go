@@ -31,7 +31,10 @@ func (m *Machine[C, R]) Apply(ctx context.Context, b fsm.Batch, results []fsm.Re
 	overdue := map[string]bool{}
 	for i, e := range entries {
 		clear(overdue)
-		t := turn[C, R]{m, ctx, w, &guard.Moment{Index: e.Index, Time: e.Time}, fsm.NewGenerator(e), overdue}
+		t := turn[C, R]{m, ctx, w, &guard.Moment{Index: e.Index, Time: e.Time}, b.Seed.Generator(e), overdue}
+		if !b.Seed.IsZero() {
+			t.moment.Seeded = t.generator
+		}
 		if err := t.fireTimers(b.Late); err != nil {
 			return lost(err, fsm.InTimer, 0)
 		}

@@ -134,7 +134,7 @@ func (m *Machine[C, R]) Open(ctx context.Context) (o fsm.Opened, err error) {
 		Capabilities: fsm.Capabilities{
 			Durable: true, SQL: true, Events: true, Callers: true, Waiting: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
 			Ticks: c.Timer != nil, LateTimers: c.Timer != nil, KeepsValues: true, CanonicalSnapshots: true, TypedCalls: m.isTyped,
-			BatchedNotices: c.Notice == nil,
+			BatchedNotices: c.Notice == nil, Seeded: true,
 		},
 	}
 	if fsm.Dir(ctx) != "" && store.CanShare {

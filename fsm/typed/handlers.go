@@ -90,7 +90,7 @@ type Context struct {
 // NewID returns a new UUID at each call; see [fsm.Generator.NewID].
 func (c *Context) NewID() string { return c.generator().NewID() }
 
-// Random returns the random numbers. A further call continues their sequence. They are not secret.
+// Random returns the random numbers. A further call continues their sequence. A query has no [fsm.Seed].
 func (c *Context) Random() *rand.Rand { return c.generator().Random() }
 
 type generator interface {

@@ -113,7 +113,7 @@ func (m *Machine[S]) Open(context.Context) (fsm.Opened, error) {
 		Name: c.Name, Version: c.Version, Commands: c.Commands, Queries: c.Queries, Invariant: m.invariant, SnapshotCopies: 1,
 		Capabilities: fsm.Capabilities{
 			Ticks: m.hasTimers, Events: true, Callers: true, CanonicalSnapshots: true, QueriesIgnoreTime: c.QueriesIgnoreTime,
-			TypedCalls: true, BatchedNotices: m.onNotice == nil, RejectionsChangeState: c.RejectionsChangeState,
+			TypedCalls: true, BatchedNotices: m.onNotice == nil, RejectionsChangeState: c.RejectionsChangeState, Seeded: true,
 		},
 	}
 	if c.Next != nil {

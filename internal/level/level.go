@@ -165,6 +165,8 @@ const (
 	UsedNames = 10
 	// HistoryRight: access rules may have the right "history", and a grant has the time before which it reads nothing without that.
 	HistoryRight = 10
+	// Seeds: a log entry gives a state machine a secret seed for its identifiers and random numbers, and snapshots have it.
+	Seeds = 10
 )
 
 // Check returns an error if this release does not support the given level. The error begins

@@ -451,7 +451,9 @@ type Capabilities struct {
 	RejectionsChangeState bool `protobuf:"varint,25,opt,name=rejections_change_state,json=rejectionsChangeState,proto3" json:"rejections_change_state,omitempty"`
 	// fingerprints: the machine heeds SnapshotRequest.fingerprint, and makes the promise of
 	// canonical_snapshots for what it then writes. It is ignored beside canonical_snapshots.
-	Fingerprints  bool `protobuf:"varint,26,opt,name=fingerprints,proto3" json:"fingerprints,omitempty"`
+	Fingerprints bool `protobuf:"varint,26,opt,name=fingerprints,proto3" json:"fingerprints,omitempty"`
+	// seeded: the machine derives its identifiers and random numbers from ApplyRequest.seed.
+	Seeded        bool `protobuf:"varint,27,opt,name=seeded,proto3" json:"seeded,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -636,6 +638,13 @@ func (x *Capabilities) GetRejectionsChangeState() bool {
 func (x *Capabilities) GetFingerprints() bool {
 	if x != nil {
 		return x.Fingerprints
+	}
+	return false
+}
+
+func (x *Capabilities) GetSeeded() bool {
+	if x != nil {
+		return x.Seeded
 	}
 	return false
 }
@@ -1030,7 +1039,10 @@ type ApplyRequest struct {
 	LateWait bool `protobuf:"varint,7,opt,name=late_wait,json=lateWait,proto3" json:"late_wait,omitempty"`
 	// late_fire comes only in a batch without entries. So many late timers fire, if they are
 	// due: the earliest first, and after all ordinary ones that are due.
-	LateFire      uint32 `protobuf:"varint,8,opt,name=late_fire,json=lateFire,proto3" json:"late_fire,omitempty"`
+	LateFire uint32 `protobuf:"varint,8,opt,name=late_fire,json=lateFire,proto3" json:"late_fire,omitempty"`
+	// seed is the group's secret of 32 bytes, equal on all replicas, or empty if it has none. No
+	// output may reveal it. It needs capabilities.seeded.
+	Seed          []byte `protobuf:"bytes,9,opt,name=seed,proto3" json:"seed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1119,6 +1131,13 @@ func (x *ApplyRequest) GetLateFire() uint32 {
 		return x.LateFire
 	}
 	return 0
+}
+
+func (x *ApplyRequest) GetSeed() []byte {
+	if x != nil {
+		return x.Seed
+	}
+	return nil
 }
 
 type Result struct {
@@ -2957,7 +2976,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x06MEMORY\x10\x02\x12\b\n" +
 	"\x04DISK\x10\x03\x12\n" +
 	"\n" +
-	"\x06IMPORT\x10\x04\"\xb9\x05\n" +
+	"\x06IMPORT\x10\x04\"\xd1\x05\n" +
 	"\fCapabilities\x12\x16\n" +
 	"\x06digest\x18\x01 \x01(\bR\x06digest\x12\x18\n" +
 	"\adurable\x18\x02 \x01(\bR\adurable\x12\x14\n" +
@@ -2984,7 +3003,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"typedCalls\x12'\n" +
 	"\x0fbatched_notices\x18\x18 \x01(\bR\x0ebatchedNotices\x126\n" +
 	"\x17rejections_change_state\x18\x19 \x01(\bR\x15rejectionsChangeState\x12\"\n" +
-	"\ffingerprints\x18\x1a \x01(\bR\ffingerprints\"\x7f\n" +
+	"\ffingerprints\x18\x1a \x01(\bR\ffingerprints\x12\x16\n" +
+	"\x06seeded\x18\x1b \x01(\bR\x06seeded\"\x7f\n" +
 	"\vOpenRequest\x12\x10\n" +
 	"\x03dir\x18\x01 \x01(\tR\x03dir\x12#\n" +
 	"\rcommand_bytes\x18\x02 \x01(\x03R\fcommandBytes\x12!\n" +
@@ -3021,7 +3041,7 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\vUNSPECIFIED\x10\x00\x12\x10\n" +
 	"\fCALLER_ENDED\x10\x01\x12\x11\n" +
 	"\rCALL_GIVEN_UP\x10\x02\x12\x15\n" +
-	"\x11ALL_CALLERS_ENDED\x10\x03\"\x83\x02\n" +
+	"\x11ALL_CALLERS_ENDED\x10\x03\"\x97\x02\n" +
 	"\fApplyRequest\x12\x14\n" +
 	"\x05batch\x18\x01 \x01(\x04R\x05batch\x122\n" +
 	"\aentries\x18\x02 \x03(\v2\x18.diarchy.plugin.v1.EntryR\aentries\x12\x12\n" +
@@ -3030,7 +3050,8 @@ const file_plugins_fsmpb_fsm_proto_rawDesc = "" +
 	"\x04host\x18\x05 \x01(\fR\x04host\x123\n" +
 	"\anotices\x18\x06 \x03(\v2\x19.diarchy.plugin.v1.NoticeR\anotices\x12\x1b\n" +
 	"\tlate_wait\x18\a \x01(\bR\blateWait\x12\x1b\n" +
-	"\tlate_fire\x18\b \x01(\rR\blateFire\"B\n" +
+	"\tlate_fire\x18\b \x01(\rR\blateFire\x12\x12\n" +
+	"\x04seed\x18\t \x01(\fR\x04seed\"B\n" +
 	"\x06Result\x12\x14\n" +
 	"\x05value\x18\x01 \x01(\fR\x05value\x12\x10\n" +
 	"\x03err\x18\x02 \x01(\fR\x03err\x12\x10\n" +

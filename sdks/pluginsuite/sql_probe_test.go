@@ -40,6 +40,7 @@ import (
 //	{"answer":QUEUE,"with":TEXT}            pops a call, and answers it with the plain bytes
 //	{"add":QUEUE,"call":N,"caller":N}       puts a call into a queue
 //	{"id":true}                             says a new id
+//	{"draw":true}                           says the next random fraction, times 2^53
 //	{"emit":TOPIC}                          emits the words so far
 //	{"refuse":TEXT}                         refuses
 //	{"throw":"error"}                       throws or panics, with a text that has "thrown" and differs between processes
@@ -86,6 +87,7 @@ type probe struct {
 	index, caller uint64
 	now, quota    int64
 	late          fsm.Late
+	seed          fsm.Seed
 	// due is from the last batch.
 	due int64
 }
@@ -162,7 +164,7 @@ func (p *probe) entry(actions ...any) fsm.Entry {
 
 // batch returns each result as text. Its mark is the next index.
 func (p *probe) batch(b fsm.Batch) ([]string, error) {
-	b.Time, b.Host, b.Late = p.now, fmt.Append(nil, p.index), p.late
+	b.Time, b.Host, b.Late, b.Seed = p.now, fmt.Append(nil, p.index), p.late, p.seed
 	results := make([]fsm.Result, max(1, len(b.Entries)))
 	if err := p.Apply(p.t.Context(), b, results); err != nil {
 		return nil, err

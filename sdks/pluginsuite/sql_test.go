@@ -52,6 +52,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"time and chance are the entry's":         takesTimeFromTheEntry,
 	"the cut of batches does not show":        hidesTheCutOfBatches,
 	"each id is new, and that of Go":          makesNewIDs,
+	"with a seed, chance is that of Go":       drawsFromTheSeed,
 	"timers":                                  firesTimers,
 	"late timers":                             firesLateTimers,
 	"late timers keep the tables":             keepsTablesWithLateTimers,

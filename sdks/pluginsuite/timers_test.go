@@ -3,6 +3,7 @@
 package pluginsuite
 
 import (
+	"encoding/binary"
 	"errors"
 	"fmt"
 	"path/filepath"
@@ -224,4 +225,24 @@ func makesNewIDs(t *testing.T, path probeProgram) {
 	g = fsm.NewGenerator(fsm.Entry{Time: p.now + 1})
 	ended := fsm.Notice{Kind: fsm.CallerEnded, Caller: 9}
 	p.tick(fmt.Sprintf("<id:%s><id:%s>", g.NewID(), g.NewID()), 1, ended, ended)
+}
+
+func drawsFromTheSeed(t *testing.T, path probeProgram) {
+	p, id, draw := path.start(t, nil), do{"id": true}, do{"draw": true}
+	if p.seed = (fsm.Seed{0: 1, 31: 2}); !p.opened.Capabilities.Seeded {
+		t.Fatal("it takes no seed")
+	}
+	g := p.seed.Generator(fsm.Entry{Index: p.index, Time: p.now})
+	fraction := func() uint64 { return uint64(g.Random().Float64() * (1 << 53)) }
+	blob := func(size int) (b []byte) {
+		for len(b) < size {
+			b = binary.LittleEndian.AppendUint64(b, g.Random().Uint64())
+		}
+		return b[:size]
+	}
+	want := fmt.Sprintf("%s %d %d %X %d", g.NewID(), fraction(), int64(g.Random().Uint64()-1<<63), blob(1201), fraction())
+	p.run(want, id, draw, "select random()", "select hex(randomblob(1201))", draw, do{"timer": "a", "after": 1, "then": all{id, draw, do{"emit": "id"}}})
+	g = p.seed.Generator(fsm.Entry{Time: p.now + int64(time.Millisecond)})
+	g.EnterTimer("a", p.now+int64(time.Millisecond))
+	p.tick(fmt.Sprintf("<id:a %s %d>", g.NewID(), fraction()), time.Millisecond)
 }

@@ -45,6 +45,7 @@ type Entry struct {
 	serial, depth int
 	captured      bool   // a snapshot has had the state after this entry
 	version       string // of the machine that has executed it
+	seed          fsm.Seed
 	result        fsm.Result
 	digest        []byte // nil until a machine has stopped here
 	setBack       bool   // a restore of this state has set the time back
@@ -172,10 +173,13 @@ func (l *Ledger) Acknowledged(id ID) uint64 {
 }
 
 // executed returns the entry of a command that a machine has just executed. The caller holds mu.
-func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
+func (l *Ledger) executed(m *Machine, c fsm.Entry, seed fsm.Seed, result fsm.Result) *Entry {
 	replays := m.history == nil && l.group(m.group).expected[Replay] > 0
 	for _, e := range m.at.children {
 		if e.Number == c.Index && e.Time == c.Time && e.Quota == c.Quota && (e.version == m.version || replays) && bytes.Equal(e.Command, c.Data) {
+			if seed != e.seed {
+				l.fail(Agree, "%s has got another seed for %s than another replica", m, e)
+			}
 			if !bytes.Equal(e.result.Value, result.Value) || e.result.Err != result.Err {
 				l.fail(Agree, "%s has the result %q %q for %s, another replica had %q %q", m, result.Value, result.Err, e, e.result.Value, e.result.Err)
 			}
@@ -188,7 +192,7 @@ func (l *Ledger) executed(m *Machine, c fsm.Entry, result fsm.Result) *Entry {
 	result.Out = slices.Clone(result.Out)
 	e := &Entry{
 		Parent: m.at, Number: c.Index, Time: c.Time, Command: bytes.Clone(c.Data), Quota: c.Quota,
-		serial: len(l.entries), depth: m.at.depth + 1, version: m.version, result: result,
+		serial: len(l.entries), depth: m.at.depth + 1, version: m.version, seed: seed, result: result,
 	}
 	l.entries, m.at.children = append(l.entries, e), append(m.at.children, e)
 	l.executions[string(e.Command)] = append(l.executions[string(e.Command)], e)

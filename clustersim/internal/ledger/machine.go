@@ -89,6 +89,7 @@ func (m *Machine) record(f func()) {
 func (m *Machine) Open(ctx context.Context) (fsm.Opened, error) {
 	o, err := m.Machine.Open(ctx)
 	o.Process = &fsm.Process{SHA256: string(m.Build())}
+	o.Capabilities.Seeded = true
 	if o.Capabilities.CanonicalSnapshots = m.Checks.Hashes; m.Checks.File {
 		o.CheckFile = m.checkFile
 	}
@@ -127,7 +128,7 @@ func (m *Machine) Apply(ctx context.Context, b fsm.Batch, results []fsm.Result) 
 			m.l.untraced, m.tracedAt = append(m.l.untraced, m), time.Now()
 		}
 		for i, e := range b.Entries {
-			m.at = m.l.executed(m, e, results[i])
+			m.at = m.l.executed(m, e, b.Seed, results[i])
 			m.l.compareLimit(m)
 		}
 		if m.history != nil {

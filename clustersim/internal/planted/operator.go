@@ -58,6 +58,7 @@ func Operator() []world.Kind {
 				b.Entries[i].Quota = 1 << 40
 			}
 		}, nil),
+		applying("each node has its own seed", func(m *faultyMachine, b *fsm.Batch) { copy(b.Seed[:], m.node) }, nil),
 		{Kind: plan.Kind{Name: "nodes allow a stranger's key"}, Do: func(_ context.Context, w *world.World, _ *rand.Rand) {
 			w.Signers = operator.Stranger.Allowed("*")
 		}},

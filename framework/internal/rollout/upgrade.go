@@ -43,7 +43,7 @@ func (co *Coordinator) Upgrade(ctx context.Context, info *service.GroupInfo, g *
 				return rep, err
 			}
 		}
-		if rep, err = co.tryMachine(ctx, info.ID, g, t); err != nil || o.DryRun {
+		if rep, err = co.tryMachine(ctx, info.ID, g, &t); err != nil || o.DryRun {
 			return rep, err
 		}
 		co.expectUpgrade(ctx, info.ID, g, t, time.Since(began))
@@ -59,8 +59,8 @@ func (co *Coordinator) Upgrade(ctx context.Context, info *service.GroupInfo, g *
 }
 
 // tryMachine tries a machine on the leader, then on every member that can be reached (see
-// tryOnMembers).
-func (co *Coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replica.Group, t replica.Trial) (rep service.UpgradeReport, err error) {
+// tryOnMembers). It sets t.Seeded.
+func (co *Coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replica.Group, t *replica.Trial) (rep service.UpgradeReport, err error) {
 	if listed := co.cfg.Views.Get().ByID[id]; listed != nil {
 		if err := co.cfg.Catalogue.CheckDeployed(ctx, listed.Name, t.Machine); err != nil {
 			return rep, err
@@ -78,6 +78,7 @@ func (co *Coordinator) tryMachine(ctx context.Context, id engine.UUID, g *replic
 	if err != nil {
 		return rep, refusedUpgrade(co.cfg.Name, err)
 	}
+	t.Seeded = opened.Capabilities.Seeded
 	if g.HasTypedCalls() && !opened.Capabilities.TypedCalls {
 		if err := co.checkNamedAccess(ctx, id, t.Machine); err != nil {
 			return rep, err
@@ -174,13 +175,13 @@ func (co *Coordinator) Resolve(ctx context.Context, id engine.UUID, g *replica.G
 	if _, err := g.CheckResolution(r); err != nil {
 		return err
 	}
+	t := replica.Trial{Machine: r.Upgrade, At: r.At, UpgradeOptions: service.UpgradeOptions{DropFields: drop, AllowDowngrade: r.AllowDowngrade}}
 	if r.Upgrade != "" {
-		o := service.UpgradeOptions{DropFields: drop, AllowDowngrade: r.AllowDowngrade}
-		if _, err := co.tryMachine(ctx, id, g, replica.Trial{Machine: r.Upgrade, At: r.At, UpgradeOptions: o}); err != nil {
+		if _, err := co.tryMachine(ctx, id, g, &t); err != nil {
 			return err
 		}
 	}
-	return g.ResolveDropping(ctx, r, drop)
+	return t.Resolve(ctx, g, r)
 }
 
 // expectTimeoutMin is what members get at least to start the new version.

@@ -65,7 +65,7 @@ func (s *side) next() (note string, err error) {
 var errSaved = errors.New("the state is saved")
 
 func (s *side) apply(ctx context.Context, b fsm.Batch) (fsm.Result, error) {
-	step := script.Step{Kind: script.Tick, Entry: fsm.Entry{Time: b.Time}, Notices: b.Notices, Late: b.Late.Fire}
+	step := script.Step{Kind: script.Tick, Entry: fsm.Entry{Time: b.Time}, Notices: b.Notices, Late: b.Late.Fire, Seed: b.Seed}
 	step.Punctual = s.player.Opened.Capabilities.LateTimers && !b.Late.Wait
 	if len(b.Entries) > 0 {
 		step.Kind, step.Entry = script.Command, b.Entries[0]

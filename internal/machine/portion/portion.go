@@ -60,7 +60,7 @@ func Apply(ctx context.Context, m fsm.Machine, b fsm.Batch, results []fsm.Result
 			b.Entries = b.Entries[from:]
 			return Call(ctx, m, b, results[from:])
 		}
-		part := fsm.Batch{Entries: b.Entries[from:to:to], Time: b.Entries[to-1].Time, Late: b.Late}
+		part := fsm.Batch{Entries: b.Entries[from:to:to], Time: b.Entries[to-1].Time, Late: b.Late, Seed: b.Seed}
 		if err := Call(ctx, m, part, results[from:to:to]); err != nil {
 			return err
 		}

@@ -2,6 +2,7 @@ package script
 
 import (
 	"context"
+	"fmt"
 	"reflect"
 	"slices"
 	"testing"
@@ -42,5 +43,17 @@ func TestScriptsSayWhatLateTimersDo(t *testing.T) {
 	}
 	if _, err := Parse([]byte(fileHead + "\ntick at 0s, late -1")); err == nil {
 		t.Error("a negative count is read")
+	}
+}
+
+func TestScriptsKeepTheSeed(t *testing.T) {
+	seed := fsm.Seed{0: 1, 31: 2}
+	want := Script{
+		{Kind: Command, Entry: fsm.Entry{Index: 1, Time: FirstTime, Data: []byte("a")}, Seed: seed, Punctual: true},
+		{Kind: Tick, Entry: fsm.Entry{Time: FirstTime}, Seed: seed},
+		{Kind: Command, Entry: fsm.Entry{Index: 2, Time: FirstTime, Data: fmt.Appendf(nil, "a seed %x", seed[:])}},
+	}
+	if got, err := Parse(want.File("")); err != nil || !reflect.DeepEqual(got, want) {
+		t.Errorf("%+v, %v", got, err)
 	}
 }

@@ -33,6 +33,9 @@ func (p Player) Apply(ctx context.Context, steps ...Step) ([]fsm.Result, error) 
 	if last := steps[len(steps)-1]; p.Opened.Capabilities.LateTimers && !last.Punctual {
 		b.Late = fsm.Late{Wait: true, Fire: last.Late}
 	}
+	if p.Opened.Capabilities.Seeded {
+		b.Seed = steps[0].Seed
+	}
 	if has := p.Opened.Capabilities; !has.Callers { // the steps may be another version's
 		for i := range b.Entries {
 			b.Entries[i].Caller = fsm.Caller{}

@@ -8,10 +8,12 @@ package script
 
 import (
 	"cmp"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"maps"
 	"math"
+	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -49,6 +51,8 @@ type Step struct {
 	// Late is fsm.Late.Fire of a tick. Punctual is for a step of a group in which no timer can be late yet.
 	Late     int
 	Punctual bool
+	// Seed is fsm.Batch.Seed, for a step from a group that has one.
+	Seed fsm.Seed
 	// Name and Version are those of the machine that has written a state.
 	Name, Version string
 	// drawn is the seed from which Opened.Next has made the command; 0 for other steps.
@@ -85,8 +89,15 @@ var noticeNames = map[fsm.NoticeKind]string{fsm.CallerEnded: "ended", fsm.CallGi
 
 const punctualSuffix = " punctual"
 
+// seedSuffix cannot match inside a command's data, which ends with a quote.
+var seedSuffix = regexp.MustCompile(` seed ([0-9a-f]{64})$`)
+
 // line returns the step as its file has it.
 func (s Step) line() string {
+	if seed := s.Seed; !seed.IsZero() {
+		s.Seed = fsm.Seed{}
+		return fmt.Sprintf("%s seed %x", s.line(), seed[:])
+	}
 	if s.Punctual {
 		s.Punctual = false
 		return s.line() + punctualSuffix
@@ -162,6 +173,10 @@ func Parse(file []byte) (Script, error) {
 }
 
 func parseStep(line string) (s Step, err error) {
+	if m := seedSuffix.FindStringSubmatch(line); m != nil {
+		_, _ = hex.Decode(s.Seed[:], []byte(m[1])) // the pattern has checked the digits
+		line = strings.TrimSuffix(line, m[0])
+	}
 	line, s.Punctual = strings.CutSuffix(line, punctualSuffix)
 	kind, rest, _ := strings.Cut(line, " ")
 	var at string

@@ -22,7 +22,7 @@ var larger = map[string]int{
 	"framework.Node":                        122,
 	"framework/catalogue.State":             91,
 	"framework/internal/datadir.Dir":        68,
-	"framework/replica.Group":               97,
+	"framework/replica.Group":               96,
 	"framework/replica.applier":             131,
 	"framework/replica.shared":              65,
 	"raftengine.replica":                    83,

@@ -21,6 +21,7 @@ func capabilitiesOf(c *fsmpb.Capabilities) fsm.Capabilities {
 		CanonicalSnapshots: c.GetCanonicalSnapshots(),
 		TypedCalls:         c.GetTypedCalls(),
 		BatchedNotices:     c.GetBatchedNotices(),
+		Seeded:             c.GetSeeded(),
 
 		RejectionsChangeState: c.GetRejectionsChangeState(),
 		// With both promises, a node of an earlier release hashes the snapshot. So all nodes must.

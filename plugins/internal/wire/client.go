@@ -240,7 +240,7 @@ func (c *Client) Begin(b fsm.Batch) error {
 		c.out.bytes += n
 	}
 	c.out.entries, c.out.last, c.out.time, c.out.host = b.Entries[first:], true, b.Time, b.Host
-	c.out.notices, c.out.late = b.Notices, b.Late
+	c.out.notices, c.out.late, c.out.seed = b.Notices, b.Late, b.Seed
 	err := c.send()
 	c.out = batchOut{}
 	return err

@@ -25,6 +25,7 @@ const (
 	requestNotices  = 6<<3 | tagBytes
 	requestLateWait = 7<<3 | tagVarint
 	requestLateFire = 8<<3 | tagVarint
+	requestSeed     = 9<<3 | tagBytes
 
 	entryIndex      = 1<<3 | tagVarint
 	entryTime       = 2<<3 | tagFixed64
@@ -60,6 +61,7 @@ type batchOut struct {
 	host    []byte
 	notices []fsm.Notice
 	late    fsm.Late
+	seed    fsm.Seed
 	bytes   int // size of the entries, encoded as fields
 }
 
@@ -67,7 +69,7 @@ func (f *batchOut) size() int {
 	n := f.bytes + sizeVarintField(f.batch)
 	if f.last {
 		n += 2 + sizeFixedField(f.time) + sizeBytesField(len(f.host))
-		n += sizeVarintField(oneIf(f.late.Wait)) + sizeVarintField(uint64(f.late.Fire))
+		n += sizeVarintField(oneIf(f.late.Wait)) + sizeVarintField(uint64(f.late.Fire)) + sizeBytesField(len(f.seedBytes()))
 		for _, notice := range f.notices {
 			n += sizeItem(sizeNotice(notice))
 		}
@@ -97,8 +99,16 @@ func (f *batchOut) appendTo(b []byte) []byte {
 		}
 		b = appendVarintField(b, requestLateWait, oneIf(f.late.Wait))
 		b = appendVarintField(b, requestLateFire, uint64(f.late.Fire))
+		b = appendBytesField(b, requestSeed, f.seedBytes())
 	}
 	return b
+}
+
+func (f *batchOut) seedBytes() []byte {
+	if f.seed.IsZero() {
+		return nil
+	}
+	return f.seed[:]
 }
 
 func oneIf(is bool) uint64 {
@@ -222,6 +232,7 @@ type batchIn struct {
 	host    []byte
 	notices []fsm.Notice
 	late    fsm.Late
+	seed    fsm.Seed
 	held    []mem.Buffer
 }
 
@@ -254,6 +265,8 @@ func (f *batchIn) fill(data mem.BufferSlice) error {
 			f.late.Wait = v.num != 0
 		case requestLateFire:
 			f.late.Fire = int(min(v.num, math.MaxInt32))
+		case requestSeed:
+			copy(f.seed[:], v.bytes)
 		case requestNotices:
 			notice, err := decodeNotice(v.bytes)
 			f.notices = append(f.notices, notice)

@@ -93,7 +93,7 @@ func (s *Server) Open(ctx context.Context, r *fsmpb.OpenRequest) (*fsmpb.OpenRep
 			Waiting:     o.Capabilities.Waiting, Sql: o.Capabilities.SQL, LateTimers: o.Capabilities.LateTimers, TakeOver: o.TakeOver != nil,
 			CanonicalSnapshots: o.Capabilities.CanonicalSnapshots, CheckFile: o.CheckFile != nil, TypedCalls: o.Capabilities.TypedCalls,
 			BatchedNotices: o.Capabilities.BatchedNotices, RejectionsChangeState: o.Capabilities.RejectionsChangeState,
-			Fingerprints: o.Capabilities.Fingerprints,
+			Fingerprints: o.Capabilities.Fingerprints, Seeded: o.Capabilities.Seeded,
 		},
 	}, nil
 }
@@ -186,7 +186,7 @@ func (s *Server) execute(
 ) (size int64, failing handlerFailures, err error) {
 	s.state.Lock()
 	defer s.state.Unlock()
-	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host, Notices: in.notices, Late: in.late}
+	b := fsm.Batch{Entries: in.entries, Time: in.time, Host: in.host, Notices: in.notices, Late: in.late, Seed: in.seed}
 	if s.durable {
 		err = portion.Call(ctx, s.machine, b, results)
 	} else {

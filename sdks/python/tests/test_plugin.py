@@ -287,6 +287,28 @@ class CommandTest(unittest.TestCase):
             replica.advance(timedelta())
         self.assertEqual(len({event.data for event in replica.events}), 8)
 
+    def test_module_random_draws_from_the_seed(self):
+        def draw(self, _):
+            first, state = random.getrandbits(64), random.getstate()
+            second = random.random()
+            random.seed(7)
+            self.emit("usual", random.random() == random.Random(7).random())
+            random.setstate(state)
+            self.emit("resumed", random.random() == second)
+            return [first, random.Random().random()]
+
+        def run(seed):
+            service = Service(holding(int, int, on_command=draw)())
+            service.Open(pb.OpenRequest())
+            entry = pb.Entry(index=42, time=1_700_000_000 * 10**9)
+            (reply,) = service.Apply([pb.ApplyRequest(batch=1, entries=[entry], last=True, seed=seed)])
+            self.assertEqual([output.data for output in reply.outputs], [b"true", b"true"])
+            return json.loads(reply.results[0].value)
+
+        seeded = run(bytes(range(1, 33)))
+        self.assertEqual(seeded[0], 1042647609527465036)  # as in Go's TestSeededGeneratorIsStable
+        self.assertNotEqual(seeded[1], run(b"")[1])
+
     def test_later_refusal(self):
         replica = Replica(
             holding(Calls, Calls, on_command=lambda m, data: m.answer(m.x.pop(), Refused("")) if data else m.x.wait())

@@ -37,6 +37,7 @@ const (
 	ControlSessions       Control = 27 // body: entries of the first two kinds, each after its length; proposed only at level.SessionBatches or higher
 	ControlExpireResults  Control = 28 // body: none; proposed only at level.ResultLifetime or higher
 	ControlPurge          Control = 29 // body: 8 bytes time, up to which results are dropped; proposed only at level.Purges or higher
+	ControlSeed           Control = 30 // body: 32 bytes seed of the group's first machine; proposed only at level.Seeds or higher
 )
 
 // ControlOf returns the kind and the body of a control entry, and 0 for any other entry.

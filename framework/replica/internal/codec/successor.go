@@ -4,11 +4,13 @@ import (
 	"encoding/binary"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/fsm"
 )
 
 // A Successor is the machine to which an upgrade or a decision changes a group, and the terms on which that
 // machine gets the state. It ends their entries:
 //
+//	seed      only from level.Seeds on, and only if there is one: 1 byte seedMark, 32 bytes Seed
 //	basis     only from level.TriedOn on, and only in an upgrade:
 //	          1 byte basisMark, 16 bytes History, Machine with its length
 //	terms     only from level.UpgradeTerms on, and only if there are any:
@@ -21,8 +23,9 @@ type Successor struct {
 	// If Replays is true, the machine gets the state at the position After, and executes the log from there.
 	Replays    bool
 	After      engine.Position
-	AcceptFrom uint64 // see service.UpgradeOptions
-	TriedOn    *Basis // nil if the entry does not say
+	AcceptFrom uint64   // see service.UpgradeOptions
+	TriedOn    *Basis   // nil if the entry does not say
+	Seed       fsm.Seed // see statefile.ActiveMachine
 }
 
 // A Basis is the state on which a successor was tried: that of one machine, in one history.
@@ -35,10 +38,14 @@ type Basis struct {
 const (
 	termsMark = 0
 	basisMark = 1
+	seedMark  = 2
 )
 
 // Append appends the successor.
 func (s Successor) Append(b []byte) []byte {
+	if !s.Seed.IsZero() {
+		b = append(append(b, seedMark), s.Seed[:]...)
+	}
 	if on := s.TriedOn; on != nil {
 		b = AppendBytes(append(append(b, basisMark), on.History[:]...), []byte(on.Machine))
 	}
@@ -55,6 +62,10 @@ func (s Successor) Append(b []byte) []byte {
 
 // Successor reads what Successor.Append wrote, which is all the rest.
 func (d *Decoder) Successor() (s Successor) {
+	if len(d.Rest) > 0 && d.Rest[0] == seedMark {
+		d.Byte()
+		s.Seed = d.Seed()
+	}
 	if len(d.Rest) > 0 && d.Rest[0] == basisMark {
 		d.Byte()
 		s.TriedOn = new(Basis)
@@ -69,5 +80,11 @@ func (d *Decoder) Successor() (s Successor) {
 		}
 	}
 	s.Machine = string(d.Take(len(d.Rest)))
+	return s
+}
+
+// Seed reads the bytes of a seed.
+func (d *Decoder) Seed() (s fsm.Seed) {
+	copy(s[:], d.Take(len(s)))
 	return s
 }

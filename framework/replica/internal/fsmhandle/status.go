@@ -82,3 +82,10 @@ func hasWALResetBug(interpreter string) bool {
 	_, err := fmt.Sscanf(version, "%d.%d.%d", &v[0], &v[1], &v[2])
 	return err == nil && !strings.HasPrefix(interpreter, "go") && slices.Compare(v[:], []int{3, 51, 3}) < 0
 }
+
+// Seed returns the newest state machine's statefile.ActiveMachine.Seed.
+func (h *Handle) Seed() fsm.Seed {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.active.Seed
+}

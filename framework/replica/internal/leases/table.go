@@ -59,7 +59,8 @@ func (ls *Table) noteControl(e *engine.Entry) {
 	case codec.ControlOpenSession: // it evicts only sessions without a timeout
 	case codec.ControlTick, codec.ControlUpgrade, codec.ControlUpgradeOutcome, codec.ControlDecision, codec.ControlCompare, codec.ControlQuarantine, codec.ControlReadmit,
 		codec.ControlRaiseLevel, codec.ControlQuota, codec.ControlGiveUp, codec.ControlHandoverNote,
-		codec.ControlCheckStates, codec.ControlStateResults, codec.ControlLimits, codec.ControlConsumer, codec.ControlExpireResults, codec.ControlPurge:
+		codec.ControlCheckStates, codec.ControlStateResults, codec.ControlLimits, codec.ControlConsumer, codec.ControlExpireResults, codec.ControlPurge,
+		codec.ControlSeed:
 	case codec.ControlCloseSession:
 		ls.noteClose(&d, e.Position)
 	case codec.ControlSessions:

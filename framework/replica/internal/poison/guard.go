@@ -257,8 +257,9 @@ type Decision struct {
 	// overrule another decision. 0 means that none is overruled.
 	Overrules engine.Position
 	Machine   string // as in GroupSpec.Machine; "" to skip
-	// DropFields are those of codec.Successor.
+	// DropFields and Seed are those of codec.Successor.
 	DropFields []string
+	Seed       fsm.Seed
 	// Threw: the leader has decided by itself to skip the command, which has thrown the given exception.
 	// Such a decision is proposed only at level.Skips or higher.
 	Threw     bool
@@ -297,7 +298,7 @@ func (d Decision) Body() []byte {
 
 // Successor returns the machine that executes the command.
 func (d Decision) Successor() codec.Successor {
-	return codec.Successor{Machine: d.Machine, DropFields: d.DropFields}
+	return codec.Successor{Machine: d.Machine, DropFields: d.DropFields, Seed: d.Seed}
 }
 
 // ReadDecision decodes the bytes that follow the control kind.
@@ -312,7 +313,7 @@ func ReadDecision(d *codec.Decoder) Decision {
 		return s
 	}
 	next := d.Successor()
-	s.Machine, s.DropFields = next.Machine, next.DropFields
+	s.Machine, s.DropFields, s.Seed = next.Machine, next.DropFields, next.Seed
 	return s
 }
 

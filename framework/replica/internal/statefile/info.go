@@ -8,6 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/replica/internal/codec"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/level"
 	"github.com/diarchy/diarchy/internal/machine/versions"
 )
@@ -39,8 +40,11 @@ type Info struct {
 // IsImport reports whether the state comes from outside any group. A group writes its table of sessions even if that is empty.
 func (p *Info) IsImport() bool { return len(p.Sessions) == 0 }
 
-// LevelToRead is the feature level that a reader needs. A group takes keys as soon as its cluster has their level.
+// LevelToRead is the feature level that a reader needs. A group takes keys and seeds as soon as its cluster has their level.
 func (p *Info) LevelToRead() int {
+	if !p.Active.Seed.IsZero() {
+		return max(p.Level, level.Seeds)
+	}
 	if len(p.Keys)+len(p.Consumers) > 0 {
 		return max(p.Level, level.IdempotencyKeys)
 	}
@@ -81,6 +85,7 @@ func (p *Info) append(b []byte) []byte {
 		for _, v := range p.FormerWriters {
 			b = codec.AppendBytes(b, []byte(v))
 		}
+		b = append(b, p.Active.Seed[:]...)
 	}
 	return b
 }
@@ -88,7 +93,7 @@ func (p *Info) append(b []byte) []byte {
 // version is the oldest format that can hold the description at its level.
 func (p *Info) version() uint16 {
 	switch {
-	case len(p.FormerWriters) > 0:
+	case len(p.FormerWriters) > 0 || !p.Active.Seed.IsZero():
 		return FormatWriters
 	case p.Limits.At != 0 || len(p.Keys)+len(p.Consumers) > 0:
 		return FormatKeys
@@ -134,6 +139,7 @@ func (p *Info) read(b []byte, version uint16) error {
 		for range d.Count(1) {
 			p.FormerWriters = append(p.FormerWriters, string(d.Bytes()))
 		}
+		p.Active.Seed = d.Seed()
 	}
 	if !d.Ended() {
 		return codec.Damaged("the snapshot's description")
@@ -157,4 +163,7 @@ func makePieces(d *codec.Decoder) [][]byte {
 type ActiveMachine struct {
 	Name  string          // as in GroupSpec.Machine; "" for the group's first machine
 	Since engine.Position // position of the upgrade entry, or of the command for which the group switched machines
+	// Seed is the machine's fsm.Batch.Seed. It is zero unless the machine declared fsm.Capabilities.Seeded when the group
+	// began to run it, at level.Seeds or higher. Only those who may read the whole group may see it.
+	Seed fsm.Seed
 }

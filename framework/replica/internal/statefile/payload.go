@@ -23,7 +23,7 @@ import (
 //	8 bytes   magic "DIARCHYP"
 //	2 bytes   format version, little-endian: 1, 2 with the group's feature level, 3 with its incarnation too,
 //	          4 with its quota too, 5 with its calls and the position of its newest event too,
-//	          6 with its limits, idempotency keys and consumers too, 7 with its former writers too
+//	          6 with its limits, idempotency keys and consumers too, 7 with its former writers and its seed too
 //	chunks    4 bytes length, 4 bytes CRC-32C of the bytes, then the bytes
 //	end       4 bytes zero, 4 bytes CRC-32C over all chunk checksums
 //

@@ -60,7 +60,7 @@ func AddDifference(rep *service.TrialReport, what string, difference error) {
 func sentAgain(recent []fsm.Entry, after *statefile.Info) (s script.Script) {
 	for i, e := range recent {
 		e.Index, e.Time, e.Quota = after.Number+1+uint64(i), after.Time+e.Time-recent[0].Time, after.Quota.Bytes
-		s = append(s, script.Step{Kind: script.Command, Entry: e})
+		s = append(s, script.Step{Kind: script.Command, Entry: e, Seed: after.Active.Seed})
 	}
 	return s.WithNewCallers()
 }

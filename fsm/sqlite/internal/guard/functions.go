@@ -9,14 +9,36 @@ import (
 
 	"github.com/ncruces/go-sqlite3"
 
+	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/fsm/sqlite/internal/conn"
 )
 
 // A Moment is the time and the chance of one entry or query. The timers and notices of an entry share it.
 type Moment struct {
-	Index  uint64
-	Time   int64
+	Index uint64
+	Time  int64
+	// Seeded is the entry's generator, if the group has a seed. SQL then draws from it, as it does in Python and TypeScript.
+	Seeded *fsm.Generator
 	random *rand.ChaCha8
+}
+
+func (m *Moment) integer() int64 {
+	if m.Seeded == nil {
+		return int64(m.chance().Uint64())
+	}
+	return int64(m.Seeded.Random().Uint64() - 1<<63)
+}
+
+func (m *Moment) blob(size int) []byte {
+	b := make([]byte, 0, size+7)
+	if m.Seeded == nil {
+		_, _ = m.chance().Read(b[:size]) // never fails
+		return b[:size]
+	}
+	for len(b) < size {
+		b = binary.LittleEndian.AppendUint64(b, m.Seeded.Random().Uint64())
+	}
+	return b[:size]
 }
 
 func (m *Moment) chance() *rand.ChaCha8 {
@@ -69,7 +91,7 @@ func (g *Guard) random(ctx sqlite3.Context, _ []sqlite3.Value) error {
 	if g.moment == nil {
 		return errNoMoment
 	}
-	ctx.ResultInt64(int64(g.moment.chance().Uint64()))
+	ctx.ResultInt64(g.moment.integer())
 	return nil
 }
 
@@ -81,9 +103,7 @@ func (g *Guard) randomBlob(ctx sqlite3.Context, args []sqlite3.Value) error {
 	case size > conn.ValueBytesMax:
 		return sqlite3.TOOBIG
 	}
-	blob := make([]byte, size)
-	_, _ = g.moment.chance().Read(blob) // never fails
-	ctx.ResultBlob(blob)
+	ctx.ResultBlob(g.moment.blob(int(size)))
 	return nil
 }
 

@@ -30,7 +30,7 @@ type action struct {
 	Errno                      *syscall.Errno
 	After, At                  int64
 	Call, Caller               uint64
-	Late, ID                   bool
+	Late, ID, Draw             bool
 	Timers, From, Pause        int
 	Again                      *int64
 }
@@ -159,6 +159,8 @@ func (p *player) act(a action) error {
 		return p.query(a.First, true)
 	case a.ID:
 		p.say(tx.NewID())
+	case a.Draw:
+		p.say(fmt.Sprint(uint64(tx.Random().Float64() * (1 << 53))))
 	case a.Try != nil:
 		p.try(a.Try)
 	case a.Nested != nil:

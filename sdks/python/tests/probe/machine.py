@@ -66,6 +66,8 @@ class Probe(SqlMachine):
                     self.calls(queue).add(Call(call, caller))
                 case {"id": _}:
                     said.append(str(self.entry.new_id()))
+                case {"draw": _}:
+                    said.append(str(int(self.entry.random.random() * 2**53)))
                 case {"emit": topic}:
                     self.emit(topic, " ".join(said).encode())
                 case {"errno": number}:

@@ -3,7 +3,7 @@
 import { createHash } from "node:crypto";
 
 import { OVER_QUOTA, Refused } from "../errors.js";
-import { Random } from "./random.js";
+import { Random, SeededRandom } from "./random.js";
 
 export const MILLISECOND = 1_000_000n;
 export const NO_BYTES: Buffer = Buffer.alloc(0);
@@ -12,6 +12,7 @@ export const NO_BYTES: Buffer = Buffer.alloc(0);
 export class Entry {
   #random: Random | undefined;
   #ids = 0n;
+  readonly #seed: Uint8Array;
 
   constructor(
     /** The group's time, in Unix nanoseconds. */
@@ -25,19 +26,30 @@ export class Entry {
     readonly caller = 0,
     /** The client's name in the access rules. */
     readonly callerName = "",
-  ) {}
+    /** The group's secret, if it has one. */
+    seed: Uint8Array = NO_BYTES,
+  ) {
+    this.#seed = seed;
+  }
 
   /** The time, to the millisecond. */
   get when(): Date {
     return new Date(Number(this.time / MILLISECOND));
   }
 
-  /** A new UUID of version 7 at each call, the same as in Go. It has the group's time, and is no secret. */
+  /** A new UUID of version 7 at each call, the same as in Go. It has the group's time, and 62 random bits. */
   newId(): string {
     const { key = "", at = 0n } = latestTimers.get(this) ?? {};
-    const seed = Buffer.alloc(32);
-    [BigInt(this.index), this.time, ++this.#ids, at].forEach((each, i) => seed.writeBigInt64BE(each, 8 * i));
+    const seed = this.#key(++this.#ids, at);
     return this.#uuid(BigInt.asUintN(62, createHash("sha256").update(seed).update(key).digest().readBigUInt64BE()));
+  }
+
+  #key(...more: bigint[]): Buffer {
+    const numbers = [BigInt(this.index), this.time, ...more];
+    const key = Buffer.alloc(this.#seed.length + 8 * numbers.length);
+    key.set(this.#seed);
+    numbers.forEach((each, i) => key.writeBigInt64BE(each, this.#seed.length + 8 * i));
+    return key;
   }
 
   /** @deprecated It is the same at each use in a command or tick. Use `newId`, in a new version of the machine. */
@@ -52,8 +64,9 @@ export class Entry {
     return digits.replace(/^(.{8})(.{4})(.{4})(.{4})/, "$1-$2-$3-$4-");
   }
 
-  /** Numbers that follow from the index and the time. Math.random draws from them too. */
+  /** Numbers that follow from the index, the time and the group's secret seed, which a query lacks. Math.random draws from them too. */
   get random(): Random {
+    if (this.#seed.length > 0) return (this.#random ??= new SeededRandom(this.#key()));
     return (this.#random ??= new Random((BigInt(this.index) << 64n) | BigInt.asUintN(64, this.time)));
   }
 

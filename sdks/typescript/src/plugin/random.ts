@@ -1,4 +1,6 @@
-/** Random numbers that follow from a seed, in every version of Node. They are no secret. The generator is SFC32. */
+import { createHash } from "node:crypto";
+
+/** Random numbers that follow from a seed, in every version of Node. The generator is SFC32, which is predictable. */
 export class Random {
   #a: number;
   #b: number;
@@ -41,5 +43,37 @@ export class Random {
     this.#b = Math.imul(this.#c, 9);
     this.#c = (((this.#c << 21) | (this.#c >>> 11)) + sum) | 0;
     return sum >>> 0;
+  }
+}
+
+const BLOCK_BYTES = 512;
+
+/** The numbers of a group that has a seed: the sequence of Go's fsm.Generator. It reaches the state, so it must never change. */
+export class SeededRandom extends Random {
+  readonly #key: Buffer;
+  #blocks = 0n; // how many it has made
+  #rest: Buffer = Buffer.alloc(0); // of the last block
+
+  constructor(key: Buffer) {
+    super(0);
+    this.#key = key;
+  }
+
+  override float(): number {
+    return Number(BigInt.asUintN(53, this.bytes(8).readBigUInt64LE())) / 2 ** 53;
+  }
+
+  /** It draws whole words of 8 bytes. */
+  bytes(count: number): Buffer {
+    const size = Math.ceil(count / 8) * 8;
+    const parts = [this.#rest];
+    for (let have = this.#rest.length; have < size; have += BLOCK_BYTES) {
+      const block = Buffer.alloc(8);
+      block.writeBigUInt64BE(this.#blocks++);
+      parts.push(createHash("shake256", { outputLength: BLOCK_BYTES }).update(this.#key).update(block).digest());
+    }
+    const drawn = parts.length > 1 ? Buffer.concat(parts) : this.#rest;
+    this.#rest = drawn.subarray(size);
+    return drawn.subarray(0, count);
   }
 }

@@ -26,7 +26,7 @@ export class Service {
   readonly #runner: Runner;
   readonly #machine: Machine;
   #directory: string | undefined;
-  #entries: Entry[] = []; // of a batch that has not yet arrived whole
+  #entries: pb.Entry[] = []; // of a batch that has not yet arrived whole
   #lost = false; // the state may be half changed, so nobody may see it
   #halfway: Promise<void> | undefined;
   #crash: pb.Crash | undefined; // what has thrown, if it was a command, a timer or a notice
@@ -66,6 +66,7 @@ export class Service {
       rejectionsChangeState: machine.rejectionsChangeState,
       events: true,
       callers: true,
+      seeded: true,
       batchedNotices: !has("onNotice"),
       typedCalls: machine.onCommand === base.onCommand && machine.onQuery === base.onQuery,
       sql: sql !== undefined,
@@ -94,11 +95,14 @@ export class Service {
 
   *apply(request: pb.ApplyRequest): Iterable<pb.ApplyReply> {
     if (this.#lost) return; // nothing follows a failure
-    for (const entry of request.entries) this.#entries.push(toEntry(entry));
+    for (const entry of request.entries) this.#entries.push(entry);
     if (!request.last) return;
-    const entries = this.#entries.splice(0);
+    const entries = this.#entries.splice(0).map((entry) => toEntry(entry, request.seed));
     try {
-      const replies = this.#batch(request, entries.length > 0 ? entries : [new Entry(request.time)]);
+      const replies = this.#batch(
+        request,
+        entries.length > 0 ? entries : [new Entry(request.time, 0, NO_BYTES, 0, 0, "", request.seed)],
+      );
       yield* this.#machine.onCommit ? whenStored(replies) : replies;
     } catch (error) {
       this.#lost = true;
@@ -312,9 +316,9 @@ export class Service {
   }
 }
 
-function toEntry({ time, index, data, quota, caller, callerName }: pb.Entry): Entry {
+function toEntry({ time, index, data, quota, caller, callerName }: pb.Entry, seed?: Uint8Array): Entry {
   // The copy lets a machine keep the data without the whole message around it.
-  return new Entry(time, Number(index), Buffer.from(data), Number(quota), Number(caller), toText(callerName));
+  return new Entry(time, Number(index), Buffer.from(data), Number(quota), Number(caller), toText(callerName), seed);
 }
 
 const NOTICE_KINDS: Partial<Record<pb.Notice_Kind, Notice["kind"]>> = {

@@ -21,6 +21,7 @@ type Action =
   | { answer: string; with: string }
   | { add: string; call: number; caller: number }
   | { id: true }
+  | { draw: true }
   | { emit: string }
   | { errno: number }
   | { refuse: string; because?: Action[] }
@@ -90,6 +91,7 @@ export default class Probe extends SqlMachine<unknown> {
     else if ("answer" in action) this.answer(oldest(action.answer), Buffer.from(action.with));
     else if ("add" in action) this.calls(action.add).add({ index: action.call, caller: action.caller });
     else if ("id" in action) said.push(this.entry.newId());
+    else if ("draw" in action) said.push(Math.random() * 2 ** 53);
     else if ("emit" in action) this.emit(action.emit, Buffer.from(said.join(" ")));
     else if ("errno" in action) {
       const cause = Object.assign(new Error("no file"), { syscall: "open", errno: action.errno ? -action.errno : undefined });

@@ -11,6 +11,7 @@ from uuid import UUID
 
 from .._errors import OVER_QUOTA, Refused
 from .._values import to_datetime
+from ._random import SeededRandom
 
 
 @dataclass
@@ -35,6 +36,7 @@ class Entry:
     quota: int = 0
     caller: int = 0
     caller_name: str = ""
+    _seed = b""  # the group's secret, if it has one. It is no field, so it is never printed or stored
 
     @property
     def when(self) -> datetime:
@@ -42,10 +44,10 @@ class Entry:
         return to_datetime(self.time)
 
     def new_id(self) -> UUID:
-        """A new UUID of version 7 at each call, the same as in Go. It has the group's time, and is no secret."""
+        """A new UUID of version 7 at each call, the same as in Go. It has the group's time, and 62 random bits."""
         ids = self._ids
         ids.count += 1
-        seed = struct.pack(">QqQq", self.index, self.time, ids.count, ids.timer_at)
+        seed = self._seed + struct.pack(">QqQq", self.index, self.time, ids.count, ids.timer_at)
         digest = hashlib.sha256(seed + ids.timer_key.encode(errors="surrogatepass")).digest()
         return self._uuid(int.from_bytes(digest[:8]) % (1 << 62))
 
@@ -67,12 +69,16 @@ class Entry:
 
     @functools.cached_property
     def random(self) -> Random:
-        """Numbers that follow from the index and the time. They are no secret."""
+        """Numbers that follow from the index, the time and the group's secret seed. A query has no seed."""
+        if self._seed:
+            return SeededRandom(self._seed + struct.pack(">Qq", self.index, self.time))
         return Random(self.index << 64 | self.time)
 
     @functools.cached_property
     def _seeds(self) -> Random:
         """For Random() without a seed. Libraries make one at their first use in a process, which must not advance `random`."""
+        if self._seed:
+            return SeededRandom(self._seed + struct.pack(">Qq", self.index, self.time) + b"seeds")
         return Random(1 << 128 | self.index << 64 | self.time)
 
     @functools.cached_property

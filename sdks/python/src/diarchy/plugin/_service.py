@@ -60,6 +60,7 @@ class Service:
             rejections_change_state=machine.rejections_change_state,
             events=True,
             callers=True,
+            seeded=True,
             batched_notices=not has("on_notice"),
             typed_calls=not (has("on_command") or has("on_query")),
             # The fields are written by their types, and an object that is there twice is refused. So no restore shows.
@@ -91,7 +92,9 @@ class Service:
         self._runner.late, self._runner.fired = Late(request.late_wait, request.late_fire), 0
         self._runner.notice_failure = ""
         self._told_at = time.monotonic()
+        seed = request.seed
         for place, entry in enumerate(entries):
+            entry._seed = seed
             for field, length, part in self._parts(place, Step(entry, notices)):
                 if not field:
                     yield pb.ApplyReply(batch=request.batch, **part)

@@ -3,6 +3,7 @@
 // They are not declared deterministic, so SQLite refuses them in indexes and generated columns, where 'now' would corrupt the file.
 
 import { executing, type Entry } from "../entry.js";
+import { SeededRandom } from "../random.js";
 import { asBuffer } from "../json.js";
 import { likeOf } from "./like.js";
 import { connect, VALUE_BYTES_MAX, type NativeDatabase, type NativeStatement, type Value } from "./native.js";
@@ -31,7 +32,7 @@ export function replaceFunctions(db: NativeDatabase): void {
   replace("current_date", () => date("date", []));
   replace("current_time", () => date("time", []));
   replace("current_timestamp", () => date("datetime", []));
-  replace("random", () => randomize(Buffer.alloc(8)).readBigInt64LE());
+  replace("random", randomInteger);
   replace("randomblob", (size = null) =>
     randomize(asBuffer(original("zeroblob(max(ifnull(cast(? as integer), 1), 1))", size) as Uint8Array)),
   );
@@ -77,8 +78,15 @@ function entry(): Entry {
   return executing.entry;
 }
 
+/** With a seed it is the same as in Go and Python. */
+function randomInteger(): bigint {
+  const bytes = randomize(Buffer.alloc(8));
+  return entry().random instanceof SeededRandom ? bytes.readBigUInt64LE() - 2n ** 63n : bytes.readBigInt64LE();
+}
+
 function randomize(bytes: Buffer): Buffer {
   const { random } = entry();
+  if (random instanceof SeededRandom) return random.bytes(bytes.length);
   for (let at = 0; at < bytes.length; at += 6) {
     const count = Math.min(6, bytes.length - at);
     bytes.writeUIntLE(random.int(0, 256 ** count - 1), at, count);
