@@ -274,3 +274,6 @@ func (n *Node) BackupStreak(ctx context.Context) service.BackupStreak {
 
 // ReportBackupSchedule sets [service.NodeInfo].HasBackups. It is a problem if only some nodes have a schedule.
 func (n *Node) ReportBackupSchedule(has bool) { n.survey.Published.HasBackups.Store(has) }
+
+// ReportBackupRecipients sets [service.NodeInfo].BackupRecipients, for which 'diarchy backup save' encrypts too.
+func (n *Node) ReportBackupRecipients(keys []string) { n.survey.Published.Recipients.Store(&keys) }

@@ -107,43 +107,55 @@ func isStore(location string) bool {
 
 func backupSaveCommand(stdio) *cobra.Command {
 	var recipients []string
+	var plain bool
 	cmd := &cobra.Command{
 		Use: "save [FILE]", Short: "Save all groups of the cluster into one file",
 		Long: "Save all groups of the cluster into one file. The file appears only when it is written.\n" +
 			"Each group is saved as it is at some moment meanwhile. If a group cannot be saved, the\n" +
-			"others are, and the command fails. --timeout limits how long a group may take to begin.",
+			"others are, and the command fails. --timeout limits how long a group may take to begin.\n\n" +
+			"The file is encrypted for the cluster's backup.recipients, unless --recipient or --config-file\n" +
+			"names others, or --plain is given.",
 		Example: "  diarchy backup save cluster.backup\n  diarchy backup save /mnt/backups\n  diarchy backup save s3://backups/prod --recipient age1…\n  diarchy backup save -c /etc/diarchy/node.hcl",
 		Args:    between(nil, []string{"FILE"}),
 	}
 	cmd.Flags().StringArrayVarP(&recipients, "recipient", "r", nil, "encrypt for this public key of age-keygen; may be repeated")
+	cmd.Flags().BoolVar(&plain, "plain", false, "do not encrypt, even if the cluster encrypts its backups")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
+		if plain && len(recipients) > 0 {
+			return usagef("--plain and --recipient exclude each other")
+		}
 		p, err := placeOf(cmd, args)
 		if err != nil {
 			return err
 		}
-		if len(recipients) == 0 {
+		if len(recipients) == 0 && !plain {
 			recipients = p.recipients
 		}
 		o := backup.SaveOptions{Release: release.This().Long(), TempDir: workDir()}
 		if o.Recipients, err = backup.ParseRecipients(recipients); err != nil {
 			return usagef("--recipient %s", err)
 		}
-		if p.location == "-" {
-			return follow(cmd, func(ctx context.Context, t *target) error {
-				sum, err := backup.Save(ctx, clusterClient{t}, rawOutput(cmd), o)
-				if err != nil {
+		return follow(cmd, func(ctx context.Context, t *target) error {
+			if len(o.Recipients) == 0 && !plain {
+				if err := useClusterRecipients(ctx, t, &o); err != nil {
 					return err
 				}
-				return sum.Missing()
-			})
-		}
-		return follow(cmd, func(ctx context.Context, t *target) error { return saveBackup(ctx, cmd, t, p, o) })
+			}
+			if p.location != "-" {
+				return saveBackup(ctx, cmd, t, p, o, plain)
+			}
+			sum, err := backup.Save(ctx, clusterClient{t}, rawOutput(cmd), o)
+			if err != nil {
+				return err
+			}
+			return sum.Missing()
+		})
 	}
 	return cmd
 }
 
 // saveBackup saves the cluster into a store or a file.
-func saveBackup(ctx context.Context, cmd *cobra.Command, t *target, p backupPlace, o backup.SaveOptions) error {
+func saveBackup(ctx context.Context, cmd *cobra.Command, t *target, p backupPlace, o backup.SaveOptions, plain bool) error {
 	s, path := backup.Store(&singleFile{Dir: backup.Dir(filepath.Dir(p.location)), path: p.location}), p.location
 	if isStore(p.location) {
 		var err error
@@ -152,6 +164,10 @@ func saveBackup(ctx context.Context, cmd *cobra.Command, t *target, p backupPlac
 		}
 	} else if err := checkAbsent(path); err != nil {
 		return err
+	}
+	// The nodes that have recipients may be down, or run a release that does not report them.
+	if len(o.Recipients) == 0 && !plain && backup.IsEncrypted(ctx, s) {
+		return fmt.Errorf("the newest backup at %s is encrypted, and no node names a recipient: %s", p.location, chooseEncryption)
 	}
 	f, sum, err := backup.SaveTo(ctx, clusterClient{t}, s, o)
 	if err != nil {
@@ -162,18 +178,6 @@ func saveBackup(ctx context.Context, cmd *cobra.Command, t *target, p backupPlac
 	}
 	return done(cmd, map[string]any{"file": s.Location(f.Name), "size": f.Size, "groups": sum.Saved},
 		"%d groups (%s) are in %s", len(sum.Saved), bytesText(f.Size), s.Location(f.Name))
-}
-
-// singleFile is a store for one backup under a name that the user has chosen.
-type singleFile struct {
-	backup.Dir
-	path string
-}
-
-func (s *singleFile) Location(string) string { return s.path }
-
-func (s *singleFile) Put(ctx context.Context, tmp, _ string) error {
-	return s.Dir.Put(ctx, tmp, filepath.Base(s.path))
 }
 
 func backupListCommand(stdio) *cobra.Command {

@@ -4,6 +4,7 @@ import (
 	"cmp"
 	"context"
 	"errors"
+	"fmt"
 	"io"
 	"slices"
 	"time"
@@ -181,4 +182,21 @@ func nodeError(err error) error {
 		code = engine.CodeStopped
 	}
 	return &clusterError{err, &engine.Error{Code: code, Happened: engine.Happened(e.Happened), Message: err.Error()}}
+}
+
+const chooseEncryption = "add --recipient KEY, or --plain for a backup that anybody can read; nothing was saved"
+
+// useClusterRecipients sets the recipients for which the nodes encrypt their backups, if they have any.
+func useClusterRecipients(ctx context.Context, t *target, o *backup.SaveOptions) error {
+	h, err := clusterClient{t}.ClusterHealth(ctx)
+	if err != nil {
+		return fmt.Errorf("ask whether the cluster encrypts its backups: %w; nothing was saved", err)
+	}
+	if o.Recipients, err = backup.ParseRecipients(h.BackupRecipients); err == nil {
+		err = backup.CheckRecipients(o.Recipients)
+	}
+	if err != nil {
+		return fmt.Errorf("the nodes' backup.recipients: %w; %s", err, chooseEncryption)
+	}
+	return nil
 }

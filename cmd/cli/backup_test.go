@@ -96,3 +96,39 @@ func TestLostClusterIsRestored_extended(t *testing.T) {
 		l.verify(t, clientOf(t, fresh).Group(g))
 	}
 }
+
+func TestManualBackupIsEncrypted(t *testing.T) {
+	t.Parallel()
+	store, dir := t.TempDir(), tempHere(t)
+	key, err := agekey.GenerateX25519Identity()
+	if err != nil {
+		t.Fatal(err)
+	}
+	keyFile := write(t, dir+"/key.txt", key.String()+"\n")
+	start := func(name, blocks string) string {
+		if err := os.Mkdir(dir+"/"+name, 0o700); err != nil {
+			t.Fatal(err)
+		}
+		cl := newAgents(t, dev.ClusterConfig{Binary: binary, Dir: dir + "/" + name, Nodes: 1, Blocks: blocks, AnyPorts: true})
+		if err := cl.Start(eventually.Context(t)); err != nil {
+			t.Fatal(err)
+		}
+		return cl.Nodes[0].ClientAddr()
+	}
+	refuses := func(why string, args ...string) {
+		t.Helper()
+		if out, code := diarchy(t, args...); code == 0 || !strings.Contains(out, why) {
+			t.Errorf("%v exits with %d: %s", args, code, out)
+		}
+	}
+	encrypting := start("a", fmt.Sprintf("backup {\n schedule = \"@yearly\"\n to = %q\n recipients = [%q]\n}\n", store, key.Recipient()))
+	for _, place := range []string{store, dir + "/file"} {
+		must(t, "backup", "save", place, "--addr", encrypting)
+		refuses(backup.ErrNoKey.Error(), "backup", "inspect", place)
+		must(t, "backup", "inspect", place, "--identity", keyFile)
+	}
+	refuses("has encrypted backups", "group", "snapshot", "save", "system", store+"/group", "--addr", encrypting)
+	refuses("--plain", "backup", "save", store, "--addr", start("b", ""))
+	must(t, "backup", "save", store+"/plain", "--plain", "--addr", encrypting)
+	must(t, "backup", "inspect", store+"/plain")
+}

@@ -15,6 +15,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/base/files/durable"
 	"github.com/spf13/cobra"
 )
@@ -89,6 +90,18 @@ func (d download) run(cmd *cobra.Command, group, path string, saved func(*pb.Sna
 	})
 }
 
+// singleFile is a store for one backup under a name that the user has chosen.
+type singleFile struct {
+	backup.Dir
+	path string
+}
+
+func (s *singleFile) Location(string) string { return s.path }
+
+func (s *singleFile) Put(ctx context.Context, tmp, _ string) error {
+	return s.Dir.Put(ctx, tmp, filepath.Base(s.path))
+}
+
 func checkAbsent(path string) error {
 	if _, err := os.Lstat(path); err == nil {
 		return fmt.Errorf("%s exists: choose another file, or remove it first", path)
@@ -97,7 +110,11 @@ func checkAbsent(path string) error {
 }
 
 // writeWhole writes a temporary file that only its owner can read, and gives it its final name when it is complete.
+// The file has a group's data unencrypted, so it must not join encrypted backups, which may be copied anywhere.
 func writeWhole(path, what string, write func(io.Writer) error) error {
+	if dir := filepath.Dir(path); backup.IsEncrypted(context.Background(), backup.Dir(dir)) {
+		return fmt.Errorf("%s has encrypted backups, and this %s would not be encrypted: choose another directory; nothing was written", dir, what)
+	}
 	f, err := os.CreateTemp(filepath.Dir(path), filepath.Base(path)+".partial-*")
 	if err != nil {
 		return fmt.Errorf("write the %s: %w", what, err)

@@ -69,10 +69,13 @@ func Cluster(s *catalogue.State, sv Survey) service.ClusterHealth {
 		problems = append(problems, nodeProblems(s, n, &a)...)
 		problems = append(problems, backupProblems(s, &a)...)
 		problems = append(problems, networkProblems(s, n, sv)...)
+		out.BackupRecipients = append(out.BackupRecipients, a.Info.BackupRecipients...)
 		if !a.Reached {
 			away = append(away, n.ID)
 		}
 	}
+	slices.Sort(out.BackupRecipients)
+	out.BackupRecipients = slices.Compact(out.BackupRecipients)
 	at := func(id engine.NodeID) *service.NodeHealth { return cmp.Or(nodes[id], new(service.NodeHealth)) }
 	frozen := false // the catalogue cannot change
 	for i := range s.Groups {

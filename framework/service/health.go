@@ -160,6 +160,8 @@ type ClusterHealth struct {
 	Standby *StandbyHealth `json:"standby,omitempty"`
 	// LeaderZones is where the leaders of the groups without a place of their own should be, the best zone first.
 	LeaderZones []string `json:"leader_zones,omitempty"`
+	// BackupRecipients has the NodeInfo.BackupRecipients of all reachable nodes, sorted.
+	BackupRecipients []string `json:"backup_recipients,omitempty"`
 }
 
 // NoZone stands for the nodes without a zone, in a cluster where others have one. They count as one more zone.

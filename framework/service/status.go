@@ -334,6 +334,8 @@ type NodeInfo struct {
 	StandsAside bool `json:"stands_aside,omitempty"`
 	// HasBackups is true if the node has a schedule for backups. Releases below feature level 6 do not report it.
 	HasBackups bool `json:"has_backups,omitempty"`
+	// BackupRecipients are the public keys for which the node encrypts backups. Releases below feature level 10 report none.
+	BackupRecipients []string `json:"backup_recipients,omitempty"`
 	// Unloadable is set on the node that takes the scheduled backups.
 	Unloadable []UnloadableBackup `json:"unloadable,omitempty"`
 	// BackupFailures and PruneFailures are set on that node too. They are the counts of its BackupStreak.

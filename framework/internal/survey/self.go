@@ -34,6 +34,7 @@ type Published struct {
 	BackupStreak   atomic.Pointer[service.BackupStreak]
 	TakenOver      atomic.Bool
 	HasBackups     atomic.Bool
+	Recipients     atomic.Pointer[[]string]
 }
 
 // Self describes this node.
@@ -55,6 +56,9 @@ func (sv *Surveyor) Self() service.NodeInfo {
 	info.PruneFailures, info.BackupStreak, info.TakenOver = int(sv.Published.PruneFailures.Load()), sv.BackupStreak(), sv.Published.TakenOver.Load()
 	if groups := sv.Published.Unloadable.Load(); groups != nil {
 		info.Unloadable = *groups
+	}
+	if keys := sv.Published.Recipients.Load(); keys != nil {
+		info.BackupRecipients = *keys
 	}
 	info.SecondCluster = sv.SecondCluster()
 	replicas := sv.cfg.Replicas.All()

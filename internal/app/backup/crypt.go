@@ -3,6 +3,7 @@ package backup
 import (
 	"bufio"
 	"bytes"
+	"context"
 	"errors"
 	"fmt"
 	"io"
@@ -85,4 +86,20 @@ func decrypt(r io.Reader, keys []age.Identity) (io.Reader, error) {
 		return nil, ErrWrongKey
 	}
 	return plain, err
+}
+
+// IsEncrypted reports whether the newest backup in a store is encrypted. It returns false if that cannot be read, as with
+// keys that may only write.
+func IsEncrypted(ctx context.Context, s Store) bool {
+	files, err := s.List(ctx)
+	if err != nil || len(files) == 0 {
+		return false
+	}
+	f, err := s.Open(ctx, files[len(files)-1].Name)
+	if err != nil {
+		return false
+	}
+	defer f.Close()
+	_, err = decrypt(f, nil)
+	return errors.Is(err, ErrNoKey)
 }

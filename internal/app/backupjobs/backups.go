@@ -92,6 +92,7 @@ func (b *Jobs) Set(c config.Backup) error {
 		b.stop(&b.archive)
 	}
 	b.node.ReportBackupSchedule(s != nil)
+	b.node.ReportBackupRecipients(c.Recipients)
 	if b.conf = c; s == nil {
 		return nil
 	}
