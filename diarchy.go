@@ -19,6 +19,7 @@ import (
 	"github.com/diarchy/diarchy/internal/app/assembly"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/system/loopback"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 	"github.com/diarchy/diarchy/internal/protocol/lifeline"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/vsrengine"
@@ -249,7 +250,7 @@ func (c *Config) settings() *config.Config {
 		host = "127.0.0.1"
 	}
 	c.Peer = cmp.Or(c.Peer, net.JoinHostPort(host, "0"))
-	c.Logger = cmp.Or(c.Logger, slog.Default())
+	c.Logger = exception.Hide(cmp.Or(c.Logger, slog.Default()))
 	if c.Nodes == 0 && len(c.Join) == 0 {
 		c.Nodes = 1
 	}

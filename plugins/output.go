@@ -14,6 +14,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 )
 
 const (
@@ -79,7 +81,7 @@ func (o *output) take(stream string, line []byte) {
 		for _, a := range attrs {
 			text += " " + a.String()
 		}
-		o.tell(text, false)
+		o.tell(text, exception.IsReport(text))
 	}
 }
 

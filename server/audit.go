@@ -13,6 +13,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/internal/base/text/display"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 	"google.golang.org/protobuf/encoding/protojson"
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/reflect/protoreflect"
@@ -194,7 +195,7 @@ func (s *Server) audit(who sender, allowed bool, from, what string, request any,
 	}
 	most := requestBytesMax
 	if err != nil {
-		r.Result, most = clip(err.Error(), textBytesMax), failedRequestBytesMax
+		r.Result, most = clip(exception.CutError(err), textBytesMax), failedRequestBytesMax
 	}
 	if m, ok := request.(proto.Message); ok {
 		r.Request = requestJSON(m, most)

@@ -171,7 +171,7 @@ func machinePB(m service.MachineStatus) *pb.MachineStatus {
 		Restarts: int64(m.Restarts), Backlog: m.Backlog, Error: m.Err,
 		Pid: int64(m.PID), Sha256: m.SHA256, Started: unixNano(m.Started), Lost: m.Lost, LostAt: unixNano(m.LostAt),
 		Halted: haltedPB(m.Halted), Runs: m.Machine, Upgrade: upgrade, SnapshotFailure: snapshotFailurePB(m.SnapshotFailure),
-		Timers: timersPB(m.Timers), Trial: trialPB(m.Trial), Kept: keptPB(m.Kept),
+		Timers: timersPB(m.Timers), Trial: trialPB(m.Trial), Kept: keptPB(m.Kept), Exception: m.Exception, ExceptionAt: unixNano(m.ExceptionAt),
 	}
 }
 

@@ -123,6 +123,7 @@ func withoutTexts(r service.ReplicaStatus) service.ReplicaStatus {
 	m := &r.Machine
 	leaveOut(&m.Err)
 	leaveOut(&m.Lost)
+	leaveOut(&m.Exception)
 	leaveOut(&m.Timers.Failure)
 	leaveOut(&m.NoticeFailure)
 	if m.Upgrade != nil {

@@ -3321,7 +3321,10 @@ type MachineStatus struct {
 	// Set while the machine cannot write its state.
 	SnapshotFailure *SnapshotFailure `protobuf:"bytes,16,opt,name=snapshot_failure,json=snapshotFailure,proto3" json:"snapshot_failure,omitempty"`
 	// Set while timers fail or are overdue.
-	Timers        *TimerStatus `protobuf:"bytes,18,opt,name=timers,proto3" json:"timers,omitempty"`
+	Timers *TimerStatus `protobuf:"bytes,18,opt,name=timers,proto3" json:"timers,omitempty"`
+	// The text of the newest exception that a plugin has reported, whether or not it went on, and when (Unix nanoseconds).
+	Exception     string `protobuf:"bytes,26,opt,name=exception,proto3" json:"exception,omitempty"`
+	ExceptionAt   int64  `protobuf:"varint,27,opt,name=exception_at,json=exceptionAt,proto3" json:"exception_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -3487,6 +3490,20 @@ func (x *MachineStatus) GetTimers() *TimerStatus {
 		return x.Timers
 	}
 	return nil
+}
+
+func (x *MachineStatus) GetException() string {
+	if x != nil {
+		return x.Exception
+	}
+	return ""
+}
+
+func (x *MachineStatus) GetExceptionAt() int64 {
+	if x != nil {
+		return x.ExceptionAt
+	}
+	return 0
 }
 
 // TimerStatus says what is wrong with a machine's timers.
@@ -12443,7 +12460,7 @@ const file_diarchy_proto_rawDesc = "" +
 	"Membership\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12,\n" +
 	"\amembers\x18\x02 \x03(\v2\x12.diarchy.v1.MemberR\amembers\x12\x1c\n" +
-	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\xdb\x04\n" +
+	"\tcommitted\x18\x03 \x01(\bR\tcommitted\"\x9c\x05\n" +
 	"\rMachineStatus\x12\x14\n" +
 	"\x05state\x18\x01 \x01(\tR\x05state\x12\x12\n" +
 	"\x04name\x18\x02 \x01(\tR\x04name\x12\x18\n" +
@@ -12464,7 +12481,9 @@ const file_diarchy_proto_rawDesc = "" +
 	"\x05trial\x18\x18 \x01(\v2\x17.diarchy.v1.TrialStatusR\x05trial\x12*\n" +
 	"\x04kept\x18\x19 \x01(\v2\x16.diarchy.v1.KeptStatusR\x04kept\x12F\n" +
 	"\x10snapshot_failure\x18\x10 \x01(\v2\x1b.diarchy.v1.SnapshotFailureR\x0fsnapshotFailure\x12/\n" +
-	"\x06timers\x18\x12 \x01(\v2\x17.diarchy.v1.TimerStatusR\x06timers\"S\n" +
+	"\x06timers\x18\x12 \x01(\v2\x17.diarchy.v1.TimerStatusR\x06timers\x12\x1c\n" +
+	"\texception\x18\x1a \x01(\tR\texception\x12!\n" +
+	"\fexception_at\x18\x1b \x01(\x03R\vexceptionAt\"S\n" +
 	"\vTimerStatus\x12\x18\n" +
 	"\afailing\x18\x01 \x01(\x03R\afailing\x12\x18\n" +
 	"\afailure\x18\x02 \x01(\tR\afailure\x12\x10\n" +

@@ -187,7 +187,7 @@ func runAgent(cmd *cobra.Command, io stdio, f *agentFlags) error {
 	memlimit.OwnProcess()
 	a, err := agent.Start(cmd.Context(), agent.Options{
 		Config: c, Warnings: problems, Program: program, Log: io.err, ForceNew: f.forceNew, Faults: faults,
-		DebugSocket: f.parentAttach,
+		DebugSocket: f.parentAttach, LogsExceptions: f.dev,
 	})
 	if err != nil {
 		return err

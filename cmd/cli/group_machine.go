@@ -3,6 +3,7 @@ package cli
 import (
 	"fmt"
 	"io"
+	"strings"
 	"time"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
@@ -22,6 +23,9 @@ type machineRow struct {
 	// Lost and LostAt say why and when the previous machine process was lost.
 	Lost   string    `json:"lost,omitempty"`
 	LostAt time.Time `json:"lost_at,omitzero"`
+	// Exception and ExceptionAt are of the newest exception that a plugin has reported.
+	Exception   string    `json:"exception,omitempty"`
+	ExceptionAt time.Time `json:"exception_at,omitzero"`
 	// Halted describes the command that crashes the machine, if the machine is halted.
 	Halted *haltedRow `json:"halted,omitempty"`
 	// SnapshotFailure is set while the machine cannot write its state.
@@ -43,7 +47,7 @@ type haltedRow struct {
 func machineRowOf(m *pb.MachineStatus) machineRow {
 	row := machineRow{
 		Name: m.GetName(), Version: m.GetVersion(), PID: m.GetPid(), SHA256: m.GetSha256(), Started: timeOf(m.GetStarted()),
-		Backlog: m.GetBacklog(), Lost: m.GetLost(), LostAt: timeOf(m.GetLostAt()),
+		Backlog: m.GetBacklog(), Lost: m.GetLost(), LostAt: timeOf(m.GetLostAt()), Exception: m.GetException(), ExceptionAt: timeOf(m.GetExceptionAt()),
 	}
 	if h := m.GetHalted(); h != nil {
 		row.Halted = &haltedRow{h.GetNumber(), h.GetTick(), h.GetBytes(), h.GetFile(), h.GetCause(), h.GetRestore()}
@@ -83,6 +87,9 @@ func printMachines(w io.Writer, replicas []replicaRow) error {
 		})
 		if m.Lost != "" && r.Machine != "down" && r.Machine != "halted" { // for a machine that is down or halted, the loss is already printed as a problem
 			notes += fmt.Sprintf("\nthe state machine on %s was restarted %s ago: %s\n", r.Node, age(time.Since(m.LostAt)), display.Cell(m.Lost))
+		}
+		if !strings.Contains(m.Lost, m.Exception) {
+			notes += fmt.Sprintf("\nthe state machine on %s threw %s ago: %s\n", r.Node, age(time.Since(m.ExceptionAt)), display.Cell(m.Exception))
 		}
 		if c := r.Capture; c.For != "" {
 			notes += fmt.Sprintf("\nthe capture slot on %s has been held for %s, for %s\n", r.Node, age(c.Lasted), display.Cell(c.For))

@@ -11,6 +11,7 @@ import (
 	"github.com/diarchy/diarchy/framework/replica/internal/poison"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 )
 
@@ -49,7 +50,7 @@ func (cr *crashHandler) noteCrash(to engine.Position, failure error) error {
 	cr.executedTo = max(executedTo, to)
 	crash, threw := errors.AsType[*fsm.Crash](failure)
 	if threw && crash.Stack != "" {
-		cr.log.Error("the machine has panicked", "panic", crash.Text, "stack", crash.Stack)
+		cr.log.Error("the machine has panicked", exception.PanicKey, crash.Text, "stack", crash.Stack)
 	}
 	if !threw || !cr.skipsCrashes() {
 		return failure

@@ -49,6 +49,7 @@ func (g *Group) statusWith(es engine.Status, l *leader) service.ReplicaStatus {
 	s.Machine.Timers = g.timekeeper.status()
 	clock, _ := g.cfg.now()
 	s.Machine.NoticeFailure = g.a.noticeFailure.Load().status(clock)
+	s.Machine.Exception, s.Machine.ExceptionAt = g.a.recorder.Exception()
 	s.Machine.Trial, s.Machine.Kept = g.trials.Status(), g.a.kept.Load().status(s.Machine.UpgradedAt)
 	if s.Machine.Err == "" && g.LacksState() {
 		s.Machine.Err = errNoState.Error()

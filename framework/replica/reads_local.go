@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 )
 
 // localQueries runs queries on a machine in this process. One goroutine is enough while they are
@@ -59,7 +60,7 @@ func (w *localQueries) query(i int) (answer []byte, err error) {
 	defer func() {
 		if p := recover(); p != nil {
 			err = fmt.Errorf("the machine has panicked: %v", p)
-			w.log.Error("a query has panicked", "panic", p, "stack", string(debug.Stack()))
+			w.log.Error("a query has panicked", exception.PanicKey, p, "stack", string(debug.Stack()))
 		}
 	}()
 	if err := w.ctx.Err(); err != nil {

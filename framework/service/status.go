@@ -254,6 +254,9 @@ type MachineStatus struct {
 	Timers TimerStatus `json:"timers,omitzero"`
 	// NoticeFailure describes the newest failure of a notice's handler, for an hour after that notice.
 	NoticeFailure string `json:"notice_failure,omitempty"`
+	// Exception is the text of the newest exception that a plugin has reported, whether or not it went on.
+	Exception   string    `json:"exception,omitempty"`
+	ExceptionAt time.Time `json:"exception_at,omitzero"`
 }
 
 // TimerStatus says what is wrong with a machine's timers.

@@ -11,11 +11,15 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
+	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/plugins"
 )
 
@@ -69,6 +73,9 @@ const (
 	// thrown is in what the sender of a command gets after an ordinary exception.
 	thrown = "error: the command has failed and had no effect: …; the node's log has the details"
 )
+
+// hiddenSuffix follows probe.logFile in the name of the log that a node would write.
+const hiddenSuffix = ".node"
 
 var throw = do{"throw": "error"}
 
@@ -132,7 +139,10 @@ func (path probeProgram) prepareWith(t testing.TB, startTimeout time.Duration, d
 	log, err := os.Create(p.logFile)
 	check(t, err)
 	t.Cleanup(func() { log.Close() })
-	logger := slog.New(slog.NewTextHandler(log, nil))
+	hidden, err := os.Create(p.logFile + hiddenSuffix)
+	check(t, err)
+	t.Cleanup(func() { hidden.Close() })
+	logger := slog.New(slog.NewMultiHandler(slog.NewTextHandler(log, nil), exception.Hide(slog.New(slog.NewTextHandler(hidden, nil))).Handler()))
 	host, err := plugins.New(plugins.Options{RunDir: shortDir(t), Specs: []plugins.Spec{spec}, Logger: logger, StartTimeout: startTimeout})
 	check(t, err)
 	t.Cleanup(func() { host.Close() })
@@ -285,4 +295,24 @@ func failsWith(t *testing.T, err error, want string) {
 // numbers is the start of a statement that has the table n, with i from 1 to count.
 func numbers(count int) string {
 	return fmt.Sprintf("with recursive n(i) as (select 1 union all select i + 1 from n where i < %d) ", count)
+}
+
+func hidesExceptions(t *testing.T, path probeProgram) {
+	p := path.start(t, nil)
+	var newest atomic.Value
+	p.Machine.(interface{ OnOutput(func(string, bool)) }).OnOutput(func(text string, crash bool) {
+		if crash {
+			newest.Store(exception.Text(text))
+		}
+	})
+	for text, action := range map[string]any{"card4111": "select card4111", "thrown": throw} {
+		p.run(thrown, action)
+		eventually.True(t, "the status has the text", func() bool { return strings.Contains(fmt.Sprint(newest.Load()), text) })
+	}
+	log, err := os.ReadFile(p.logFile + hiddenSuffix)
+	check(t, err)
+	rest := strings.ReplaceAll(string(log), "the state machine has thrown", "")
+	if strings.Contains(rest, "card4111") || strings.Contains(rest, "thrown") || !regexp.MustCompile(`stack=.*(\.go:|\.py|\.[cm]?[jt]s:)`).MatchString(rest) {
+		t.Errorf("expected a stack, and no text:\n%s", log)
+	}
 }

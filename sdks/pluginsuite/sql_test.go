@@ -92,6 +92,7 @@ var sqlCases = map[string]func(*testing.T, probeProgram){
 	"queries go on if no reader starts":       answersWithoutReaders,
 	"queries go on if a reader is late":       answersBeforeALateReader,
 	"a query's exception is shown":            showsFailedQueries,
+	"a node's log has no exception's text":    hidesExceptions,
 	"each failed notice is logged":            logsEachFailedNotice,
 	"a query sees one batch":                  seesOneBatch,
 	"reads in a row let the WAL start anew":   letsTheWALStartAnew,

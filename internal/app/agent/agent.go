@@ -44,6 +44,8 @@ type Options struct {
 	// Log gets the log, with the configured level and format. If it blocks, lines are queued and then dropped.
 	// If package log writes to it too, its lines go through that queue from then on.
 	Log io.Writer
+	// LogsExceptions keeps the texts of state machines' exceptions in the log, although they may quote commands.
+	LogsExceptions bool
 	// ForceNew makes the node forget an unfinished attempt to form a new cluster.
 	ForceNew bool
 	// Faults is nil except in tests and comparisons.
@@ -125,7 +127,7 @@ const closeGrace = 5 * time.Second
 // open, Start closes the parts that are already open.
 func Start(ctx context.Context, o Options) (*Agent, error) {
 	a := &Agent{c: o.Config, program: o.Program, forceNew: o.ForceNew, faults: o.Faults, simulated: o.Simulated, done: make(chan struct{})}
-	a.openLog(o.Log)
+	a.openLog(o.Log, o.LogsExceptions)
 	if o.DebugSocket != "" {
 		var err error
 		if a.attacher, err = plugins.NewAttacher(o.DebugSocket); err != nil {

@@ -9,10 +9,11 @@ import (
 
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/base/text/display"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 )
 
 // openLog makes the node's logger.
-func (a *Agent) openLog(out io.Writer) {
+func (a *Agent) openLog(out io.Writer, showsExceptions bool) {
 	a.queue.out = a.c.Secrets.Writer(out)
 	direct := newLogger(a.queue.out, a.c.Log, new(slog.LevelVar)).Handler()
 	a.queue.reportDrops = func(lines int) error {
@@ -23,6 +24,9 @@ func (a *Agent) openLog(out io.Writer) {
 	own, printed := logInput{&a.queue, ownLine}, logInput{&a.queue, printedLine}
 	byKind := &kindHandler{own: newLogger(own, a.c.Log, &a.level).Handler(), printed: newLogger(printed, a.c.Log, &a.level).Handler()}
 	a.log = a.recent.with(slog.New(byKind), &a.level)
+	if !showsExceptions {
+		a.log = exception.Hide(a.log)
+	}
 	// Libraries and built-in state machines use package log and slog.Default. They must not wait for the same reader.
 	if log.Writer() == display.Raw(out) {
 		log.SetOutput(printed)

@@ -139,7 +139,7 @@ func TestGapAtTheEndIsReported(t *testing.T) {
 func TestLastWordsReachASlowReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p, a := &pipe{delay: 10 * time.Millisecond}, &Agent{c: &config.Config{}}
-		a.openLog(p)
+		a.openLog(p, false)
 		plugin := a.log.With("plugin", "p")
 		for range 1000 {
 			a.log.Info("busy")
@@ -181,7 +181,7 @@ func TestStandardLoggerDoesNotWaitForTheReader(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) { // a deadlock fails the test
 		p, a := &pipe{}, &Agent{c: &config.Config{}}
 		log.SetOutput(p)
-		a.openLog(p)
+		a.openLog(p, false)
 		resume := p.hang()
 		log.Print("from a library")
 		resume()

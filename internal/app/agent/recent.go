@@ -12,6 +12,7 @@ import (
 
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/configtext"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 	"github.com/diarchy/diarchy/internal/release"
 )
 
@@ -90,7 +91,7 @@ const leftOut = "left out, because it may contain users' data"
 // withoutUserData implements slog.HandlerOptions.ReplaceAttr.
 func withoutUserData(_ []string, a slog.Attr) slog.Attr {
 	switch a.Key {
-	case "stack", "panic", "cause", "lost":
+	case "stack", "panic", exception.PanicKey, "cause", "lost":
 		return slog.String(a.Key, leftOut)
 	}
 	if err, ok := a.Value.Any().(error); ok && errors.Is(err, fsm.ErrLost) {

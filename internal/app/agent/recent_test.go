@@ -4,11 +4,13 @@ import (
 	"bytes"
 	"errors"
 	"fmt"
+	"io"
 	"log/slog"
 	"strings"
 	"testing"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/app/config"
 )
 
 // A node's log contains text from state machines and clients. The log lines in the bundle
@@ -37,5 +39,16 @@ func TestRecentLogHasNoUserData(t *testing.T) {
 	}
 	if n := len(recent.text()); n > recentBytesMax || n < recentBytesMax/2 {
 		t.Errorf("%d bytes are kept", n)
+	}
+}
+
+func TestOnlyADevNodeLogsExceptions(t *testing.T) {
+	for _, isDev := range []bool{false, true} {
+		a := &Agent{c: &config.Config{}}
+		a.openLog(io.Discard, isDev)
+		a.log.Info("a member is not available", "why", "the plugin has thrown: apply: KeyError: card")
+		if got := string(a.recent.text()); strings.Contains(got, "card") != isDev {
+			t.Errorf("in dev %v: %s", isDev, got)
+		}
 	}
 }

@@ -19,6 +19,7 @@ import (
 	"google.golang.org/grpc/status"
 
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 	"github.com/diarchy/diarchy/internal/machine/portion"
 	"github.com/diarchy/diarchy/plugins/fsmpb"
 )
@@ -119,6 +120,9 @@ func (c *Client) Open(ctx context.Context) (fsm.Opened, error) {
 		return fsm.Opened{}, c.lost(fmt.Errorf("open: %w", plain(err)))
 	}
 	if err := errorOf(r.GetFailure()); err != nil {
+		if q, ok := err.(exception.Quoted); ok { // the machine has had no command yet, so the log may quote it
+			err = errors.New(string(q))
+		}
 		return fsm.Opened{}, err
 	}
 	if c.apply, err = c.batches(ctx, r.GetLane()); err != nil {
@@ -428,7 +432,7 @@ func errorOf(f *fsmpb.Failure) error {
 	case f.GetDamaged():
 		return damaged(f.GetMessage())
 	case !f.GetUnsupported():
-		return errors.New(f.GetMessage())
+		return exception.Quoted(f.GetMessage())
 	case f.GetMessage() == fsm.ErrUnsupported.Error():
 		return fsm.ErrUnsupported
 	}

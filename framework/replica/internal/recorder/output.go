@@ -7,6 +7,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/base/text/exception"
 )
 
 const (
@@ -98,6 +99,9 @@ func (s *Speaker) Say(text string, crash bool) {
 	repeated := s.repeats && (s.ended.IsZero() || time.Since(s.ended) < echo)
 	if crash {
 		text = cut(text, stackBytesMax)
+		if !repeated {
+			r.exception, r.exceptionAt = exception.Text(text), time.Now()
+		}
 		s.stack, repeated = text, s.repeats && slices.ContainsFunc(r.output.lines, func(l service.OutputLine) bool { return l.Text == text })
 	} else {
 		text = cut(text, lineBytesMax)
@@ -129,4 +133,12 @@ func (r *Recorder) Stack() string {
 		return ""
 	}
 	return r.blamed.stack
+}
+
+// Exception returns the text of the newest crash report, and when that came. It is kept even if nobody looks, because the
+// node's log leaves it out.
+func (r *Recorder) Exception() (text string, at time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return r.exception, r.exceptionAt
 }

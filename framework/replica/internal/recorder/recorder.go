@@ -32,6 +32,8 @@ type Recorder struct {
 	output  output
 	// The field "speaker" is the present machine, and "blamed" the one whose crash has halted the replica.
 	speaker, blamed *Speaker
+	exception       string
+	exceptionAt     time.Time
 }
 
 // Look starts the recording, or prolongs it.
@@ -61,6 +63,7 @@ func (r *Recorder) Forget() {
 		r.answers = new([Commands]service.SeenCommand)
 	}
 	r.output, r.blamed = output{}, nil
+	r.exception, r.exceptionAt = "", time.Time{}
 }
 
 // IsOn reports whether somebody looks.
