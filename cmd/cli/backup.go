@@ -281,10 +281,6 @@ func openCluster(cmd *cobra.Command, args []string) (io.ReadSeekCloser, string, 
 	return tmp, "standard input", nil
 }
 
-type temporary struct{ *os.File }
-
-func (t *temporary) Close() error { return errors.Join(t.File.Close(), os.Remove(t.Name())) }
-
 func backupInspectCommand(stdio) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "inspect [FILE]", Short: "Check a backup of a cluster and list its groups; needs no running node",

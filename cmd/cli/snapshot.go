@@ -102,6 +102,10 @@ func (s *singleFile) Put(ctx context.Context, tmp, _ string) error {
 	return s.Dir.Put(ctx, tmp, filepath.Base(s.path))
 }
 
+type temporary struct{ *os.File }
+
+func (t *temporary) Close() error { return errors.Join(t.File.Close(), os.Remove(t.Name())) }
+
 func checkAbsent(path string) error {
 	if _, err := os.Lstat(path); err == nil {
 		return fmt.Errorf("%s exists: choose another file, or remove it first", path)

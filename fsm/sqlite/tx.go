@@ -62,7 +62,7 @@ func (tx *Tx) Context() context.Context { return context.WithoutCancel(tx.ctx) }
 // notice or query.
 func (tx *Tx) NewID() string { return tx.mustGenerate().NewID() }
 
-// Random returns the random numbers. A further call continues their sequence. They are not secret.
+// Random returns the random numbers. A further call continues their sequence. A query has no [fsm.Seed].
 func (tx *Tx) Random() *rand.Rand { return tx.mustGenerate().Random() }
 
 func (tx *Tx) mustGenerate() *fsm.Generator {
