@@ -17,7 +17,7 @@ const (
 )
 
 // addressBook stores the last peer address of each node of the cluster, and this node's own addresses. So a restarted node
-// replicates at once, without gossip or DNS. An outdated entry does no harm, because the handshake verifies a node's identity.
+// replicates at once, without gossip or DNS. An outdated entry costs at most a failed connection, because the handshake verifies a node's identity.
 // A file that is missing or corrupt counts as empty.
 type addressBook struct {
 	fs   storage.FS

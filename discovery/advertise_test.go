@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"slices"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"testing"
 
@@ -133,8 +134,14 @@ func TestSilentNameDelaysNoOtherSource(t *testing.T) {
 	stuck := make(chan struct{})
 	c.Resolver, c.Join = stuckNames{until: stuck}, append([]string{"db1", "dns://nodes"}, c.Join...)
 	p := start(t, c)
-	defer close(stuck)
+	release := sync.OnceFunc(func() { close(stuck) })
+	defer release()
 	sees(t, p, "n1=alive n2=alive")
+	if !p.AwaitsSources() {
+		t.Error("two sources have not responded, but the node does not say so")
+	}
+	release()
+	shows(t, "all sources have responded", func() (bool, string) { return !p.AwaitsSources(), "" })
 }
 
 // stuckNames does not even respect a timeout.

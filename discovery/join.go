@@ -10,6 +10,7 @@ import (
 	"strconv"
 	"strings"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
@@ -46,6 +47,8 @@ type JoinTry struct {
 // search is the state of searchLoop.
 type search struct {
 	again chan struct{} // capacity 1: this node has a new address, so the search begins anew
+	// sourcesAsked counts the responses and failures of the configured sources, in all rounds.
+	sourcesAsked atomic.Int64
 
 	mu       sync.Mutex
 	rounds   int
@@ -219,7 +222,7 @@ func (p *Pool) Join(ctx context.Context, addrs []string) (int, error) {
 		sources = append(sources, s)
 	}
 	done := make(chan []JoinTry, 1)
-	if !p.tasks.run(func() { done <- newRound(ctx, p).trySources(sources) }) {
+	if !p.tasks.run(func() { done <- newRound(ctx, p).trySources(sources, func() {}) }) {
 		return 0, errClosed
 	}
 	select {
@@ -272,3 +275,7 @@ func (p *Pool) Searched() bool {
 	defer p.search.mu.Unlock()
 	return p.search.searched
 }
+
+// AwaitsSources reports whether a join source has yet to respond or fail for the first time. It may lead to nodes that this one
+// has no saved address of.
+func (p *Pool) AwaitsSources() bool { return p.search.sourcesAsked.Load() < int64(len(p.sources)) }

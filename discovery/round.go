@@ -53,7 +53,7 @@ func (p *Pool) tryAll(ctx context.Context, contactMembers bool) []JoinTry {
 	var tries []JoinTry
 	var knownTried sync.WaitGroup
 	knownTried.Go(func() { tries = known.try() })
-	configured := r.trySources(p.sources)
+	configured := r.trySources(p.sources, func() { p.search.sourcesAsked.Add(1) })
 	knownTried.Wait()
 	return slices.Concat(configured, tries)
 }
@@ -78,8 +78,9 @@ func (r *round) knownAddrs(contactMembers bool) *collector {
 	return c
 }
 
-// trySources asks all sources at once. The results are in the order of the sources.
-func (r *round) trySources(sources []Discoverer) []JoinTry {
+// trySources asks all sources at once, and calls onAsked for each before it tries that one's addresses. The results are in
+// the order of the sources.
+func (r *round) trySources(sources []Discoverer, onAsked func()) []JoinTry {
 	tries := make([][]JoinTry, len(sources))
 	var wg sync.WaitGroup
 	for i, s := range sources {
@@ -88,6 +89,7 @@ func (r *round) trySources(sources []Discoverer) []JoinTry {
 			addrs, err := s.Addrs(r.ctx)
 			c.failed(s.String(), "", err)
 			r.p.members.noteListed(c.names(s.String(), addrs))
+			onAsked()
 			tries[i] = c.try()
 		})
 	}

@@ -59,6 +59,9 @@ type NodeConfig struct {
 	// Missing returns the nodes that count as failed although Members does not list them, and whose last addresses
 	// Streams has. MembersChanged must tell of changes. Missing may be nil.
 	Missing func() []engine.NodeID
+	// AwaitsSources reports whether the search for other nodes still waits for a first list of addresses, as from DNS. Until
+	// then, the node does not give up on nodes that could tell it of a forced recovery. AwaitsSources may be nil.
+	AwaitsSources func() bool
 	// NameProblems returns the value for that field of service.NodeInfo. It may be nil.
 	NameProblems func() []string
 	// SecondCluster returns the value for that field of service.NodeInfo. It may be nil.

@@ -73,7 +73,7 @@ func (n *Node) connectLocalState() {
 	n.sharedLog = datadir.NewSharedLog(n.dir, datadir.SharedLogConfig{
 		Engines: c.Engines, DiskFaults: c.DiskFaults, Allowed: func() bool { return n.identity.Level() >= level.SharedLog },
 	})
-	n.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers, Missing: c.Missing})
+	n.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers, Missing: c.Missing, AwaitsSources: c.AwaitsSources})
 	n.others = &others.Nodes{Peers: peers, Gossip: n.gossip, Heard: others.NewHeard(), Now: c.Now, CallTimeout: c.CallTimeout}
 	n.room = room.New(room.Config{
 		ID: c.ID, Name: c.Name, Memory: c.Memory, DiskFaults: c.DiskFaults, StallAfter: c.StallAfter,

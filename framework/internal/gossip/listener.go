@@ -17,6 +17,7 @@ type Config struct {
 	MembersChanged func() <-chan struct{}
 	Strangers      func() []engine.NodeID
 	Missing        func() []engine.NodeID
+	AwaitsSources  func() bool
 }
 
 // Listener knows what gossip says about the other nodes. It is safe for concurrent use.
@@ -47,6 +48,9 @@ func (g *Listener) Strangers() []engine.NodeID {
 	}
 	return g.cfg.Strangers()
 }
+
+// AwaitsSources reports whether gossip may soon get the addresses of further nodes.
+func (g *Listener) AwaitsSources() bool { return g.cfg.AwaitsSources != nil && g.cfg.AwaitsSources() }
 
 // Changed returns a channel that is closed at the next news; nil without gossip.
 func (g *Listener) Changed() <-chan struct{} {

@@ -130,6 +130,9 @@ func (rc *Caller) callUntilLeap(ctx context.Context) {
 			}
 			listed = time.Now()
 		}
+		if rc.cfg.Gossip.AwaitsSources() {
+			r.prolong(time.Now())
+		}
 		for _, id := range r.advance(time.Now()) {
 			calls.Go(func() {
 				select {

@@ -99,6 +99,14 @@ func (r *roll) greetAll() {
 	}
 }
 
+// prolong restarts the wait for the nodes that have not answered. Saved addresses lead to former members at once, while a node
+// that knows of their exclusion may be found only through DNS.
+func (r *roll) prolong(now time.Time) {
+	if !r.firstAnswer.IsZero() {
+		r.firstAnswer = now
+	}
+}
+
 // advance returns the nodes to greet now.
 func (r *roll) advance(now time.Time) (greet []engine.NodeID) {
 	if rest := r.ring[min(neighbours, len(r.ring)):]; len(rest) > 0 && !now.Before(r.nextTurn) {

@@ -67,6 +67,12 @@ func (g *gossip) missing() []engine.NodeID {
 	return nil
 }
 
+// awaitsSources is the function for framework.NodeConfig.AwaitsSources.
+func (g *gossip) awaitsSources() bool {
+	p := g.get()
+	return p != nil && p.AwaitsSources()
+}
+
 // nameProblems is the function for framework.NodeConfig.NameProblems.
 func (g *gossip) nameProblems() (texts []string) {
 	if p := g.get(); p != nil {

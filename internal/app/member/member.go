@@ -117,7 +117,8 @@ func (m *Member) open(ctx context.Context) (err error) {
 	}
 	c.Streams, c.Secrets = m.streams, m.secrets
 	c.Members, c.Strangers, c.MembersChanged = m.gossip.members, m.gossip.strangers, m.gossip.changed
-	c.SecondCluster, c.Missing, c.NameProblems = m.gossip.secondCluster, m.gossip.missing, m.gossip.nameProblems
+	c.SecondCluster, c.NameProblems = m.gossip.secondCluster, m.gossip.nameProblems
+	c.Missing, c.AwaitsSources = m.gossip.missing, m.gossip.awaitsSources
 	if c.FS == nil { // a node on another file system is not on the real computer
 		c.OpenFiles, c.Memory = openFiles, memory
 	}
