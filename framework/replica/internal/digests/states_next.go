@@ -85,9 +85,11 @@ func (p *Panel) IsCheckDue() bool {
 		return true
 	case since < min(gapMin<<min(v.Misses, 16), gapMax):
 		return false
+	case v.IsDisputed() && (v.Outdated || p.anyMember(p.isUnchecked)): // the group may take no commands until this check
+		return true
 	case p.anyMember(p.bringsNewBuild):
 		return owed <= credit+newBuildAdvance*costFactor*v.Cost
-	case p.anyMember(p.isSuspect), p.anyMember(p.mayBeCleared), v.IsDisputed() && p.anyMember(p.isUnchecked):
+	case p.anyMember(p.isSuspect), p.anyMember(p.mayBeCleared):
 		// Queries fail meanwhile, or an operator waits for a remedy to show. So this check may come before the last is paid for.
 		return owed <= credit+costFactor*v.Cost
 	case owed > credit:

@@ -174,6 +174,17 @@ func TestWhichStatesStopAGroup(t *testing.T) {
 	}
 }
 
+func TestVoterThatReturnsToAStoppedGroupIsCheckedAtOnce(t *testing.T) {
+	var d State
+	for range 3 {
+		judge(t, &d, "1 2 x", noon, time.Minute)
+	}
+	soon := noon.Add(time.Minute)
+	if panelOf(&d, "1 2 x", soon).IsCheckDue() || !panelOf(&d, "1 2 1", soon).IsCheckDue() {
+		t.Error("expected a check only once the third voter is back")
+	}
+}
+
 func TestACopyIsAWitnessOnceTheStatesHaveAgreed(t *testing.T) {
 	var d State
 	judge(t, &d, "1 1c 1", noon, 0)
