@@ -53,6 +53,8 @@ func copyWorkspace(work *modfile.WorkFile, root, library, into string) error {
 	for _, u := range work.Use {
 		uses = append(uses, &modfile.Use{Path: below(root, u.Path)})
 	}
+	work.SetUse(nil) // in one step, a path that stays the same would be listed twice
+	work.Cleanup()
 	work.SetUse(uses)
 	for _, r := range slices.Clone(work.Replace) {
 		if modfile.IsDirectoryPath(r.New.Path) {

@@ -14,7 +14,8 @@ func TestProjectsBuildInAndBelowAWorkspace(t *testing.T) {
 	t.Setenv("GOFLAGS", "")
 	files := fstest.MapFS{}
 	add := func(name, text string) { files[name] = &fstest.MapFile{Data: []byte(text)} }
-	add("go.work", "go 1.26\nuse (\n./orders\n./stock\n./shared\n)\nreplace example.com/tax => ./tax\n")
+	root := t.TempDir()
+	add("go.work", "go 1.26\nuse (\n./orders\n./stock\n"+filepath.Join(root, "shared")+"\n)\nreplace example.com/tax => ./tax\n")
 	for _, name := range []string{"shared", "tax"} {
 		add(name+"/go.mod", "module example.com/"+name+"\ngo 1.26\n")
 		add(name+"/a.go", "package "+name+"\n")
@@ -27,7 +28,6 @@ func TestProjectsBuildInAndBelowAWorkspace(t *testing.T) {
 		add(project+"/"+copyDir+"/go.mod", "module "+module+"\ngo 1.26\n")
 		add(project+"/"+copyDir+"/a.go", "package diarchy\n")
 	}
-	root := t.TempDir()
 	if err := os.CopyFS(root, files); err != nil {
 		t.Fatal(err)
 	}
