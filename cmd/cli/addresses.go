@@ -16,12 +16,19 @@ import (
 	"github.com/spf13/cobra"
 )
 
+// givenAddresses returns the addresses of --addr or else DIARCHY_ADDR, as they are written.
+func givenAddresses(cmd *cobra.Command) (list []string) {
+	for a := range strings.SplitSeq(cmp.Or(setting(cmd, "addr", "DIARCHY_ADDR"), config.DefaultClient), ",") {
+		list = append(list, strings.TrimSpace(a))
+	}
+	return list
+}
+
 // addressesOf returns the addresses of --addr or else DIARCHY_ADDR, each once, as HOST:PORT. The
 // scheme is "" if none of them is a URL.
 func addressesOf(cmd *cobra.Command) (addrs []string, scheme string, err error) {
-	list := cmp.Or(setting(cmd, "addr", "DIARCHY_ADDR"), config.DefaultClient)
-	for a := range strings.SplitSeq(list, ",") {
-		a = strings.TrimSpace(a)
+	list := givenAddresses(cmd)
+	for _, a := range list {
 		s, hostPort, isURL := strings.Cut(a, "://")
 		if !isURL {
 			s, hostPort = scheme, a
@@ -34,7 +41,7 @@ func addressesOf(cmd *cobra.Command) (addrs []string, scheme string, err error) 
 			return nil, "", usagef("address %q: expected HOST:PORT, or the https://HOST:PORT that the agent prints; separate several by commas (flag --addr or DIARCHY_ADDR)", a)
 		}
 		if scheme != "" && s != scheme {
-			return nil, "", usagef("addresses %q: expected http:// or https://, not both", list)
+			return nil, "", usagef("addresses %q: expected http:// or https://, not both", strings.Join(list, ","))
 		}
 		scheme = s
 		if !slices.Contains(addrs, hostPort) {

@@ -138,7 +138,7 @@ func targetOf(cmd *cobra.Command) (*target, error) {
 		return nil, usagef("http://%s means no TLS, but --ca-file or DIARCHY_CA_FILE turns TLS on: leave one of them out", addrs[0])
 	}
 	t.token, t.tls, t.reloadTLS = token, security, reload
-	t.trustsNetwork = address.TrustsNetwork(withScheme(scheme, addrs))
+	t.trustsNetwork = address.TrustsNetwork(givenAddresses(cmd))
 	for _, addr := range addrs {
 		if err := t.checkToken(addr); err != nil {
 			return nil, usagef("%v", err)
