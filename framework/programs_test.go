@@ -325,6 +325,9 @@ func TestRemovedKeyStopsNothing(t *testing.T) {
 			})
 		}
 		r.eventually("the status names the program", named)
+		r.eventually("n1 has connected to n2 again", func() bool {
+			return !slices.ContainsFunc(r.health(r.nodes[0]).Nodes, func(n service.NodeHealth) bool { return !n.Reachable })
+		})
 		r.stop("n3")
 		rep, err := r.put(bob, "notes", "first")
 		if err != nil || !slices.Equal(rep.Absent, []string{"n3"}) {
