@@ -90,12 +90,13 @@ func withWalletInGo(t *testing.T, test func(m *mall)) {
 
 func TestOlderBuildIsRefusedInGo(t *testing.T) {
 	withWalletInGo(t, func(m *mall) {
-		for _, flags := range []string{"--group wallet", "--group wallet --dry-run", "--group wal*"} {
-			m.deploy("stale_1", flags, "failure: .*"+refusedDowngrade)
-		}
 		for _, line := range []string{"deploy --back --group wallet", "group upgrade wallet --plugin wallet@1"} {
 			m.expect(line, "failure: .*"+refusedDowngrade)
 		}
+		for _, flags := range []string{"--group wallet", "--group wallet --dry-run", "--group wal*"} {
+			m.deploy("stale_1", flags, "failure: .*"+refusedDowngrade)
+		}
+		m.expect("deploy --back --group wallet --allow-downgrade", "failure: .*has never run.*use --back shop@1")
 		m.deploy("stale_2", "--group wallet", "runs") // another build of the same version
 		m.deploy("2027.1", "--group wallet", "runs")
 		m.deploy("2027.2", "--group wallet", "runs")
@@ -124,7 +125,7 @@ func TestOlderBuildOnAHaltedGroup(t *testing.T) {
 			})
 		}
 		halt()
-		m.deploy("stale_1", "--group wallet", "failure: .*"+refusedDowngrade)
+		m.deploy("1", "--group wallet", "failure: .*"+refusedDowngrade)
 		m.expect("deploy --back --group wallet --allow-downgrade", "from command 2 on\n")
 		m.deploy("2", "--group wallet --allow-downgrade", "runs")
 		halt()

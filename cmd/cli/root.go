@@ -289,7 +289,7 @@ func between(required, optional []string) cobra.PositionalArgs {
 }
 
 // dataArguments may be empty. Any other selects something, and an empty one must not select the default.
-var dataArguments = []string{"KEY", "VALUE", "PREFIX", "COMMAND", "QUERY"}
+var dataArguments = []string{"KEY", "VALUE", "PREFIX", "TOPIC", "COMMAND", "QUERY"}
 
 // twoDashes allows long flags with one dash, as in HashiCorp's tools: -config-file=x
 // becomes --config-file=x. It changes only known flags.

@@ -3,6 +3,7 @@ package suite
 import (
 	"fmt"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -131,13 +132,21 @@ func (y *year) failedDeploy() {
 	}
 }
 
+var backAdvice = regexp.MustCompile(`use --back (\S+)`)
+
 // docs/developing/rollback.md. A deploy turns out to be bad, and so does its hotfix.
 func (y *year) rollback() {
 	good := y.version
 	y.deploy()
 	y.failedDeploy()
 	for _, group := range y.allLedgers() {
-		y.must("deploy", "--back", "--group", group)
+		if _, err := y.diarchy("deploy", "--back", "--group", group); err != nil { // where the hotfix has failed
+			advice := backAdvice.FindStringSubmatch(err.Error())
+			if advice == nil {
+				y.t.Fatal(err)
+			}
+			y.must("deploy", "--back", advice[1], "--group", group)
+		}
 	}
 	y.version = good
 	y.checkVersion()
