@@ -114,3 +114,11 @@ func Accept(group string, leader engine.NodeID, members []service.ReplicaStatus)
 func hasDiverged(r *service.ReplicaStatus) bool {
 	return r.Digests != nil && (r.Digests.Quarantined(r.Node) || r.Digests.Disputed() > 0)
 }
+
+// upgradeCommand gives the group another build. Nodes know a deployed one by no plugin's name.
+func (e *examination) upgradeCommand() string {
+	if service.IsDeployed(e.group.Machine) {
+		return "diarchy deploy PATH --group " + e.Name
+	}
+	return e.command("upgrade", "--plugin NAME@VERSION")
+}

@@ -79,7 +79,7 @@ func (e *examination) checkHalted() {
 	if at == nil {
 		return
 	}
-	deployed, deploy := service.IsDeployed(e.group.Machine), "diarchy deploy PATH --group "+e.Name
+	deployed, deploy := service.IsDeployed(e.group.Machine), e.upgradeCommand()
 	resolve := e.command("resolve", "--at", fmt.Sprint(at.Number))
 	upgrade := resolve + " --upgrade NAME@VERSION"
 	mend, limit := upgrade, "the plugin's batch_deadline"

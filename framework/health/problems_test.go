@@ -226,6 +226,15 @@ func TestGroupThatADisputeHasStoppedDoesNotServe(t *testing.T) {
 	}
 }
 
+func TestDeployedGroupIsAdvisedToDeploy(t *testing.T) {
+	s, rs := state(3), reports("Lff")
+	s.Groups[0].Machine = "deployed:orders@1+3f"
+	ofC(func(s *service.ReplicaStatus) { s.Machine.SnapshotFailure = &service.SnapshotFailure{} })(s, rs)
+	if text := strings.Join(Group(s, &s.Groups[0], rs).Problems, "\n"); !strings.Contains(text, "'diarchy deploy PATH --group g'") {
+		t.Error(text)
+	}
+}
+
 func TestNoSkipIsAdvisedForWhatANewBuildDiesOn(t *testing.T) {
 	s, rs := state(3), reports("Lff")
 	ofC(func(s *service.ReplicaStatus) {

@@ -26,5 +26,5 @@ func (e *examination) checkSkips() {
 	if c.File != "" {
 		p.Text += "; node " + newest.Name + " has it in " + c.File
 	}
-	mention(p, "; fix the state machine, and run '%s'", e.command("upgrade", "--plugin NAME@VERSION"))
+	mention(p, "; fix the state machine, and run '%s'", e.upgradeCommand())
 }

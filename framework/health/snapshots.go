@@ -27,5 +27,5 @@ func (e *examination) checkSnapshots() {
 	if failure.Fatal {
 		p.Text += "; each try costs a restart of the state machine"
 	}
-	mention(p, "; fix the state machine, and run '%s', as a last resort with --replay", e.command("upgrade", "--plugin NAME@VERSION"))
+	mention(p, "; fix the state machine, and run '%s', as a last resort with --replay", e.upgradeCommand())
 }
