@@ -47,9 +47,9 @@ Each node runs a build only if its deploy.signers_file allows the key for the pr
 a failure no other begins, and a second run goes on. With --dry-run it tries them all.
 
 --history lists the group's builds. --back returns to the one before, or to BUILD, through the
-same trial; after a failed deploy it needs BUILD. 'diarchy group revert' also returns to the earlier
-state. --sign-again gives BUILD the signature of another key, if the file of --signers allows its
-old one.`
+same trial. It needs BUILD if the newest build has never run. In a script, always give BUILD, because
+a failed deploy has nothing to undo. 'diarchy group revert' also returns to the earlier state.
+--sign-again gives BUILD the signature of another key, if the file of --signers allows its old one.`
 
 type deployFlags struct {
 	group, key               string
@@ -381,10 +381,17 @@ func (d *deployment) switchTo(ctx context.Context, machine string) error {
 	case at != 0:
 		d.say("group %s is halted at command %d, which a dry run does not try", d.group, at)
 	}
+	if isStoppedByDispute(s.GetHealth()) {
+		d.say("warning: group %s has stopped because its voters differ, and a new build does not make them equal: see 'diarchy group rebuild --help'", d.group)
+	}
 	d.say("trying %s on the state of group %s", name, d.group)
 	value := d.outcome(machine, !d.upgrade.DryRun)
 	value["plugin"] = name
 	return upgradeGroup(ctx, d.cmd, d.t, d.group, machine, d.upgrade, value)
+}
+
+func isStoppedByDispute(h *pb.GroupHealth) bool {
+	return !h.GetServes() && slices.ContainsFunc(h.GetProblems(), func(p *pb.Problem) bool { return p.GetName() == "disputed" || p.GetName() == "states-differ" })
 }
 
 // resume makes a machine execute the command at which the group is halted.

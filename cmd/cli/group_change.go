@@ -262,6 +262,8 @@ func groupRebuildCommand() *cobra.Command {
 		Long: "Replace the state of NODE's replica by the leader's state, then continue from there.\n" +
 			"Use it for a replica that was quarantined, or whose state differs from the others'.\n" +
 			"The group keeps serving. If the command is interrupted, run it again.\n\n" +
+			"If the voters differ without a majority, the group has stopped. Make the one that you trust\n" +
+			"the leader with 'diarchy group transfer', and rebuild the others.\n\n" +
 			"A group's only replica, or a leader whose file is corrupt, builds its state machine's file\n" +
 			"again from its own snapshot and log. It keeps the old file if both fit on the disk,\n" +
 			"and does not serve meanwhile.",
