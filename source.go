@@ -59,6 +59,7 @@ import "embed"
 //go:embed internal/base/system/race/*[^t].go
 //go:embed internal/base/text/bytesize/*[^t].go
 //go:embed internal/base/text/display/*[^t].go
+//go:embed internal/base/text/exception/*[^t].go
 //go:embed internal/base/text/rewind/*[^t].go
 //go:embed internal/testkit/eventually/*[^t].go
 //go:embed internal/testkit/memnet/*[^t].go internal/testkit/memnet/*[^s]t.go

@@ -26,7 +26,7 @@ const folders = `
 	internal/base/certs internal/base/files/diskspace internal/base/files/durable internal/base/files/filehash
 	internal/base/files/filelock internal/base/files/glob internal/base/files/textfile internal/base/flow/* internal/base/hlog
 	internal/base/system/loopback internal/base/system/memlimit internal/base/system/neterr internal/base/system/offspring
-	internal/base/system/race internal/base/text/bytesize internal/base/text/display internal/base/text/rewind
+	internal/base/system/race internal/base/text/bytesize internal/base/text/display internal/base/text/exception internal/base/text/rewind
 	internal/testkit/eventually internal/testkit/memnet internal/testkit/noderig internal/testkit/onethread
 	plugins/fsmpb plugins/internal/wire plugins/plugintest plugins/sdk
 	raftengine raftengine/internal/* raftengine/raftfsm
