@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"net/http"
 	"os"
-	"runtime"
 	"strings"
 	"testing"
 	"testing/synctest"
@@ -97,9 +96,6 @@ func TestMissingProtectionStopsTheStart(t *testing.T) {
 }
 
 func TestSecretThatEveryUserCanReadStopsTheStart(t *testing.T) {
-	if runtime.GOOS == "windows" {
-		t.Skip("files have no modes")
-	}
 	dir, err := os.MkdirTemp("/tmp", "public") // TMPDIR may be private
 	if err != nil {
 		t.Fatal(err)
