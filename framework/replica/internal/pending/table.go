@@ -69,8 +69,11 @@ func (t *Table) Unlock() { t.mu.Unlock() }
 // AddLocked registers a waiter and returns its ref, or 0 if the table is full. The caller has called Lock.
 func (t *Table) AddLocked(caller *Call, index, bytes int, began time.Duration, times *Times) uint64 {
 	reserve := 0
-	if caller.Control == codec.ControlConsumer { // a flood of commands must not keep their events from being acknowledged
+	switch caller.Control {
+	case codec.ControlConsumer: // a flood of commands must not keep their events from being acknowledged
 		reserve = service.ConsumersMax
+	case codec.ControlUpgradeOutcome: // all other entries wait for this one
+		reserve = service.ConsumersMax + 1
 	}
 	if t.count >= t.countMax+reserve || t.bytes+bytes > t.bytesMax+reserve*service.ControlBytesMax {
 		return 0
