@@ -325,6 +325,7 @@ class CommandTest(unittest.TestCase):
         replica.give_up(waits)
         self.assertEqual([event.data for event in replica.events], [b"[]", b"[2]"])
 
+    @mock.patch("diarchy.plugin._service._PROGRESS_SECONDS", float("inf"))  # no report of progress comes first
     def test_outputs_of_timers_leave_as_they_are_made(self):
         def on_timer(self, key, _):
             self.emit(key, bytes(600_000))
