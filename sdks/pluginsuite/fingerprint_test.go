@@ -30,7 +30,8 @@ export default class Shelf extends Machine {
 }
 `
 
-// The group begins with the SDK of the last release on n3, and today's on the other nodes. Then all get the former, and the latter.
+// The group begins with the SDK of the last release, and n1 and n2 get today's under the same name. Then all get the former, and
+// the latter. It cannot begin mixed: a leader with today's SDK would give it a seed, which the other build does not take.
 func TestStatesInMemoryAreCompared_typescript(t *testing.T) {
 	t.Parallel()
 	findNode(t)
@@ -50,17 +51,19 @@ func TestStatesInMemoryAreCompared_typescript(t *testing.T) {
 type shelves struct {
 	nodes *dev.Cluster
 	*client.Group
+	then, now string // the programs
+}
+
+func pluginBlock(t *testing.T, version, path string, node int) string {
+	sum, err := filehash.SHA256(path)
+	check(t, err)
+	return fmt.Sprintf("plugin \"shelf@%s\" {\n path = %q\n sha256 = %q\n env = { NODE_NAME = \"n%d\" }\n}\n", version, path, sum, node+1)
 }
 
 func startShelves(t *testing.T, binary, engine, then, now string) shelves {
 	nodes, err := dev.NewCluster(dev.ClusterConfig{Binary: binary, Dir: shortDir(t), Nodes: 3, AnyPorts: true, BlocksOf: func(i int) string {
 		blocks := fmt.Sprintf("group \"g\" {\n engine = %q\n machine = \"plugin:shelf@mixed\"\n replicas = 3\n}\n", engine)
-		for _, p := range [][2]string{{"mixed", []string{now, now, then}[i]}, {"now", now}, {"then", then}} {
-			sum, err := filehash.SHA256(p[1])
-			check(t, err)
-			blocks += fmt.Sprintf("plugin \"shelf@%s\" {\n path = %q\n sha256 = %q\n env = { NODE_NAME = \"n%d\" }\n}\n", p[0], p[1], sum, i+1)
-		}
-		return blocks
+		return blocks + pluginBlock(t, "mixed", then, i) + pluginBlock(t, "now", now, i) + pluginBlock(t, "then", then, i)
 	}})
 	check(t, err)
 	t.Cleanup(nodes.Kill)
@@ -68,11 +71,13 @@ func startShelves(t *testing.T, binary, engine, then, now string) shelves {
 	c, err := client.New(client.Config{Addresses: nodes.ClientAddrs()})
 	check(t, err)
 	t.Cleanup(func() { c.Close() })
-	return shelves{nodes, c.Group("g")}
+	return shelves{nodes, c.Group("g"), then, now}
 }
 
 func (s shelves) compare(t *testing.T) {
 	s.send(t, "add")
+	s.replaceProgram(t, 0)
+	s.replaceProgram(t, 1)
 	s.restore(t, s.nodes.Nodes[1])
 	// Only a leader that has a hash begins a check.
 	eventually.NoError(t, "n1 leads", func() error { return s.Transfer(t.Context(), "n1") })
@@ -103,12 +108,15 @@ func (s shelves) upgrade(t *testing.T, version string) {
 // settle waits until all replicas have executed all commands.
 func (s shelves) settle(t *testing.T) {
 	_, err := s.nodes.AwaitGroup(eventually.Context(t), "g", func(status *pb.GroupStatusResponse) error {
+		if err := dev.AllRunning(3)(status); err != nil {
+			return err
+		}
 		for _, r := range status.GetReplicas() {
 			if r.GetNumber() != status.GetReplicas()[0].GetNumber() {
 				return fmt.Errorf("%s is at command %d", r.GetName(), r.GetNumber())
 			}
 		}
-		return dev.AllRunning(3)(status)
+		return nil
 	})
 	check(t, err)
 }
@@ -130,6 +138,21 @@ func (s shelves) restore(t *testing.T, n *dev.Node) {
 		_, err := n.RPC().TakeSnapshot(t.Context(), &pb.TakeSnapshotRequest{Group: "g"})
 		return err
 	})
+	s.restart(t, n)
+}
+
+// replaceProgram restarts a node with today's build under the name that the group runs.
+func (s shelves) replaceProgram(t *testing.T, node int) {
+	s.settle(t)
+	n := s.nodes.Nodes[node]
+	config, err := os.ReadFile(n.Config)
+	check(t, err)
+	replaced := strings.Replace(string(config), pluginBlock(t, "mixed", s.then, node), pluginBlock(t, "mixed", s.now, node), 1)
+	check(t, os.WriteFile(n.Config, []byte(replaced), 0o600))
+	s.restart(t, n)
+}
+
+func (s shelves) restart(t *testing.T, n *dev.Node) {
 	n.Process().Kill()
 	check(t, n.Start())
 	check(t, n.WaitReady(eventually.Context(t)))
