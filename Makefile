@@ -27,7 +27,7 @@ lint: ## format, vet, staticcheck, shellcheck
 	cd $(OUTSIDE) && $(GO) vet ./... && $(GO) tool -modfile=$(CURDIR)/tools/go.mod staticcheck ./...
 	@if command -v shellcheck >/dev/null; then shellcheck -x .ci/*; else echo "shellcheck is not here: the scripts in .ci are not checked"; fi
 
-PYTHON_PROJECTS = examples/python-queue examples/python-reservations plugins/scaffold/python plugins/scaffold/python-sql tools/bench-service/apps/python sdks/suite/testdata/ledger
+PYTHON_PROJECTS = examples/python-queue examples/python-reservations internal/app/scaffold/python internal/app/scaffold/python-sql tools/bench-service/apps/python sdks/suite/testdata/ledger
 RUFF = --no-cache --config sdks/python/pyproject.toml sdks/python sdks/suite/testdata/applications examples/shop $(PYTHON_PROJECTS)
 MYPY = MYPYPATH=sdks/python/src mypy --config-file sdks/python/pyproject.toml --cache-dir bin/mypy
 lint-python: ## ruff on the Python package, its example, template and benchmark, and mypy on all but their tests
@@ -37,7 +37,7 @@ lint-python: ## ruff on the Python package, its example, template and benchmark,
 	for p in $(PYTHON_PROJECTS); do $(MYPY) --exclude '/test_' $$p || exit 1; done
 	MYPYPATH=sdks/python/src mypy --config-file examples/shop/pyproject.toml --cache-dir bin/mypy-shop --exclude '/test_' examples/shop
 
-TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue plugins/scaffold/typescript plugins/scaffold/typescript-sql) tools/bench-service/apps/typescript sdks/suite/testdata/applications
+TYPESCRIPT = sdks/typescript $(wildcard examples/typescript-queue internal/app/scaffold/typescript internal/app/scaffold/typescript-sql) tools/bench-service/apps/typescript sdks/suite/testdata/applications
 NPM_BIN = sdks/typescript/node_modules/.bin
 NPM_TOOLS = sdks/typescript/node_modules/.package-lock.json
 $(NPM_TOOLS): sdks/typescript/package-lock.json
@@ -134,7 +134,7 @@ nightly-status: ## the last commit on which each of its stages passed
 	@ONLY= .ci/nightly status
 
 # Our own code on the path of every command. vsrengine takes longer than all these, so only test-race has it.
-CORE = ./server ./client ./framework/replica ./framework/peer ./framework/eras ./framework/streamnet
+CORE = ./server ./client ./internal/node/replica ./framework/internal/peer ./internal/node/eras ./internal/node/streamnet
 test-race-core: ## the quick tests of a few packages under the race detector
 	@$(call race,$(CORE),-p 3 -skip '_extended|$(OTHER_MARKS)')
 
@@ -196,7 +196,7 @@ generated: ## the committed generated code is what the .proto files give
 
 proto: ## generate code from the .proto files
 	@mkdir -p bin/tools && cd tools && GOBIN=$(CURDIR)/bin/tools $(GO) install tool
-	PATH="$(CURDIR)/bin/tools:$$PATH" $(GO) generate ./plugins/fsmpb ./client/clientpb ./framework/peerpb ./sdks/python
+	PATH="$(CURDIR)/bin/tools:$$PATH" $(GO) generate ./plugins/fsmpb ./client/clientpb ./internal/node/peerpb ./sdks/python
 	@if command -v npm >/dev/null; then $(MAKE) --no-print-directory proto-typescript; else echo "npm is not here: TypeScript not generated"; fi
 
 proto-typescript: $(NPM_TOOLS) ## the part of that which needs npm
@@ -219,7 +219,7 @@ bench-groups: ## the same callers on 1 to 128 groups, beside dragonboat; BENCH_G
 
 bench: bench-limit bench-groups ## and the tables of raft, groups and plugins; BENCH_ROUNDS and BENCH_ROUND lengthen it
 	$(BENCH) '^BenchmarkTable' ./raftengine
-	$(BENCH) '^BenchmarkTable' ./framework/replica
+	$(BENCH) '^BenchmarkTable' ./internal/node/replica
 	$(BENCH) '^BenchmarkTable' ./plugins
 
 bench-all: bench ## and the scenarios: faults, restarts, snapshots, sizes, numbers of replicas and groups
@@ -295,7 +295,7 @@ released: $(NPM_TOOLS) ## record what RELEASE, the tag or commit that is checked
 
 HUNT ?= 1m
 hunt: ## how long the simulator takes to find each defect that can be put back: the table of vsrengine/DESIGN.md
-	VSRSIM_HUNT=$(HUNT) $(GO) test ./vsrengine/vsrsim -run '^TestHunt$$' -v -timeout 10h
+	VSRSIM_HUNT=$(HUNT) $(GO) test ./internal/lab/vsrsim -run '^TestHunt$$' -v -timeout 10h
 
 MUTATED ?= ./vsrengine/vsr
 mutants: ## the VSR core's tests against small mistakes in its code; resumes; MUTANTS='-only ^log.go' or '-sample 150 -seed 7' for a part

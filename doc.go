@@ -49,7 +49,6 @@
 //   - [github.com/diarchy/diarchy/framework] is the node, for programs that assemble one themselves
 //   - [github.com/diarchy/diarchy/framework/engine] is the contract for authors of engines, and
 //     [github.com/diarchy/diarchy/compare] compares engines under load and faults
-//   - [github.com/diarchy/diarchy/framework/replica] is the node's core, for those who work on Diarchy
 //
 // docs/internals/architecture.md shows how the packages build on each other.
 package diarchy

@@ -8,27 +8,18 @@ import "embed"
 // 'diarchy plugin new' copies it into projects that cannot download the module. Programs
 // that do not use Source do not contain it. It has no test files.
 //
-//go:embed go.mod go.sum LICENSE server/page/*.html server/page/*.css server/page/*.js
+//go:embed go.mod go.sum LICENSE internal/node/page/*.html internal/node/page/*.css internal/node/page/*.js
 //go:embed client/*[^t].go client/*[^s]t.go
 //go:embed client/clientotel/*[^t].go
 //go:embed client/clientpb/*[^t].go client/clientpb/*[^s]t.go
 //go:embed clustertest/*[^t].go clustertest/*[^_]test.go
 //go:embed framework/*[^t].go framework/*[^s]t.go
-//go:embed framework/catalogue/*[^t].go framework/catalogue/*[^s]t.go
 //go:embed framework/engine/*[^t].go
 //go:embed framework/enginekit/*[^t].go
-//go:embed framework/eras/*[^t].go
-//go:embed framework/health/*[^t].go
 //go:embed framework/internal/*/*[^t].go framework/internal/*/*[^s]t.go framework/internal/*/*[^e]st.go framework/internal/*/*[^_]test.go
 //go:embed framework/nodetest/*[^_]test.go
-//go:embed framework/peer/*[^t].go
-//go:embed framework/peerpb/*[^t].go
-//go:embed framework/plan/*[^t].go framework/plan/*[^s]t.go
 //go:embed framework/programs/*[^t].go
-//go:embed framework/replica/*[^t].go framework/replica/*[^s]t.go
-//go:embed framework/replica/internal/*/*[^t].go framework/replica/internal/*/*[^s]t.go framework/replica/internal/*/*[^e]st.go
 //go:embed framework/service/*[^t].go framework/service/*[^s]t.go
-//go:embed framework/streamnet/*[^t].go framework/streamnet/*[^s]t.go
 //go:embed fsm/*[^t].go fsm/*[^s]t.go
 //go:embed fsm/fsmtest/*[^t].go fsm/fsmtest/*[^s]t.go fsm/fsmtest/*[^_]test.go
 //go:embed fsm/kv/*[^t].go fsm/kv/*[^s]t.go
@@ -61,6 +52,17 @@ import "embed"
 //go:embed internal/base/text/display/*[^t].go
 //go:embed internal/base/text/exception/*[^t].go
 //go:embed internal/base/text/rewind/*[^t].go
+//go:embed internal/node/budget/*[^t].go internal/node/budget/*[^s]t.go
+//go:embed internal/node/catalogue/*[^t].go internal/node/catalogue/*[^s]t.go
+//go:embed internal/node/collectors/*[^t].go
+//go:embed internal/node/donor/*[^t].go
+//go:embed internal/node/eras/*[^t].go
+//go:embed internal/node/health/*[^t].go
+//go:embed internal/node/operation/*[^t].go
+//go:embed internal/node/peerpb/*[^t].go
+//go:embed internal/node/replica/*[^t].go internal/node/replica/*[^s]t.go
+//go:embed internal/node/replica/internal/*/*[^t].go internal/node/replica/internal/*/*[^s]t.go internal/node/replica/internal/*/*[^e]st.go
+//go:embed internal/node/streamnet/*[^t].go internal/node/streamnet/*[^s]t.go
 //go:embed internal/testkit/eventually/*[^t].go
 //go:embed internal/testkit/memnet/*[^t].go internal/testkit/memnet/*[^s]t.go
 //go:embed internal/testkit/noderig/*[^t].go
@@ -74,15 +76,12 @@ import "embed"
 //go:embed raftengine/raftfsm/*[^t].go raftengine/raftfsm/*[^s]t.go
 //go:embed server/*[^t].go server/*[^s]t.go
 //go:embed server/internal/*/*[^s]t.go
-//go:embed server/page/*[^t].go server/page/*[^s]t.go server/page/*[^e]st.go
+//go:embed internal/node/page/*[^t].go internal/node/page/*[^s]t.go internal/node/page/*[^e]st.go
 //go:embed storage/*[^t].go
 //go:embed storage/internal/*/*[^t].go
 //go:embed storage/journal/*[^t].go storage/journal/*[^s]t.go
 //go:embed storage/memfs/*[^t].go storage/memfs/*[^s]t.go
 //go:embed storage/sharedlog/*[^t].go storage/sharedlog/*[^s]t.go
 //go:embed vsrengine/*[^t].go vsrengine/*[^s]t.go vsrengine/*[^t]est.go
-//go:embed vsrengine/journal/*[^t].go
-//go:embed vsrengine/journal/memfs/*[^t].go
 //go:embed vsrengine/vsr/*[^t].go vsrengine/vsr/*[^s]t.go vsrengine/vsr/*[^t]est.go
-//go:embed vsrengine/wire/*[^t].go
 var Source embed.FS

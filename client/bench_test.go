@@ -9,8 +9,8 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/diarchy/diarchy/server"
-	"github.com/diarchy/diarchy/server/servertest"
 )
 
 // instant answers immediately, so that the benchmark measures only client, stream and

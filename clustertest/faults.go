@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // Kill crashes nodes. They hand over no leadership, and answer no request in flight. Their disks keep all that was written.

@@ -6,7 +6,7 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // The ways in which the operations of an open loop arrive.

@@ -13,5 +13,5 @@
 //
 // Read result.go first: it defines the result of a comparison, which report.json holds.
 // Then read cluster.go, which defines what a contestant must implement. Package
-// compare/report makes the page with charts from a [Result] alone.
+// compare/internal/report makes the page with charts from a [Result] alone.
 package compare

@@ -11,8 +11,8 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // suffers implements Contestant.Suffers for InProcess. Nodes in this process cannot be

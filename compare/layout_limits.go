@@ -4,7 +4,7 @@ import (
 	"cmp"
 	"slices"
 
-	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // This file has what follows from a layout alone, whatever the engine: the least latencies, and the losses that stop the group.

@@ -7,8 +7,8 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // This file decides which nodes form a new cluster. The decision is a pure function of

@@ -10,7 +10,7 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/hashicorp/memberlist"
 )
 

@@ -6,15 +6,15 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/router"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 var _ service.Access = (*Node)(nil)
@@ -139,7 +139,7 @@ func (n *Node) awaitCatalogueElsewhere(ctx context.Context) {
 		}
 		asking.Go(func() {
 			for { // a node without a replica of the system group does not wait, but fails
-				_, err := others.Call(ctx, n.others, node.ID, (*peer.Peer).Catalogue, request)
+				_, err := peercalls.Call(ctx, n.peerCalls, node.ID, (*peer.Peer).Catalogue, request)
 				if err == nil || !notify.Sleep(ctx, spreadWait/50) {
 					return
 				}

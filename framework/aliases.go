@@ -5,11 +5,11 @@ import (
 	"io"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/replica"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

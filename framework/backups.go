@@ -9,17 +9,17 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/budget"
 	"github.com/diarchy/diarchy/framework/internal/inbound"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/router"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/programs"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/budget"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 var _ service.Exporter = (*Node)(nil)
@@ -157,8 +157,8 @@ func (n *Node) Play(ctx context.Context, group string, export io.Reader, until s
 		return n.cfg.Machines(group, machine)
 	}
 	err := n.dir.WithTrialDir(func(dir string) error {
-		return n.room.Machines.Run(ctx, budget.Playback, func(ctx context.Context) error {
-			return replica.PlayToBackup(ctx, replica.PlaybackConfig{Dir: dir, TempBudget: n.room.Temp, Machines: machines}, export, until, backup)
+		return n.resources.Machines.Run(ctx, budget.Playback, func(ctx context.Context) error {
+			return replica.PlayToBackup(ctx, replica.PlaybackConfig{Dir: dir, TempBudget: n.resources.Temp, Machines: machines}, export, until, backup)
 		})
 	})
 	if err == nil {
@@ -221,7 +221,7 @@ func (n *Node) TryBackup(ctx context.Context, group engine.UUID, archive io.Read
 func (n *Node) tryBackupOn(ctx context.Context, id engine.NodeID, group engine.UUID, archive *io.SectionReader) (string, error) {
 	if id != n.cfg.ID {
 		var failure string
-		err := n.others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
+		err := n.peerCalls.Await(ctx, id, func(ctx context.Context, p *peer.Peer) (err error) {
 			failure, err = p.SendTrial(ctx, group, archive, archive.Size())
 			return err
 		})
@@ -261,7 +261,7 @@ func (n *Node) SetBackupStreak(s service.BackupStreak) {
 // BackupStreak returns the newest streak among the nodes of the system group, and remembers it. Other nodes ask nobody.
 func (n *Node) BackupStreak(ctx context.Context) service.BackupStreak {
 	ask := map[engine.NodeID][]engine.UUID{}
-	for _, id := range others.MemberIDs(n.replicas.Membership(n.identity.SystemID())) {
+	for _, id := range peercalls.MemberIDs(n.replicas.Membership(n.identity.SystemID())) {
 		ask[id] = nil
 	}
 	for _, a := range n.survey.AskNodes(ctx, ask) {

@@ -10,9 +10,9 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
+	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

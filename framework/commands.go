@@ -5,12 +5,12 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/internal/router"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // resolveForCommand finds the group for a client's command. It refuses the system group, to which
@@ -122,7 +122,7 @@ func askLeader[A any](ctx context.Context, n *Node, group string, changes bool,
 		return none, err
 	}
 	return router.ToLeader(ctx, n.router, t, local, func(p *peer.Peer) (A, error) {
-		return peer.AskLeader(ctx, n.others.Peers, t.Info.ID, p.Node, true, func(ctx context.Context) (A, error) {
+		return peer.AskLeader(ctx, n.peerCalls.Peers, t.Info.ID, p.Node, true, func(ctx context.Context) (A, error) {
 			ctx, sent := peer.WatchSent(ctx)
 			a, err := remote(ctx, p, t.Info.ID)
 			return a, p.CallError(err, changes, sent.Load())

@@ -12,9 +12,9 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/programs"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/prometheus/client_golang/prometheus"
 )

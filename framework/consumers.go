@@ -5,11 +5,11 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/inbound"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/internal/router"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 var (
@@ -69,7 +69,7 @@ func (n *Node) routeConsumerRequest(ctx context.Context, group string, q inbound
 	return router.ToLeader(ctx, n.router, t,
 		func(g *replica.Group) (inbound.ConsumerReply, error) { return q.Execute(ctx, g) },
 		func(p *peer.Peer) (inbound.ConsumerReply, error) {
-			return peer.AskLeader(ctx, n.others.Peers, t.Info.ID, p.Node, isRepeatable, func(ctx context.Context) (inbound.ConsumerReply, error) {
+			return peer.AskLeader(ctx, n.peerCalls.Peers, t.Info.ID, p.Node, isRepeatable, func(ctx context.Context) (inbound.ConsumerReply, error) {
 				return q.Forward(ctx, p, t.Info.ID)
 			})
 		})

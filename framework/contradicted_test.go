@@ -10,8 +10,8 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 var errContradicted = engine.Contradicted(errors.New("the leader has another entry 7"))

@@ -5,13 +5,13 @@ import (
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/internal/router"
-	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/programs"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 var _ service.Deployer = (*Node)(nil)
@@ -85,7 +85,7 @@ func (n *Node) UpgradeWith(ctx context.Context, group, machine string, o service
 				return n.rollout.Upgrade(ctx, t.Info, g, machine, o)
 			},
 			func(p *peer.Peer) (service.UpgradeReport, error) {
-				return peer.AskLeader(ctx, n.others.Peers, t.Info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {
+				return peer.AskLeader(ctx, n.peerCalls.Peers, t.Info.ID, p.Node, false, func(ctx context.Context) (service.UpgradeReport, error) {
 					return p.UpgradeGroupWith(ctx, t.Info.ID, machine, o)
 				})
 			})

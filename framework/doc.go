@@ -26,16 +26,16 @@
 //
 //	view          the catalogue as this node knows it
 //	gossip        which nodes are alive, gone or joining
-//	others        short calls to other nodes, and their last responses
+//	peercalls     short calls to other nodes, and their last responses
 //	lineage       whether the data directory is a clone or an old image
-//	takeover      how the nodes of a site agree to recover the system group
+//	failovervote  how the nodes of a site agree to recover the system group
 //	datadir       the data directory, its records, and offline recovery
 //	identity      the node's cluster and feature level
-//	room          memory and disk: which node is low, and which can take a replica
+//	resources     memory and disk: which node is low, and which can take a replica
 //	rollcall      whether this node's clock is right, and whether a group was recovered without it
 //	links         whether this node's links are too slow for it to lead
 //	probation     which nodes keep failing, and are offered no leadership
-//	helm          one replica's steps in a switch of engines
+//	engineswitch  one replica's steps in a switch of engines
 //	supervisor    opens the node's replicas, reopens them after failures, and closes them
 //	survey        collects status reports from all nodes
 //

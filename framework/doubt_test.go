@@ -10,10 +10,10 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // refusingChanges treats a change of members like a proposal of the text "change of members".

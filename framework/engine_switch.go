@@ -10,23 +10,23 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/operation"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/purge"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/router"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/operation"
 )
 
 var _ service.Switcher = (*Node)(nil)
 
 // SwitchEngine implements service.Switcher. It only enters the switch into the catalogue. The replicas do the
-// rest: see package helm.
+// rest: see package engineswitch.
 func (n *Node) SwitchEngine(ctx context.Context, group string, r service.SwitchRequest) (service.SwitchReport, error) {
 	asking, cancel := router.WithDefaultTimeout(ctx, changeTimeout)
 	defer cancel()
@@ -100,7 +100,7 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 		add("a switch to %s is under way", g.Switch.Settings.Engine)
 	case s.Leader == "":
 		add("the group has no leader")
-	case busy != operation.None, !s.Membership.Committed, !slices.Equal(service.SortedIDs(others.MemberIDs(s.Membership)), s.Placed):
+	case busy != operation.None, !s.Membership.Committed, !slices.Equal(service.SortedIDs(peercalls.MemberIDs(s.Membership)), s.Placed):
 		add("its members are being changed")
 	}
 	nodes := n.survey.AskCluster(ctx, v.State, nil)
@@ -122,7 +122,7 @@ func (n *Node) obstacles(ctx context.Context, s *service.GroupStatus, to service
 		case unable != "":
 			add("%s", unable)
 		}
-		if lacks := room.LacksForSwitch(nodes[r.Node].Info, s.GroupSpec); lacks != "" {
+		if lacks := resources.LacksForSwitch(nodes[r.Node].Info, s.GroupSpec); lacks != "" {
 			add("%s", lacks)
 		}
 	}
@@ -191,7 +191,7 @@ func (n *Node) Purge(ctx context.Context, group string, dryRun bool) (service.Pu
 // newPurger connects a purge with the switch, which gives it a new era.
 func newPurger(n *Node) *purge.Purger {
 	return purge.New(purge.Config{
-		ID: n.cfg.ID, Name: n.cfg.Name, CallTimeout: n.cfg.CallTimeout, Dir: n.dir, SharedLog: n.sharedLog, Views: n.views, Others: n.others,
+		ID: n.cfg.ID, Name: n.cfg.Name, CallTimeout: n.cfg.CallTimeout, Dir: n.dir, SharedLog: n.sharedLog, Views: n.views, Others: n.peerCalls,
 		Replicas: n.replicas, Survey: n.survey, Router: n.router, Catalogue: n.catalogue, CheckStates: n.CheckStates, Log: n.log,
 		Obstacles: func(ctx context.Context, s *service.GroupStatus) []string {
 			return n.obstacles(ctx, s, s.EngineSettings())

@@ -6,7 +6,6 @@ import (
 	"fmt"
 	"slices"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
@@ -14,6 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // CheckSpec validates a group before anything starts: names, ranges, engine, durability,
@@ -87,7 +87,7 @@ func (n *Node) awaitNodes(ctx context.Context, spec service.GroupSpec) error {
 	n.catalogue.Await(ctx, func(v *view.View) bool {
 		r := n.gossip.Roster(v)
 		able := slices.DeleteFunc(r.VoteCandidates(), func(id engine.NodeID) bool {
-			return v.State.Lacks(id, n.others.Heard.Node(id), spec) != "" && id != n.cfg.ID
+			return v.State.Lacks(id, n.peerCalls.Heard.Node(id), spec) != "" && id != n.cfg.ID
 		})
 		lacking := spec.Replicas - len(able)
 		return v.ByName[spec.Name] != nil || len(spec.Nodes) > 0 || lacking <= 0 || lacking > r.Unregistered()

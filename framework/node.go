@@ -18,24 +18,24 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/metadata"
 	"github.com/diarchy/diarchy/framework/internal/monitor"
 	"github.com/diarchy/diarchy/framework/internal/mover"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/probation"
 	"github.com/diarchy/diarchy/framework/internal/purge"
 	"github.com/diarchy/diarchy/framework/internal/reconciler"
 	"github.com/diarchy/diarchy/framework/internal/registration"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/rollout"
-	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/router"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/suspender"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
@@ -56,8 +56,8 @@ type Node struct {
 	sharedLog *sharedlog.Log
 	views     *view.Latest
 	gossip    *gossip.Listener
-	others    *others.Nodes
-	room      *room.Watch
+	peerCalls *peercalls.Nodes
+	resources *resources.Watch
 	rollCall  *rollcall.Caller
 	lineage   *lineage.Keeper
 	probation *probation.Watch
@@ -105,7 +105,7 @@ func OpenNode(ctx context.Context, c NodeConfig) (*Node, error) {
 	n := newNode(running, &c)
 	unregister := n.monitor.RegisterMetrics(c.Metrics)
 	release := func() {
-		n.others.Peers.Close()
+		n.peerCalls.Peers.Close()
 		unregister()
 		n.dir.Unlock()
 	}

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

@@ -17,11 +17,11 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/system/race"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/internal/testkit/bulky"
 	"github.com/diarchy/diarchy/internal/testkit/noderig"
 	"github.com/diarchy/diarchy/raftengine"

@@ -10,9 +10,9 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	. "github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/internal/testkit/planted"
 	"github.com/diarchy/diarchy/server"
 )

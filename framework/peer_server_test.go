@@ -7,8 +7,8 @@ import (
 	"testing/synctest"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 	"google.golang.org/grpc"
 )
 

@@ -9,8 +9,8 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/eras"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 )
 

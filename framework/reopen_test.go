@@ -15,9 +15,9 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/internal/testkit/fakeengine"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -214,7 +214,7 @@ func loneNode(t *testing.T, dir string, engines map[string]*failingEngine) *Node
 // unopenedNode has all parts of a node, but nothing runs in it.
 func unopenedNode(t *testing.T) *Node {
 	n := newNode(t.Context(), &NodeConfig{Name: "n1", Streams: offline{}, Logger: slog.New(slog.DiscardHandler)})
-	t.Cleanup(n.others.Peers.Close)
+	t.Cleanup(n.peerCalls.Peers.Close)
 	return n
 }
 

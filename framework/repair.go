@@ -5,11 +5,11 @@ import (
 	"encoding/json"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/internal/router"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // ResolveDropping implements service.Upgrader.
@@ -129,7 +129,7 @@ func (n *Node) shrinkOn(ctx context.Context, group *service.GroupInfo, node engi
 		}
 		return g.Shrink(ctx)
 	}
-	p, err := n.others.Peers.Get(node)
+	p, err := n.peerCalls.Peers.Get(node)
 	if err != nil {
 		return rep, err
 	}

@@ -4,7 +4,7 @@ import (
 	"context"
 	"log/slog"
 
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 

@@ -63,7 +63,7 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 	for id, c := range v.Nodes {
 		m, gossiped := byID[id]
 		if !gossiped {
-			m = n.others.Heard.Node(id)
+			m = n.peerCalls.Heard.Node(id)
 			m.Status = "unknown"
 			if n.cfg.Members != nil {
 				m.Status = "failed"
@@ -79,7 +79,7 @@ func (n *Node) Nodes(context.Context) ([]service.NodeInfo, error) {
 	out := make([]service.NodeInfo, 0, len(byID))
 	for id, m := range byID {
 		if id != n.cfg.ID {
-			m.Self, m.Groups, m.Unseen = false, v.GroupNamesOn(id), n.others.Heard.Unseen(id)
+			m.Self, m.Groups, m.Unseen = false, v.GroupNamesOn(id), n.peerCalls.Heard.Unseen(id)
 		} else {
 			m.Unseen = n.gossip.Roster(v).Unseen()
 			// As for the others, a group counts before its replica has started.

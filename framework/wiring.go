@@ -7,10 +7,10 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/builds"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
+	"github.com/diarchy/diarchy/framework/internal/engineswitch"
 	"github.com/diarchy/diarchy/framework/internal/failover"
 	"github.com/diarchy/diarchy/framework/internal/followers"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
-	"github.com/diarchy/diarchy/framework/internal/helm"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/inbound"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
@@ -18,25 +18,25 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/metadata"
 	"github.com/diarchy/diarchy/framework/internal/monitor"
 	"github.com/diarchy/diarchy/framework/internal/mover"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/probation"
 	"github.com/diarchy/diarchy/framework/internal/reconciler"
 	"github.com/diarchy/diarchy/framework/internal/registration"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
 	"github.com/diarchy/diarchy/framework/internal/rollout"
-	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/router"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/suspender"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
-	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // This file connects the parts of a node. It opens no file and starts nothing.
@@ -74,10 +74,10 @@ func (n *Node) connectLocalState() {
 		Engines: c.Engines, DiskFaults: c.DiskFaults, Allowed: func() bool { return n.identity.Level() >= level.SharedLog },
 	})
 	n.gossip = gossip.New(gossip.Config{ID: c.ID, Version: c.Version, Members: c.Members, MembersChanged: c.MembersChanged, Strangers: c.Strangers, Missing: c.Missing, AwaitsSources: c.AwaitsSources})
-	n.others = &others.Nodes{Peers: peers, Gossip: n.gossip, Heard: others.NewHeard(), Now: c.Now, CallTimeout: c.CallTimeout}
-	n.room = room.New(room.Config{
+	n.peerCalls = &peercalls.Nodes{Peers: peers, Gossip: n.gossip, Heard: peercalls.NewHeard(), Now: c.Now, CallTimeout: c.CallTimeout}
+	n.resources = resources.New(resources.Config{
 		ID: c.ID, Name: c.Name, Memory: c.Memory, DiskFaults: c.DiskFaults, StallAfter: c.StallAfter,
-		Dir: n.dir, Replicas: n.replicas, Others: n.others.Heard.Shortages, Log: n.log,
+		Dir: n.dir, Replicas: n.replicas, Others: n.peerCalls.Heard.Shortages, Log: n.log,
 	})
 	n.rollCall = rollcall.New(rollcall.Config{
 		ID: c.ID, Tick: c.Tick, Now: c.Now, Views: n.views, Gossip: n.gossip, Peers: peers,
@@ -87,9 +87,9 @@ func (n *Node) connectLocalState() {
 	n.probation = probation.New(probation.Config{
 		ID: c.ID, Tick: c.Tick, Now: c.Now, Views: n.views, Gossip: n.gossip, Led: n.replicas.Leaders,
 	})
-	n.others.Learn = n.probation.Learn
+	n.peerCalls.Learn = n.probation.Learn
 	n.links = links.New(links.Config{
-		ID: c.ID, Views: n.views, Others: n.others, Log: n.log,
+		ID: c.ID, Views: n.views, Others: n.peerCalls, Log: n.log,
 		Led: n.replicas.Leaders, GiveWay: n.replicas.YieldLeadership, Note: n.probation.NoteOwn,
 	})
 }
@@ -115,7 +115,7 @@ func (n *Node) lineageConfig() lineage.Config {
 		Tell: func(ctx context.Context, to engine.NodeID, stamp []byte) ([]byte, error) {
 			ctx, cancel := context.WithTimeout(ctx, c.CallTimeout)
 			defer cancel()
-			reply, err := others.Call(ctx, n.others, to, (*peer.Peer).Witness, &peerpb.Stamp{Data: stamp})
+			reply, err := peercalls.Call(ctx, n.peerCalls, to, (*peer.Peer).Witness, &peerpb.Stamp{Data: stamp})
 			return reply.GetData(), err
 		},
 		Disconnect: func() {
@@ -133,18 +133,18 @@ func (n *Node) connectRouting() {
 		ID: c.ID, Name: c.Name, Version: c.Version, PeerAddr: c.PeerAddr, ClientAddr: c.ClientAddr, GossipAddr: c.GossipAddr,
 		ManualUpgrade: c.ManualUpgrade, Engines: c.Engines, Streams: c.Streams,
 		OpenFiles: c.OpenFiles, Secrets: c.Secrets, SecondCluster: c.SecondCluster, NameProblems: c.NameProblems, DroppedLogLines: c.DroppedLogLines,
-		Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, Room: n.room, RollCall: n.rollCall,
+		Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, Room: n.resources, RollCall: n.rollCall,
 		Lineage: n.lineage, Probation: n.probation, Links: n.links, Replicas: n.replicas, SharedLog: n.sharedLog, Running: n.ctx,
 	})
 	n.router = router.New(router.Config{
 		ID: c.ID, ClientAddr: c.ClientAddr, Tick: c.Tick, CallTimeout: c.CallTimeout, LeaderWait: c.LeaderWait,
-		Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, Replicas: n.replicas, Survey: n.survey,
+		Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, Replicas: n.replicas, Survey: n.survey,
 		Running: n.ctx, Changed: n.changed,
 	})
-	n.others.Peers.Leads = n.router.CurrentLeader
+	n.peerCalls.Peers.Leads = n.router.CurrentLeader
 	n.reporter = &reporter{cfg: c, log: n.log, router: n.router}
 	n.catalogue = metadata.NewClient(metadata.Config{
-		ID: c.ID, Tick: c.Tick, CallTimeout: c.CallTimeout, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others,
+		ID: c.ID, Tick: c.Tick, CallTimeout: c.CallTimeout, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls,
 		Replicas: n.replicas, Survey: n.survey, Router: n.router, Running: n.ctx, Log: n.log,
 	})
 }
@@ -155,25 +155,25 @@ func (n *Node) connectControllers() {
 	n.levels = metadata.NewLevels(n.catalogue)
 	n.registration = registration.New(registration.Config{
 		ID: c.ID, Name: c.Name, Version: c.Version, Zone: c.Zone, Engines: c.Engines, Builtins: c.Builtins, SystemReplicas: c.SystemReplicas,
-		Tick: c.Tick, CallTimeout: c.CallTimeout, Leave: c.Leave, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others,
+		Tick: c.Tick, CallTimeout: c.CallTimeout, Leave: c.Leave, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls,
 		Catalogue: n.catalogue, Running: n.ctx, Changed: n.changed, Log: n.log,
 	})
 	n.reconciler = reconciler.New(reconciler.Config{
-		ID: c.ID, Tick: c.Tick, Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Room: n.room, Lineage: n.lineage,
+		ID: c.ID, Tick: c.Tick, Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Room: n.resources, Lineage: n.lineage,
 		Replicas: n.replicas, Survey: n.survey, Catalogue: n.catalogue, Levels: n.levels, Registration: n.registration,
 		SharedLog: n.sharedLog, Changed: n.changed, Log: n.log,
 	})
 	n.builds = builds.New(builds.Config{
 		ID: c.ID, Name: c.Name, Tick: c.Tick, CallTimeout: c.CallTimeout, Now: c.Now,
 		Signers: c.Deploy.Signers, Start: c.Deploy.Start, Grace: c.Deploy.Grace, Dir: n.dir, Identity: n.identity, Views: n.views,
-		Gossip: n.gossip, Others: n.others, Room: n.room, Replicas: n.replicas, Survey: n.survey, Catalogue: n.catalogue, Log: n.log,
+		Gossip: n.gossip, Others: n.peerCalls, Room: n.resources, Replicas: n.replicas, Survey: n.survey, Catalogue: n.catalogue, Log: n.log,
 	})
 	n.rollout = rollout.New(rollout.Config{
-		ID: c.ID, Name: c.Name, Views: n.views, Others: n.others, Survey: n.survey, Catalogue: n.catalogue, Builds: n.builds, Limits: n, Log: n.log,
+		ID: c.ID, Name: c.Name, Views: n.views, Others: n.peerCalls, Survey: n.survey, Catalogue: n.catalogue, Builds: n.builds, Limits: n, Log: n.log,
 	})
 	n.purger = newPurger(n)
 	n.mover = mover.New(mover.Config{
-		Tick: c.Tick, CallTimeout: c.CallTimeout, Views: n.views, Gossip: n.gossip, Others: n.others, Probation: n.probation,
+		Tick: c.Tick, CallTimeout: c.CallTimeout, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, Probation: n.probation,
 		Replicas: n.replicas, Survey: n.survey, Router: n.router, Catalogue: n.catalogue, Log: n.log,
 	})
 	n.placer = placer.New(placer.Config{
@@ -182,18 +182,18 @@ func (n *Node) connectControllers() {
 		Renew: n.catalogue.Renew, Change: n.catalogue.Change, Move: n.mover.Execute, Dismiss: n.registration.Dismiss,
 	})
 	n.failover = failover.New(failover.Config{
-		ID: c.ID, Name: c.Name, Tick: c.Tick, CallTimeout: c.CallTimeout, Dir: n.dir, Identity: n.identity, Views: n.views, Others: n.others,
+		ID: c.ID, Name: c.Name, Tick: c.Tick, CallTimeout: c.CallTimeout, Dir: n.dir, Identity: n.identity, Views: n.views, Others: n.peerCalls,
 		Replicas: n.replicas, Survey: n.survey, Catalogue: n.catalogue, Running: n.ctx, Log: n.log,
 	})
 	n.suspender = suspender.New(suspender.Config{
 		ID: c.ID, Name: c.Name, Tick: c.Tick, CallTimeout: c.CallTimeout,
-		Dir: n.dir, Others: n.others, Room: n.room, Replicas: n.replicas, Survey: n.survey, Log: n.log,
+		Dir: n.dir, Others: n.peerCalls, Room: n.resources, Replicas: n.replicas, Survey: n.survey, Log: n.log,
 	})
 	n.followers = followers.New(followers.Config{
-		ID: c.ID, Tick: c.Tick, Now: c.Now, Views: n.views, Others: n.others, Room: n.room, Replicas: n.replicas, Log: n.log,
+		ID: c.ID, Tick: c.Tick, Now: c.Now, Views: n.views, Others: n.peerCalls, Room: n.resources, Replicas: n.replicas, Log: n.log,
 	})
 	n.monitor = monitor.New(monitor.Config{
-		ID: c.ID, Now: c.Now, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, Room: n.room, RollCall: n.rollCall,
+		ID: c.ID, Now: c.Now, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, Room: n.resources, RollCall: n.rollCall,
 		Lineage: n.lineage, Probation: n.probation, Links: n.links, Replicas: n.replicas, Survey: n.survey, Catalogue: n.catalogue,
 		Registration: n.registration, Placer: n.placer, SharedLog: n.sharedLog, Running: n.ctx, Log: n.log,
 	})
@@ -206,11 +206,11 @@ func (n *Node) configureSupervisor() {
 		ID: c.ID, Name: c.Name, Tick: c.Tick, Now: c.Now, Engines: c.Engines, Machines: c.Machines, Metrics: c.Metrics,
 		Streams: c.Streams, Heartbeat: c.Heartbeat, Election: c.Election, StallAfter: c.StallAfter, MachineStallAfter: c.MachineStallAfter,
 		DiskFaults: c.DiskFaults, SharedLog: n.sharedLog, Snapshots: c.Snapshots, Queues: c.Queues,
-		Helm: &helm.Config{
+		Switcher: &engineswitch.Config{
 			ID: c.ID, Tick: c.Tick, CallTimeout: c.CallTimeout, Driver: c.driver,
-			Dir: n.dir, Views: n.views, Others: n.others, Change: n.catalogue.Change, Log: n.log,
+			Dir: n.dir, Views: n.views, Others: n.peerCalls, Change: n.catalogue.Change, Log: n.log,
 		},
-		Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, Room: n.room, RollCall: n.rollCall,
+		Dir: n.dir, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, Room: n.resources, RollCall: n.rollCall,
 		Lineage: n.lineage, Probation: n.probation, Running: n.ctx, Changed: n.changed, Log: n.log,
 	})
 }
@@ -218,7 +218,7 @@ func (n *Node) configureSupervisor() {
 // peerServer returns the handlers for the calls of other nodes. "serving" must end when every replica is closed.
 func (n *Node) peerServer(serving context.Context) *inbound.Server {
 	return inbound.New(inbound.Config{
-		Name: n.cfg.Name, Tick: n.cfg.Tick, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.others, RollCall: n.rollCall,
+		Name: n.cfg.Name, Tick: n.cfg.Tick, Identity: n.identity, Views: n.views, Gossip: n.gossip, Others: n.peerCalls, RollCall: n.rollCall,
 		Lineage: n.lineage, Links: n.links, Replicas: n.replicas, Survey: n.survey, Router: n.router, Registration: n.registration,
 		Builds: n.builds, Rollout: n.rollout, Purger: n.purger, Failover: n.failover, Followers: n.followers, Downtime: n.placer.Downtime(),
 		RestoreCatalogue: n.restoreCatalogue, Running: n.ctx, Serving: serving,
@@ -229,7 +229,7 @@ func (n *Node) peerServer(serving context.Context) *inbound.Server {
 func (n *Node) loops() []func(context.Context) {
 	loops := []func(context.Context){
 		n.rollCall.Run, n.gossip.Follow, n.probation.Run, n.links.Run,
-		n.room.ProbeDisk, n.room.WatchMemory, n.room.WatchDisk, n.replicas.FreeSpace, n.replicas.CheckFiles, n.suspender.Run,
+		n.resources.ProbeDisk, n.resources.WatchMemory, n.resources.WatchDisk, n.replicas.FreeSpace, n.replicas.CheckFiles, n.suspender.Run,
 		n.catalogue.Follow, n.catalogue.ConfirmStored, n.levels.Follow,
 		n.builds.SyncFiles, n.builds.DiscardOld, n.builds.ShortenLogs,
 		n.placer.Run, n.monitor.Run,

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/diarchy/diarchy/storage"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/hashicorp/raft"

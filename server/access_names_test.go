@@ -8,7 +8,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/server/servertest"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 )
 
 func TestWhoMayConsume(t *testing.T) {

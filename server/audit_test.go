@@ -17,7 +17,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/server/servertest"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 )
 
 func TestAudit(t *testing.T) {

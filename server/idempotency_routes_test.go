@@ -12,7 +12,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/server/servertest"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 )
 
 // keyRecorder is a service that notes the key of each command.

@@ -9,7 +9,7 @@ import (
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/protocol/frames"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
-	"github.com/diarchy/diarchy/server/servertest"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 )
 
 // After long messages and many answers, an idle stream keeps little memory: a node may have thousands

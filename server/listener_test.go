@@ -13,7 +13,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
-	"github.com/diarchy/diarchy/server/servertest"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/prometheus/client_golang/prometheus"
 	dto "github.com/prometheus/client_model/go"
 )

@@ -7,7 +7,7 @@ import (
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/server/page"
+	"github.com/diarchy/diarchy/internal/node/page"
 )
 
 // The status page serves the routes "/", "/events" and keysPath, and its assets.

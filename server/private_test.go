@@ -8,10 +8,10 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
-	"github.com/diarchy/diarchy/server/servertest"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 )
 
 const card = "CARD-4111"

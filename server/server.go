@@ -19,8 +19,8 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/page"
 	"github.com/diarchy/diarchy/internal/protocol/origin"
-	"github.com/diarchy/diarchy/server/page"
 )
 
 // Server serves one client port.

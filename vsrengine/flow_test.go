@@ -11,10 +11,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/streamnet"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/internal/testkit/enginerig"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // queued returns the size of the longer of a peer's two queues.
@@ -75,7 +75,7 @@ func TestReceiveQueueIsBounded(t *testing.T) {
 		<-begun
 		const size = 1 << 20
 		for range 100 {
-			n.E.receive(lead.ID, []wire.Item{{Group: c.Identity.ID, Message: &vsr.Message{Kind: vsr.Commit, From: lead.E.id, To: n.E.id}, Bytes: size}})
+			n.E.receive(lead.ID, []vsrwire.Item{{Group: c.Identity.ID, Message: &vsr.Message{Kind: vsr.Commit, From: lead.E.id, To: n.E.id}, Bytes: size}})
 		}
 		n.E.mail.mu.Lock()
 		bytes, messages := n.E.mail.bytes, len(n.E.mail.messages)
@@ -294,7 +294,7 @@ func (l *ledger) invalidFrame(round int, from *node) (b []byte, broken bool) {
 		group = [16]byte{9, 9, 9} // a group that the receiver does not have
 	}
 	victim := l.Nodes[rng.IntN(3)]
-	var enc wire.Encoder
+	var enc vsrwire.Encoder
 	enc.Reset()
 	_ = enc.Add(group, &vsr.Message{Kind: vsr.StartViewChange, From: replicaID(from.ID) + vsr.ID(round%2), To: victim.E.id, View: vsr.View(rng.Uint64()), Target: 1 << 30})
 	_ = enc.Add(group, &vsr.Message{Kind: vsr.Commit, From: victim.E.id + 1, To: victim.E.id, View: 1 << 40, Commit: 1 << 50})

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // This file decides which messages are accepted from a peer (D18). Two replicas of a group
@@ -80,8 +80,8 @@ const helloTicks = 10
 
 // newHello returns a hello that does not say what this replica remembers of the
 // receiver. It is safe for concurrent use.
-func (e *replica) newHello(to vsr.ID) *wire.Hello {
-	return &wire.Hello{
+func (e *replica) newHello(to vsr.ID) *vsrwire.Hello {
+	return &vsrwire.Hello{
 		Group: e.conf.Group.ID, From: e.id, To: to, Incarnation: e.incarnation, Boot: e.boot, Memory: e.set.memory,
 		PipelineMax: uint32(e.set.pipeline), BatchBytesMax: uint32(e.set.batchBytes), Recoveries: uint64(e.conf.Group.Incarnation),
 	}
@@ -99,7 +99,7 @@ func (e *replica) sayHello(to engine.NodeID, reply bool) {
 	e.hub.link(to).hello(h)
 }
 
-func (e *replica) onHello(from engine.NodeID, h *wire.Hello) {
+func (e *replica) onHello(from engine.NodeID, h *vsrwire.Hello) {
 	if h.From != replicaID(from) || h.To != e.id {
 		return
 	}
@@ -135,7 +135,7 @@ func (e *replica) onHello(from engine.NodeID, h *wire.Hello) {
 }
 
 // whyIncompatible returns why two replicas cannot be in the same group; "" if they can.
-func (e *replica) whyIncompatible(h *wire.Hello) string {
+func (e *replica) whyIncompatible(h *vsrwire.Hello) string {
 	switch {
 	case h.Memory != e.set.memory:
 		return "its durability differs from this replica's"
@@ -161,7 +161,7 @@ func (e *replica) refusePeer(k *peer, why string) {
 // checkRemembered compares what a peer remembers of this replica with this replica's
 // disk. If the disk lacks something that the peer remembers, checkRemembered returns false. It
 // also stops the replica, unless that is a joiner: see stopIfRemembered.
-func (e *replica) checkRemembered(from engine.NodeID, h *wire.Hello) bool {
+func (e *replica) checkRemembered(from engine.NodeID, h *vsrwire.Hello) bool {
 	k := e.peerOn(from)
 	k.remembers = nil
 	if !h.Known {

@@ -13,7 +13,7 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
-	"github.com/diarchy/diarchy/vsrengine/wire"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 )
 
 // hub is shared by the replicas of all groups on a node. It has a control and a bulk
@@ -46,7 +46,7 @@ type hub struct {
 
 // frameLimits bound one frame. They are checked before memory is allocated for the
 // frame.
-var frameLimits = wire.Limits{Control: 8 << 20, Bodies: batchBytesCeiling + 8<<20}
+var frameLimits = vsrwire.Limits{Control: 8 << 20, Bodies: batchBytesCeiling + 8<<20}
 
 // joinHub adds the replica to its node's hub, which it starts if necessary.
 func (e *replica) joinHub(all *enginekit.Hubs[*hub]) error {

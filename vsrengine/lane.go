@@ -9,8 +9,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // link sends messages to one peer. It has two lanes, each with its own connection, so that
@@ -46,7 +46,7 @@ func (l *link) send(e *replica, m *vsr.Message) {
 	}
 }
 
-func (l *link) hello(h *wire.Hello) {
+func (l *link) hello(h *vsrwire.Hello) {
 	l.control.put(outgoing{hello: h})
 	l.control.notify()
 }
@@ -95,7 +95,7 @@ type lane struct {
 	spare       []outgoing
 	needsHello  bool      // the connection is new, and its first frame must begin with hellos
 	deadlineSet time.Time // when the write deadline was last set
-	enc         wire.Encoder
+	enc         vsrwire.Encoder
 	bufs        net.Buffers
 	piece       net.Buffers // the memory of "writing", which a write uses up
 	writing     net.Buffers
@@ -107,7 +107,7 @@ type lane struct {
 type outgoing struct {
 	e     *replica
 	msg   vsr.Message
-	hello *wire.Hello
+	hello *vsrwire.Hello
 }
 
 func (p *outgoing) bytes() int {

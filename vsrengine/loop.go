@@ -6,8 +6,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // The loop passes input to the core and carries out the core's output (driver.go). It runs in the
@@ -28,7 +28,7 @@ type mail struct {
 type arrival struct {
 	from      engine.NodeID
 	message   *vsr.Message
-	hello     *wire.Hello
+	hello     *vsrwire.Hello
 	connected bool
 }
 
@@ -81,7 +81,7 @@ func (e *replica) onTicks(now uint64) int {
 
 // receive is called by the hub's readers with messages for this group. The caller must make the loop
 // run afterwards.
-func (e *replica) receive(from engine.NodeID, items []wire.Item) {
+func (e *replica) receive(from engine.NodeID, items []vsrwire.Item) {
 	if e.trace != nil {
 		e.trace.onReceived(from, items)
 	}

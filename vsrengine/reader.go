@@ -9,7 +9,7 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/vsrengine/wire"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 )
 
 // reader passes the messages that arrive on one connection to their groups.
@@ -45,7 +45,7 @@ func (r *reader) serve() {
 	if h.Context().Err() != nil {
 		return
 	}
-	if _, ok := errors.AsType[*wire.CorruptError](err); ok {
+	if _, ok := errors.AsType[*vsrwire.CorruptError](err); ok {
 		h.log.Warn("a frame from another replica is damaged; the connection is dropped", "peer", from, "err", err)
 	}
 	if r.used {
@@ -64,7 +64,7 @@ func (r *reader) isDead() bool {
 
 // run returns when the connection has failed.
 func (r *reader) run() error {
-	frames := wire.NewReader(r.conn, frameLimits)
+	frames := vsrwire.NewReader(r.conn, frameLimits)
 	for {
 		items, err := frames.Next(r.h.seed)
 		if err != nil {
@@ -74,7 +74,7 @@ func (r *reader) run() error {
 	}
 }
 
-func (r *reader) onFrame(items []wire.Item) {
+func (r *reader) onFrame(items []vsrwire.Item) {
 	r.back.resetBackoff()
 	if r.plane == engine.PlaneVSR {
 		r.back.onFrame()
@@ -87,7 +87,7 @@ func (r *reader) onFrame(items []wire.Item) {
 }
 
 // onFirstFrame is called for each control connection, before its first messages are delivered.
-func (r *reader) onFirstFrame(items []wire.Item) {
+func (r *reader) onFirstFrame(items []vsrwire.Item) {
 	if items[0].Group == offerGroup && !r.back.control.offers() {
 		r.shared = true
 		r.back.control.onOffer(r)
@@ -97,10 +97,10 @@ func (r *reader) onFirstFrame(items []wire.Item) {
 	}
 }
 
-func isMessage(x wire.Item) bool { return x.Message != nil }
+func isMessage(x vsrwire.Item) bool { return x.Message != nil }
 
 // deliver passes the items of a frame to their groups.
-func (r *reader) deliver(items []wire.Item) {
+func (r *reader) deliver(items []vsrwire.Item) {
 	for len(items) > 0 {
 		n := 1
 		for n < len(items) && items[n].Group == items[0].Group {

@@ -5,8 +5,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // tracer reports a replica's steps to engine.Config.Trace. A replica without a trace has no tracer.
@@ -34,7 +34,7 @@ func (t *tracer) onSent(to engine.NodeID, m *vsr.Message, bytes int) {
 	t.report(e)
 }
 
-func (t *tracer) onReceived(from engine.NodeID, items []wire.Item) {
+func (t *tracer) onReceived(from engine.NodeID, items []vsrwire.Item) {
 	for i := range items {
 		if m := items[i].Message; m != nil {
 			t.report(describeMessage(engine.TraceReceived, from, m))

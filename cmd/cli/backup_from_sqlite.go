@@ -8,8 +8,8 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/app/sqlimport"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 const backupFromSQLiteLong = `Turn a plain SQLite file into a backup, which 'diarchy group snapshot restore' loads into a group.

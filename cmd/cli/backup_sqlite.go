@@ -13,10 +13,10 @@ import (
 
 	"github.com/spf13/cobra"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 const backupSQLiteLong = `Turn the backup of a state machine on SQLite into a plain database file, for the tools that you know.

@@ -10,8 +10,8 @@ import (
 	"testing"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/diarchy/diarchy/server"
-	"github.com/diarchy/diarchy/server/servertest"
 )
 
 func TestDebugThroughALoadBalancer(t *testing.T) {

@@ -12,8 +12,8 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/diarchy/diarchy/server"
-	"github.com/diarchy/diarchy/server/servertest"
 )
 
 // devNode returns the address of a node in development, which has the group kv-vsr.

@@ -31,7 +31,7 @@ import (
 
 // goProject is what 'plugin new' copies. It and the projects in other languages take addApple.
 const (
-	goProject = "../../plugins/scaffold/project"
+	goProject = "../../internal/app/scaffold/project"
 	addApple  = `{"add":{"item":"apples","count":1}}`
 )
 

@@ -10,7 +10,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/display"
-	"github.com/diarchy/diarchy/server/servertest"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 )
 
 func TestANodesTextCannotControlTheTerminal(t *testing.T) {

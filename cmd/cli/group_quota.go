@@ -7,9 +7,9 @@ import (
 	"github.com/spf13/cobra"
 
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/text/bytesize"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 func groupQuotaCommand() *cobra.Command {

@@ -15,9 +15,9 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/census"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 const groupRevertLong = `Return a group to the build and the state from before its last deploy or upgrade, on all

@@ -13,7 +13,7 @@ import (
 	"github.com/chromedp/cdproto/input"
 	"github.com/chromedp/chromedp"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/server/page"
+	"github.com/diarchy/diarchy/internal/node/page"
 )
 
 // moody is a cluster of 30 groups, the last of which has problems when the test says so.

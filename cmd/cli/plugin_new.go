@@ -11,9 +11,9 @@ import (
 	"github.com/spf13/cobra"
 
 	module "github.com/diarchy/diarchy"
+	"github.com/diarchy/diarchy/internal/app/scaffold"
 	"github.com/diarchy/diarchy/internal/base/text/display"
 	"github.com/diarchy/diarchy/internal/release"
-	"github.com/diarchy/diarchy/plugins/scaffold"
 )
 
 const pluginNewLong = `Write the project of a new plugin: a state machine with two commands, a Makefile, a README

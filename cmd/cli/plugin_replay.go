@@ -15,10 +15,10 @@ import (
 	"syscall"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/app/replay"
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/spf13/cobra"
 )
 

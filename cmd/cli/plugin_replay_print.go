@@ -6,10 +6,10 @@ import (
 	"fmt"
 	"strings"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/replay"
 	"github.com/diarchy/diarchy/internal/machine/script"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/spf13/cobra"
 )
 

@@ -19,7 +19,7 @@ func TestVersionIn(t *testing.T) {
 
 func TestEachTemplateInGoShowsItsVersion(t *testing.T) {
 	for _, project := range []string{"project", "project-sql"} {
-		if got := versionInGo("../../plugins/scaffold/" + project); got != "1" {
+		if got := versionInGo("../../internal/app/scaffold/" + project); got != "1" {
 			t.Errorf("%s has version %q", project, got)
 		}
 	}

@@ -9,8 +9,8 @@ import (
 	"strings"
 	"text/tabwriter"
 
-	"github.com/diarchy/diarchy/vsrengine/vsrsim"
-	"github.com/diarchy/diarchy/vsrengine/vsrsim/diagram"
+	"github.com/diarchy/diarchy/internal/lab/vsrsim"
+	"github.com/diarchy/diarchy/internal/lab/vsrsim/diagram"
 	"github.com/spf13/cobra"
 )
 

@@ -13,10 +13,10 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	pb "github.com/diarchy/diarchy/client/clientpb"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/backup"
 	"github.com/diarchy/diarchy/internal/base/files/durable"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/spf13/cobra"
 )
 

@@ -17,7 +17,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/compare"
-	"github.com/diarchy/diarchy/compare/report"
+	"github.com/diarchy/diarchy/compare/internal/report"
 	"github.com/diarchy/diarchy/internal/base/text/bytesize"
 	"github.com/spf13/pflag"
 )

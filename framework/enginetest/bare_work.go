@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/eras"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
+	"github.com/diarchy/diarchy/internal/node/eras"
 )
 
 // send proposes commands of the given sizes, in one call.

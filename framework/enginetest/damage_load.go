@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm/kv"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // underLoad damages the files of one replica after the other while clients read and

@@ -7,8 +7,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/base/text/mark"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // addLearnerIfPossible returns nil if the engine has fixed members.

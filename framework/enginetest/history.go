@@ -10,10 +10,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm/kv"
 	"github.com/diarchy/diarchy/internal/lab/history"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // checkHistory checks the whole history for linearizability.

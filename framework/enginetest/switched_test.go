@@ -10,9 +10,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/eras"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/eras"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

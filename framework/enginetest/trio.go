@@ -12,10 +12,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
-	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/replica"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 )
 
 // Trio is a group of three replicas over TCP and on disk, without a Node. It is for tests

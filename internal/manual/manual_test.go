@@ -25,7 +25,7 @@ func namesIn(t *testing.T, file, pattern string) (names []string) {
 // Package health checks that its list has every problem that a node reports.
 func TestEveryNameIsExplained(t *testing.T) {
 	names := map[Kind][]string{
-		Problem: namesIn(t, "framework/health/testdata/problems.txt", `(?m)^([a-z-]+) \|`),
+		Problem: namesIn(t, "internal/node/health/testdata/problems.txt", `(?m)^([a-z-]+) \|`),
 		Alert:   namesIn(t, "deploy/monitoring/diarchy.rules.yml", `- alert: (\w+)`),
 	}
 	for _, row := range pb.Table {

@@ -48,7 +48,7 @@ func TestDriftNamesEveryCause(t *testing.T) {
 }
 
 func TestCommandsThatWereNotSent(t *testing.T) {
-	source, err := analyse(t.Context(), "../scaffold/project")
+	source, err := analyse(t.Context(), "../../internal/app/scaffold/project")
 	left := unsent(source.commands)
 	left.strike([][]byte{[]byte(`{"add":{"take":1}}`), []byte("take")})
 	if err != nil || len(left) != 1 || left[0] != "take" {

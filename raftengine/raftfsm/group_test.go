@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/enginetest"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/raftengine"
 	"github.com/diarchy/diarchy/raftengine/raftfsm"
 	"github.com/hashicorp/raft"

@@ -10,9 +10,9 @@ import (
 	"path/filepath"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/app/scaffold"
 	"github.com/diarchy/diarchy/internal/base/files/shorttemp"
 	"github.com/diarchy/diarchy/internal/testkit/program"
-	"github.com/diarchy/diarchy/plugins/scaffold"
 	"github.com/diarchy/diarchy/sdks/python"
 	"github.com/diarchy/diarchy/sdks/typescript"
 )

@@ -98,7 +98,7 @@ func TestVerifyTellsLeaksFromGarbage_long_typescript(t *testing.T) {
 
 func TestDevStopsAtABreakpoint_typescript(t *testing.T) {
 	t.Parallel()
-	project, binary := typeScriptProject(t, "../../plugins/scaffold/typescript"), filepath.Join(t.TempDir(), "diarchy")
+	project, binary := typeScriptProject(t, "../../internal/app/scaffold/typescript"), filepath.Join(t.TempDir(), "diarchy")
 	check(t, program.Diarchy(binary))
 	inTypeScript.edit(t, project, strings.NewReplacer("return stock;", "debugger; return stock;").Replace)
 	node := start(t, project, binary, "dev", "--any-ports", "--plugin", ".", "--debug")

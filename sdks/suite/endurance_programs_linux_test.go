@@ -21,7 +21,7 @@ var (
 
 // These edits take a protection out of the node, and out of the Go client.
 var (
-	noAdmission = program.Edit{File: "framework/replica/admission.go", After: "Exempt: ", Text: "true || "}
+	noAdmission = program.Edit{File: "internal/node/replica/admission.go", After: "Exempt: ", Text: "true || "}
 	noNodeLists = program.Edit{File: "client/discovery.go", After: "func (c *Client) refreshNodes() {\n", Text: "return\n"}
 )
 

@@ -61,7 +61,7 @@ func TestProjectsAskForTheTestedVersions(t *testing.T) {
 		return manifest.DevDependencies
 	}
 	tested := read(".")
-	for _, project := range []string{"../../plugins/scaffold/typescript", "../../plugins/scaffold/typescript-sql", "../../examples/typescript-queue"} {
+	for _, project := range []string{"../../internal/app/scaffold/typescript", "../../internal/app/scaffold/typescript-sql", "../../examples/typescript-queue"} {
 		for name, version := range read(project) {
 			if name != "diarchy" && version != tested[name] {
 				t.Errorf("%s asks for %s %s, and the package for %q", project, name, version, tested[name])

@@ -1,8 +1,8 @@
 package journal
 
 import (
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // Bounds of one write.
@@ -61,9 +61,9 @@ func (b *batch) fits(e *vsr.Entry, room uint64) bool {
 }
 
 func (b *batch) add(e *vsr.Entry) {
-	p := prefix{pos: b.next, length: uint32(wire.HeaderSize + len(e.Body)), op: e.Op, boot: uint32(b.boot), before: b.tail}
+	p := prefix{pos: b.next, length: uint32(vsrwire.HeaderSize + len(e.Body)), op: e.Op, boot: uint32(b.boot), before: b.tail}
 	b.arena = appendPrefix(b.arena, &p, b.seed)
-	b.arena = wire.AppendHeader(b.arena, &e.Header)
+	b.arena = vsrwire.AppendHeader(b.arena, &e.Header)
 	if len(e.Body) < copyBelow {
 		b.arena = append(b.arena, e.Body...)
 	} else {

@@ -7,16 +7,16 @@ import (
 	"path/filepath"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // Create does the same as Format and then Open, but with fewer syncs. This matters to nodes that
 // create thousands of groups.
 func Create(c Config, rec *vsr.Record) (*Journal, Found, error) {
 	c.Plain = false
-	return c.create(wire.AppendRecord(nil, rec))
+	return c.create(vsrwire.AppendRecord(nil, rec))
 }
 
 // CreatePlain does the same as FormatPlain and then Open, but with fewer syncs.
@@ -64,7 +64,7 @@ func (o *opening) create(record []byte) (*Journal, Found, error) {
 	o.onError(func() { _ = files.close() })
 	var rec *vsr.Record
 	if !c.Plain {
-		if rec, _, err = wire.DecodeRecord(record); err != nil {
+		if rec, _, err = vsrwire.DecodeRecord(record); err != nil {
 			return nil, Found{}, fmt.Errorf("decode the first view record: %w", err)
 		}
 	}

@@ -3,8 +3,8 @@ package journal
 import (
 	"time"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // SmallSegments sets the largest body of a membership change. A segment must have room for such a
@@ -48,7 +48,7 @@ func ForgedMark(pos, synced, seq, op, boot, record uint64, run uint32, seed uint
 
 func ForgedRecord(pos, seq, op, before uint64, boot, run, length uint32, h *vsr.Header, body []byte, seed uint64) []byte {
 	b := appendPrefix(nil, &prefix{pos: pos, length: length, op: vsr.Op(op), boot: boot, before: tail{seq, vsr.Op(before), run}}, seed)
-	return append(wire.AppendHeader(b, h), body...)
+	return append(vsrwire.AppendHeader(b, h), body...)
 }
 
 // SeedOf is the seed of a replica's own checksums.

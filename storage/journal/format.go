@@ -8,9 +8,9 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 const formatSlot = block
@@ -34,7 +34,7 @@ func (c *Config) recordSlot() int64 {
 	if c.Plain {
 		return block
 	}
-	return int64(roundUp(288<<10+uint64(c.PipelineMax+2)*(wire.HeaderSize+1), block))
+	return int64(roundUp(288<<10+uint64(c.PipelineMax+2)*(vsrwire.HeaderSize+1), block))
 }
 
 // PlainRecordMax is the largest size of a plain record, in bytes.
@@ -134,7 +134,7 @@ func Formatted(fsys FS, dir string) (bool, error) {
 // a crash interrupted an earlier Format, the directory is formatted again.
 func Format(c Config, rec *vsr.Record) error {
 	c.Plain = false
-	return c.format(wire.AppendRecord(nil, rec))
+	return c.format(vsrwire.AppendRecord(nil, rec))
 }
 
 // FormatPlain is Format for an owner that stores its own bytes in place of a view
@@ -228,7 +228,7 @@ func (c *Config) readRecord(seed uint64) (t *twin.File, rec *vsr.Record, encoded
 	if err != nil || c.Plain {
 		return t, nil, encoded, err
 	}
-	rec, rest, err := wire.DecodeRecord(encoded)
+	rec, rest, err := vsrwire.DecodeRecord(encoded)
 	if err == nil && len(rest) > 0 {
 		err = errors.New("there are extra bytes after it")
 	}

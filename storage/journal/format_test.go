@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 func smallConfig() Config {
@@ -34,7 +34,7 @@ func TestInvalidFormatFiles(t *testing.T) {
 
 // Both copies have a valid checksum.
 func TestInvalidViewRecords(t *testing.T) {
-	valid := wire.AppendRecord(nil, &vsr.Record{View: 1, Members: vsr.NewMembership(vsr.Member{ID: 7, Role: vsr.Voter, Name: "n1"})})
+	valid := vsrwire.AppendRecord(nil, &vsr.Record{View: 1, Members: vsr.NewMembership(vsr.Member{ID: 7, Role: vsr.Voter, Name: "n1"})})
 	for _, b := range [][]byte{valid[:len(valid)-1], append(slices.Clone(valid), 0)} {
 		c := smallConfig()
 		if err := c.format(b); err != nil {

@@ -8,9 +8,9 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // FuzzSegment overwrites a part of a valid log. Everything found must be what was
@@ -96,7 +96,7 @@ func forgeSegment(program []byte, size int) []byte {
 			body := make([]byte, next()%200)
 			h := vsr.Header{Op: vsr.Op(next()), BodyChecksum: vsr.BodySum(body), View: 1, Size: uint32(len(body)), Kind: vsr.EntryKind(next() % 6)}
 			h.Checksum = h.Sum(seed)
-			length := uint32(wire.HeaderSize + len(body))
+			length := uint32(vsrwire.HeaderSize + len(body))
 			if next()%8 == 7 {
 				length = uint32(next())
 			}

@@ -10,10 +10,10 @@ import (
 	"path/filepath"
 	"strings"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/internal/twin"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // Inspect prints the contents of a replica's directory, and how Open would interpret
@@ -195,7 +195,7 @@ func (v *inspection) record() {
 		v.printf("  %q", payload)
 		return
 	}
-	r, _, err := wire.DecodeRecord(payload)
+	r, _, err := vsrwire.DecodeRecord(payload)
 	if err != nil {
 		v.printf("  %v", err)
 		return

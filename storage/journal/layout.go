@@ -10,9 +10,9 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/internal/optional"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // The encoding of the log. docs/internals/vsr-formats.md describes the format of the log and of
@@ -29,8 +29,8 @@ const (
 	align      = 64             // each record begins at a multiple of align, so that a scan finds the next record after damage
 	markSize   = 64
 	prefixSize = 56
-	frameHead  = prefixSize + wire.HeaderSize // header of a record, before the body: two alignment units
-	headerCopy = block / 2                    // offset of the second copy of a segment's header
+	frameHead  = prefixSize + vsrwire.HeaderSize // header of a record, before the body: two alignment units
+	headerCopy = block / 2                       // offset of the second copy of a segment's header
 )
 
 const (
@@ -140,7 +140,7 @@ func decodePrefix(b []byte, pos, seed uint64) (p prefix, ok bool) {
 		pos: pos, length: le.Uint32(b[4:]), op: vsr.Op(le.Uint64(b[24:])), boot: le.Uint32(b[32:]),
 		before: tail{seq: le.Uint64(b[16:]), run: le.Uint32(b[36:]), op: vsr.Op(le.Uint64(b[40:]))},
 	}
-	return p, p.length >= wire.HeaderSize
+	return p, p.length >= vsrwire.HeaderSize
 }
 
 // size is the size of the whole record, with its padding.

@@ -4,8 +4,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // The format ends each of them with the checksum of the bytes before it.
@@ -20,7 +20,7 @@ func TestDecodersRefuseWhatWasNotEncoded(t *testing.T) {
 			_, ok := decodeMark(b, 64, 0)
 			return ok
 		}},
-		"prefix": {appendPrefix(nil, &prefix{pos: 64, length: wire.HeaderSize}, 0), []int{0}, func(b []byte) bool {
+		"prefix": {appendPrefix(nil, &prefix{pos: 64, length: vsrwire.HeaderSize}, 0), []int{0}, func(b []byte) bool {
 			_, ok := decodePrefix(b, 64, 0)
 			return ok
 		}},

@@ -5,8 +5,8 @@ import (
 	"fmt"
 	"slices"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // Limits of a disk read that gets several records at once: its size, and the gap between two
@@ -181,10 +181,10 @@ func (j *Journal) segmentOf(pos uint64) *segment {
 
 func (j *Journal) verifyRecord(p *place, b []byte) (vsr.Entry, bool) {
 	pre, ok := decodePrefix(b, p.pos, j.seed)
-	if !ok || pre.before.seq != p.seq || pre.length != wire.HeaderSize+p.size {
+	if !ok || pre.before.seq != p.seq || pre.length != vsrwire.HeaderSize+p.size {
 		return vsr.Entry{}, false
 	}
-	h, err := wire.DecodeHeader(b[prefixSize:])
+	h, err := vsrwire.DecodeHeader(b[prefixSize:])
 	if err != nil || h.Checksum != p.sum || h.Sum(j.headSeed) != h.Checksum || h.Size != p.size {
 		return vsr.Entry{}, false
 	}

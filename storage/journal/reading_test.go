@@ -8,10 +8,10 @@ import (
 	"testing"
 	"testing/synctest"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/journal"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 func withoutBodies(ws ...vsr.Write) (es []vsr.Entry) {
@@ -93,8 +93,8 @@ func TestReadRefusesAnotherIntactEntry(t *testing.T) {
 	defer w.o.close()
 	e := w.ws[0].Entry
 	other := newChain().next(2, e.Body)
-	masks := wire.AppendHeader(nil, &e.Header)
-	for i, b := range wire.AppendHeader(nil, &other.Header) {
+	masks := vsrwire.AppendHeader(nil, &e.Header)
+	for i, b := range vsrwire.AppendHeader(nil, &other.Header) {
 		masks[i] ^= b
 	}
 	w.fs.FlipAll(seg0, w.at[0]+prefixSize, masks)

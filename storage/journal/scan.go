@@ -4,8 +4,8 @@ import (
 	"bytes"
 	"slices"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // scan reads the log from the first segment to the last and classifies every mark and
@@ -167,12 +167,12 @@ func (s *scan) allowsBoot(pos, boot uint64) bool {
 }
 
 func (s *scan) readRecord(b []byte, p *prefix) item {
-	it := item{pos: p.pos, end: p.pos + p.size(), boot: uint64(p.boot), before: p.before, header: vsr.Header{Op: p.op}, size: p.length - wire.HeaderSize}
+	it := item{pos: p.pos, end: p.pos + p.size(), boot: uint64(p.boot), before: p.before, header: vsr.Header{Op: p.op}, size: p.length - vsrwire.HeaderSize}
 	if p.size() > uint64(len(b)) {
 		it.end = p.pos + align // the length reaches beyond the segment: only the prefix is usable
 		return it
 	}
-	h, err := wire.DecodeHeader(b[prefixSize:frameHead])
+	h, err := vsrwire.DecodeHeader(b[prefixSize:frameHead])
 	if err != nil || h.Op != p.op || h.Size != it.size || h.Sum(s.headSeed) != h.Checksum {
 		return it
 	}

@@ -5,8 +5,8 @@ import (
 	"slices"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // Positions in a forged segment. Its records have bodies of one alignment unit.
@@ -44,13 +44,13 @@ func (f *forgery) mark(pos, synced, seq uint64) {
 // record computes the checksums after the change, which may be nil.
 func (f *forgery) record(pos, seq uint64, change func(*prefix, *vsr.Header)) {
 	body := make([]byte, align)
-	p := prefix{pos: pos, length: wire.HeaderSize + align, op: vsr.Op(seq), boot: 1, before: tailBefore(seq)}
+	p := prefix{pos: pos, length: vsrwire.HeaderSize + align, op: vsr.Op(seq), boot: 1, before: tailBefore(seq)}
 	h := vsr.Header{Op: p.op, Kind: vsr.KindUser, Count: 1, Size: align, BodyChecksum: vsr.BodySum(body)}
 	if change != nil {
 		change(&p, &h)
 	}
 	h.Checksum = h.Sum(0)
-	copy(f.bytes[pos-forgedBase:], slices.Concat(appendPrefix(nil, &p, 0), wire.AppendHeader(nil, &h), body))
+	copy(f.bytes[pos-forgedBase:], slices.Concat(appendPrefix(nil, &p, 0), vsrwire.AppendHeader(nil, &h), body))
 }
 
 func (f *forgery) damage(pos uint64) { f.bytes[pos-forgedBase] ^= 1 }

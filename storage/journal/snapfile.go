@@ -9,8 +9,8 @@ import (
 
 	"github.com/cespare/xxhash/v2"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // A snapshot's file holds the payload, a checksum for each piece of the payload, the
@@ -86,7 +86,7 @@ func (w *snapWriter) seal(s *vsr.Snapshot, seed uint64) error {
 		b = le.AppendUint64(b, sum)
 	}
 	envelope := len(b)
-	b = wire.AppendSnapshot(b, s)
+	b = vsrwire.AppendSnapshot(b, s)
 	envelope = len(b) - envelope
 	b = le.AppendUint32(b, trailerMagic)
 	b = le.AppendUint32(b, Version)
@@ -173,7 +173,7 @@ func (s *snapshotFile) readEnds(seed uint64) error {
 		return damaged("the checksum of its metadata does not match")
 	}
 	s.table = b[:8*pieces(payload)]
-	meta, rest, err := wire.DecodeSnapshot(b[len(s.table) : len(b)-trailerSize])
+	meta, rest, err := vsrwire.DecodeSnapshot(b[len(s.table) : len(b)-trailerSize])
 	if err != nil || len(rest) > 0 || meta.Size != payload || meta.Header.Op != s.op {
 		return damaged("its metadata is invalid")
 	}

@@ -6,9 +6,9 @@ import (
 	"syscall"
 	"testing"
 
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/storage/memfs"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // snapshotParts are the parts of a snapshot's file, with a payload of one piece.
@@ -22,7 +22,7 @@ type snapshotParts struct {
 var smallPayload = []byte("payload")
 
 func (p *snapshotParts) encode() []byte {
-	envelope := append(wire.AppendSnapshot(nil, &p.meta), p.extra...)
+	envelope := append(vsrwire.AppendSnapshot(nil, &p.meta), p.extra...)
 	b := append(le.AppendUint64(nil, seededSum(0, smallPayload)), envelope...)
 	b = le.AppendUint32(le.AppendUint32(b, trailerMagic), Version)
 	b = le.AppendUint64(b, uint64(len(smallPayload)))

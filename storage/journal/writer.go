@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // The writer is a goroutine that takes the whole queue, writes and syncs it in order,
@@ -456,7 +456,7 @@ func (j *Journal) replaceRecord(w *vsr.Write) error {
 	if j.c.Plain {
 		j.recordBuf = append(j.recordBuf[:0], w.Data...)
 	} else {
-		j.recordBuf = wire.AppendRecord(j.recordBuf[:0], w.Record)
+		j.recordBuf = vsrwire.AppendRecord(j.recordBuf[:0], w.Record)
 	}
 	if err := j.record.Write(j.recordBuf); err != nil {
 		return fmt.Errorf("write the view record: it may be durable: %w", err)

@@ -11,8 +11,8 @@ import (
 	"github.com/diarchy/diarchy/internal/base/flow/callers"
 	"github.com/diarchy/diarchy/internal/lab/bench"
 	"github.com/diarchy/diarchy/internal/lab/bench/limit"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 )
 
 // bareGroup is three VSR cores in memory mode that exchange frames over TCP, with nothing else around
@@ -28,7 +28,7 @@ type bareReplica struct {
 	mu      sync.Mutex
 	core    *vsr.Replica
 	peers   [replicas + 1]bareConn // by id
-	enc     wire.Encoder
+	enc     vsrwire.Encoder
 	frame   net.Buffers
 	unsent  net.Buffers
 	machine map[uint64][]byte
@@ -169,7 +169,7 @@ func (g *bareGroup) Rest() (err error) {
 
 // read passes messages to the core until the connection is closed.
 func (r *bareReplica) read(c bareConn) {
-	frames := wire.NewReader(c, wire.Limits{Control: 1 << 20, Bodies: 1 << 20})
+	frames := vsrwire.NewReader(c, vsrwire.Limits{Control: 1 << 20, Bodies: 1 << 20})
 	for {
 		items, err := frames.Next(func([16]byte) (uint64, bool) { return 0, true })
 		if err != nil {
@@ -182,7 +182,7 @@ func (r *bareReplica) read(c bareConn) {
 }
 
 // step passes messages to the core. If they commit a batch, the primary proposes the next one.
-func (r *bareReplica) step(items []wire.Item) error {
+func (r *bareReplica) step(items []vsrwire.Item) error {
 	r.mu.Lock()
 	for i := range items {
 		r.core.Step(items[i].Message)

@@ -8,8 +8,8 @@ import (
 
 	"github.com/diarchy/diarchy/client"
 	api "github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/diarchy/diarchy/server"
-	"github.com/diarchy/diarchy/server/servertest"
 )
 
 // A limit server shows the highest speed that a service with Diarchy's client and client port can

@@ -8,7 +8,7 @@
 // takes the [Output] and carries it out. The package has no clock, goroutine, lock, I/O
 // or map. Its only randomness is a seeded generator for jitter, so the same inputs give
 // the same outputs, byte for byte. Package vsrengine runs it on real disks, sockets and
-// clocks; vsrengine/vsrsim simulates whole clusters.
+// clocks; internal/lab/vsrsim simulates whole clusters.
 //
 // The package agrees on an order of batches and does nothing else. It keeps no client
 // table (the framework's applier does), never looks into a batch, and never calls the

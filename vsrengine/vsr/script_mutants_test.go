@@ -54,7 +54,7 @@ var mutants = map[string]string{
 
 // shownElsewhere lists the defects that no script can show, and where they are tested.
 var shownElsewhere = map[string]string{
-	"Sessionless": "the simulator's machine has the sessions: vsrengine/vsrsim",
+	"Sessionless": "the simulator's machine has the sessions: internal/lab/vsrsim",
 }
 
 // TestMutantsFailTheirScripts checks that each defect makes its script fail. Different

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/clustersim/internal/world"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // otherEras finds a replica that is not in the catalogue's era and in no other, or has the directory of another.

@@ -11,7 +11,7 @@ import (
 	pb "github.com/diarchy/diarchy/client/clientpb"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 const (

@@ -10,10 +10,10 @@ import (
 	"github.com/diarchy/diarchy/client"
 	"github.com/diarchy/diarchy/clustersim/internal/ledger"
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/replay"
 	"github.com/diarchy/diarchy/internal/machine/script"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // ReplayIsExact is the check of exports.

@@ -10,7 +10,7 @@ import (
 	"github.com/diarchy/diarchy/clustersim/internal/plan"
 	"github.com/diarchy/diarchy/clustersim/internal/sinks"
 	"github.com/diarchy/diarchy/clustersim/internal/world"
-	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/storage/memfs"
 )
 

@@ -6,8 +6,8 @@ import (
 	"slices"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Setup is the cluster at the beginning of a run. Its constants are small, so that rare paths

@@ -23,7 +23,7 @@ func Keys() []world.Kind {
 
 // rekeying makes the engine vsr replace the hashes of key and command, in entries that have a key and no session.
 func rekeying(name string, id func() uint64) world.Kind {
-	const format, keyAt, keyBytes = 0x41, 25, 28 // see framework/replica/internal/codec
+	const format, keyAt, keyBytes = 0x41, 25, 28 // see internal/node/replica/internal/codec
 	return proposing(name, func(e engine.Engine, _ engine.Host, p engine.Proposal) {
 		if p.Data[0] == format {
 			p.Data = slices.Clone(p.Data)

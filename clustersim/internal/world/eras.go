@@ -8,7 +8,7 @@ import (
 	"path"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/eras"
+	"github.com/diarchy/diarchy/internal/node/eras"
 )
 
 // The counters of switches that no log or metric shows.

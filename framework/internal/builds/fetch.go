@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/programs"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // storeFetched stores a bundle that comes from another node.

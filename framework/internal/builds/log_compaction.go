@@ -4,12 +4,12 @@ import (
 	"context"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/plan"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // A logCut is the position after which a group's logs must begin, so that none needs a superseded program.
@@ -44,7 +44,7 @@ func (rg *Registry) ShortenLogs(ctx context.Context) {
 				continue
 			}
 			backoff.Impose(cut, every, time.Now())
-			room.AwaitDisk(ctx, func() {
+			resources.AwaitDisk(ctx, func() {
 				limited, cancel := context.WithTimeout(ctx, rg.cfg.Grace)
 				defer cancel()
 				if err := live.ShortenLog(limited, cut.past); err != nil && ctx.Err() == nil {

@@ -6,9 +6,9 @@ import (
 	"testing"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // Before the catalogue is asked, nothing refers to a build. So no failure may say that something may have happened.

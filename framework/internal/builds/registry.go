@@ -13,8 +13,8 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
@@ -41,8 +41,8 @@ type Config struct {
 	Identity  *identity.Identity
 	Views     *view.Latest
 	Gossip    *gossip.Listener
-	Others    *others.Nodes
-	Room      *room.Watch
+	Others    *peercalls.Nodes
+	Room      *resources.Watch
 	Replicas  *supervisor.Supervisor
 	Survey    *survey.Surveyor
 	Catalogue *metadata.Client

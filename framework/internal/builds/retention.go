@@ -6,12 +6,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // A build is deleted in two steps, each after Config.Grace. The leader of the system group takes it out of
@@ -29,7 +29,7 @@ const (
 func (rg *Registry) SyncFiles(ctx context.Context) {
 	var looks map[listing]fetchAttempt
 	for notify.Sleep(ctx, programTicks*rg.cfg.Tick) {
-		room.AwaitDisk(ctx, func() {
+		resources.AwaitDisk(ctx, func() {
 			if rg.cfg.Signers != nil {
 				looks = rg.fetchMissing(ctx, rg.auditKeys(), looks)
 			}

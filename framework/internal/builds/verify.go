@@ -8,9 +8,9 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // CheckAllowed refuses a deployed build whose key the node does not allow now, even if it has the file.

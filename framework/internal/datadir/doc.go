@@ -10,7 +10,7 @@
 //	lineage.json            lineage.Record: by which a copy of this directory is noticed
 //	catalogue.json          the newest catalogue seen: the node finds its groups and
 //	                        peers in it while the system group is down
-//	takeover.json           takeover.Record: the node's vote in its site's last take-over
+//	takeover.json           failovervote.Record: the node's vote in its site's last take-over
 //	shared-log/, shared-log.head
 //	                        package sharedlog: the newest entries of active replicas; a clean stop removes them
 //	programs/               deployed programs: programs.Store

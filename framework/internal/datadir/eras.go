@@ -3,9 +3,9 @@ package datadir
 import (
 	"slices"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // A replica's record follows the catalogue, and the catalogue may be ahead of the replica's data. But the record

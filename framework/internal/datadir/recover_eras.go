@@ -11,10 +11,10 @@ import (
 	"syscall"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/eras"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/eras"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // This file has the engines' part of a recovery. During a switch a replica has two engines, and the old one's

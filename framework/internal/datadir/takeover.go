@@ -7,22 +7,22 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/takeover"
+	"github.com/diarchy/diarchy/framework/internal/failovervote"
 	"github.com/diarchy/diarchy/storage"
 )
 
 const takeOverFile = "takeover.json"
 
-// ReadTakeOver implements takeover.Store.
-func (d *Dir) ReadTakeOver() (r takeover.Record, err error) {
+// ReadTakeOver implements failovervote.Store.
+func (d *Dir) ReadTakeOver() (r failovervote.Record, err error) {
 	if err = storage.ReadJSON(d.fs, d.join(takeOverFile), &r); errors.Is(err, fs.ErrNotExist) {
-		return takeover.Record{}, nil
+		return failovervote.Record{}, nil
 	}
 	return r, err
 }
 
-// WriteTakeOver implements takeover.Store.
-func (d *Dir) WriteTakeOver(r takeover.Record) error {
+// WriteTakeOver implements failovervote.Store.
+func (d *Dir) WriteTakeOver(r failovervote.Record) error {
 	return writeJSON(d, d.join(takeOverFile), r)
 }
 

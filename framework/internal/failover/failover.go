@@ -8,21 +8,21 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/takeover"
+	"github.com/diarchy/diarchy/framework/internal/failovervote"
+	"github.com/diarchy/diarchy/framework/internal/plan"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // A failover has four stages. The node that has the command keeps no state of its own: it looks at its site, and takes
 // the step that is missing. So a repeat on any node, or a second operator, only helps the first.
 //
 //  1. A majority of the site's nodes each find that no voter of the other site responds.
-//  2. They agree on the survivors of the system group (package takeover), and those recover their replicas.
+//  2. They agree on the survivors of the system group (package failovervote), and those recover their replicas.
 //  3. The recovered catalogue gets one command, which marks the other site as out and has the survivors of every group.
 //     It also ends the standby, so a second command changes nothing.
 //  4. Each survivor finds itself in the catalogue, and recovers its replica (supervisor/recovery.go). That needs no operator.
@@ -33,7 +33,7 @@ import (
 // An attempt is one call of Participant.Run or DryRun.
 type attempt struct {
 	*Participant
-	ballot  takeover.Ballot
+	ballot  failovervote.Ballot
 	checked time.Time       // when stage 1 was done; zero before
 	present []engine.NodeID // the nodes that have responded in it
 	begun   bool            // something may have changed
@@ -145,8 +145,8 @@ func (t *attempt) checkComplete(s *catalogue.State, sides plan.Sides, answers he
 	return nil
 }
 
-func matterOf(v *view.View, sides plan.Sides) takeover.Matter {
-	return takeover.Matter{Incarnation: v.ByName[service.SystemGroup].Incarnation, Nodes: sides.Own}
+func matterOf(v *view.View, sides plan.Sides) failovervote.Matter {
+	return failovervote.Matter{Incarnation: v.ByName[service.SystemGroup].Incarnation, Nodes: sides.Own}
 }
 
 // surveySite asks the nodes of this site about all their replicas.
@@ -178,7 +178,7 @@ func takeOverReport(out []string, fates []plan.Fate) service.TakeOverReport {
 
 // check is stage 1.
 func (t *attempt) check(ctx context.Context, v *view.View, sides plan.Sides) error {
-	agreed, errs := t.ask(ctx, sides.Own, takeover.Request{Step: takeover.Check, Matter: matterOf(v, sides)})
+	agreed, errs := t.ask(ctx, sides.Own, failovervote.Request{Step: failovervote.Check, Matter: matterOf(v, sides)})
 	var silent []string
 	t.present = nil
 	for _, id := range sides.Own {
@@ -199,17 +199,17 @@ func (t *attempt) check(ctx context.Context, v *view.View, sides plan.Sides) err
 }
 
 // recoverSystem is stage 2. It returns an error that says what to wait for.
-func (t *attempt) recoverSystem(ctx context.Context, m takeover.Matter, proposed []engine.NodeID) error {
-	ask := func(ctx context.Context, q takeover.Request) []takeover.Record {
-		t.begun = t.begun || q.Step == takeover.Accept
+func (t *attempt) recoverSystem(ctx context.Context, m failovervote.Matter, proposed []engine.NodeID) error {
+	ask := func(ctx context.Context, q failovervote.Request) []failovervote.Record {
+		t.begun = t.begun || q.Step == failovervote.Accept
 		answers, _ := t.ask(ctx, m.Nodes, q)
 		return answers
 	}
 	var survivors []engine.NodeID
-	if survivors, t.ballot = takeover.Agree(ctx, ask, m, t.ballot, proposed); survivors == nil {
+	if survivors, t.ballot = failovervote.Agree(ctx, ask, m, t.ballot, proposed); survivors == nil {
 		return engine.ErrNoQuorum.Because("no majority of this side's nodes has agreed on how to recover the group system")
 	}
-	_, errs := t.ask(ctx, survivors, takeover.Request{Step: takeover.Recover, Matter: m, Survivors: survivors})
+	_, errs := t.ask(ctx, survivors, failovervote.Request{Step: failovervote.Recover, Matter: m, Survivors: survivors})
 	wait, cancel := context.WithTimeout(ctx, 2*t.cfg.Tick)
 	defer cancel()
 	if t.cfg.Catalogue.Await(wait, func(v *view.View) bool { return v.ByName[service.SystemGroup].Incarnation != m.Incarnation }) {

@@ -5,11 +5,11 @@ import (
 	"testing/synctest"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/internal/plan"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread"
 )
 

@@ -11,17 +11,17 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
+	"github.com/diarchy/diarchy/framework/internal/failovervote"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
+	"github.com/diarchy/diarchy/framework/internal/plan"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
-	"github.com/diarchy/diarchy/framework/internal/takeover"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/plan"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // Config is what a Participant needs of its node. framework.NodeConfig documents the settings.
@@ -34,7 +34,7 @@ type Config struct {
 	Dir       *datadir.Dir
 	Identity  *identity.Identity
 	Views     *view.Latest
-	Others    *others.Nodes
+	Others    *peercalls.Nodes
 	Replicas  *supervisor.Supervisor
 	Survey    *survey.Surveyor
 	Catalogue *metadata.Client
@@ -46,12 +46,12 @@ type Config struct {
 // A Participant is one node's part in failovers. It is safe for concurrent use.
 type Participant struct {
 	cfg      Config
-	acceptor *takeover.Acceptor
+	acceptor *failovervote.Acceptor
 }
 
 // New returns a Participant.
 func New(c Config) *Participant {
-	return &Participant{cfg: c, acceptor: &takeover.Acceptor{Store: c.Dir}}
+	return &Participant{cfg: c, acceptor: &failovervote.Acceptor{Store: c.Dir}}
 }
 
 // DryRun reports what Run would do to each group. It changes nothing.
@@ -65,24 +65,24 @@ func (p *Participant) Run(ctx context.Context) (service.TakeOverReport, error) {
 }
 
 func (p *Participant) newAttempt() *attempt {
-	return &attempt{Participant: p, ballot: takeover.Ballot{Round: 1, ID: identity.NewUUID()}}
+	return &attempt{Participant: p, ballot: failovervote.Ballot{Round: 1, ID: identity.NewUUID()}}
 }
 
 // ask sends a request to some nodes at once, and returns their responses and errors.
-func (p *Participant) ask(ctx context.Context, nodes []engine.NodeID, q takeover.Request) ([]takeover.Record, map[engine.NodeID]error) {
+func (p *Participant) ask(ctx context.Context, nodes []engine.NodeID, q failovervote.Request) ([]failovervote.Record, map[engine.NodeID]error) {
 	within := p.cfg.CallTimeout
-	if q.Step == takeover.Check {
+	if q.Step == failovervote.Check {
 		within *= 2 // the node waits for the other site that long
 	}
 	ctx, cancel := context.WithTimeout(ctx, within)
 	defer cancel()
-	answers, errs := make([]takeover.Record, len(nodes)), make([]error, len(nodes))
+	answers, errs := make([]failovervote.Record, len(nodes)), make([]error, len(nodes))
 	var calls sync.WaitGroup
 	for i, id := range nodes {
 		calls.Go(func() { answers[i], errs[i] = p.askOne(ctx, id, q) })
 	}
 	calls.Wait()
-	var good []takeover.Record
+	var good []failovervote.Record
 	failed := map[engine.NodeID]error{}
 	for i, id := range nodes {
 		if errs[i] != nil {
@@ -94,12 +94,12 @@ func (p *Participant) ask(ctx context.Context, nodes []engine.NodeID, q takeover
 	return good, failed
 }
 
-func (p *Participant) askOne(ctx context.Context, id engine.NodeID, q takeover.Request) (r takeover.Record, err error) {
+func (p *Participant) askOne(ctx context.Context, id engine.NodeID, q failovervote.Request) (r failovervote.Record, err error) {
 	if id == p.cfg.ID {
 		return p.Handle(ctx, q)
 	}
 	encoded, _ := json.Marshal(q) // no field can fail
-	reply, err := others.Call(ctx, p.cfg.Others, id, (*peer.Peer).TakeOver, &peerpb.TakeOverStep{Request: encoded})
+	reply, err := peercalls.Call(ctx, p.cfg.Others, id, (*peer.Peer).TakeOver, &peerpb.TakeOverStep{Request: encoded})
 	if err == nil {
 		err = json.Unmarshal(reply.Report, &r)
 	}
@@ -107,22 +107,22 @@ func (p *Participant) askOne(ctx context.Context, id engine.NodeID, q takeover.R
 }
 
 // Handle is this node's part in stages 1 and 2.
-func (p *Participant) Handle(ctx context.Context, q takeover.Request) (takeover.Record, error) {
+func (p *Participant) Handle(ctx context.Context, q failovervote.Request) (failovervote.Record, error) {
 	v := p.cfg.Views.Get()
 	sides, err := plan.SidesOf(v.State, p.cfg.ID)
 	if err != nil || !matterOf(v, sides).Equal(q.Matter) {
-		return takeover.Record{}, engine.ErrChangeInProgress.Because("node %s has another catalogue, so far: retry in a moment", p.cfg.Name)
+		return failovervote.Record{}, engine.ErrChangeInProgress.Because("node %s has another catalogue, so far: retry in a moment", p.cfg.Name)
 	}
 	switch system := p.cfg.Replicas.Get(p.cfg.Identity.SystemID()); {
-	case q.Step == takeover.Check:
-		return takeover.Record{}, p.checkSilent(ctx, v, sides.Voters)
-	case q.Step == takeover.Promise, q.Step == takeover.Accept:
+	case q.Step == failovervote.Check:
+		return failovervote.Record{}, p.checkSilent(ctx, v, sides.Voters)
+	case q.Step == failovervote.Promise, q.Step == failovervote.Accept:
 		return p.acceptor.Answer(q)
-	case q.Step == takeover.Recover && system != nil && slices.Contains(q.Survivors, p.cfg.ID):
+	case q.Step == failovervote.Recover && system != nil && slices.Contains(q.Survivors, p.cfg.ID):
 		system.RecoverWith(q.Matter.Incarnation, service.SortedIDs(q.Survivors))
-		return takeover.Record{}, system.Failure()
+		return failovervote.Record{}, system.Failure()
 	}
-	return takeover.Record{}, engine.ErrInvalid.Because("node %s cannot take the step %q of a take-over", p.cfg.Name, q.Step)
+	return failovervote.Record{}, engine.ErrInvalid.Because("node %s cannot take the step %q of a take-over", p.cfg.Name, q.Step)
 }
 
 // checkSilent returns an error if one of the nodes responds. It does not trust gossip, and gives each the full time.

@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/view"
 )
@@ -22,8 +22,8 @@ type Config struct {
 	Now  func() time.Time
 
 	Views    *view.Latest
-	Others   *others.Nodes
-	Room     *room.Watch
+	Others   *peercalls.Nodes
+	Room     *resources.Watch
 	Replicas *supervisor.Supervisor
 	Log      *slog.Logger
 }
@@ -56,7 +56,7 @@ func (f *Tracker) Poll(ctx context.Context, afterRound func(*view.View)) {
 			return
 		}
 		ask, applied := map[engine.NodeID][]engine.UUID{}, map[engine.UUID]engine.Position{}
-		all, led := round%others.QuietPolls == 0, map[engine.UUID]engine.Status{}
+		all, led := round%peercalls.QuietPolls == 0, map[engine.UUID]engine.Status{}
 		for id, r := range f.cfg.Replicas.All().ByID {
 			g := r.Live()
 			if g == nil || g.Quiet() && !all {

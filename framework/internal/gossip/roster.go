@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // Roster is what the catalogue and gossip say about the cluster's nodes at one moment.

@@ -5,10 +5,10 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // A node's replicas move only if it has been gone without a break, whichever releases the others run.

@@ -5,10 +5,10 @@ import (
 	"io"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"google.golang.org/grpc"
 )
 

@@ -3,7 +3,7 @@ package inbound
 import (
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // A cancelled read may hang for ever. It must not count as in flight: many such reads would block

@@ -5,14 +5,14 @@ import (
 	"encoding/json"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/framework/internal/failovervote"
 	"github.com/diarchy/diarchy/framework/internal/mover"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/internal/takeover"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Witness implements peerpb.PeerServer.
@@ -50,7 +50,7 @@ func (s *Server) Depart(ctx context.Context, _ *peerpb.Empty) (*peerpb.Empty, er
 
 // TakeOver implements peerpb.PeerServer.
 func (s *Server) TakeOver(ctx context.Context, step *peerpb.TakeOverStep) (*peerpb.ReportReply, error) {
-	var q takeover.Request
+	var q failovervote.Request
 	if err := json.Unmarshal(step.Request, &q); err != nil {
 		return nil, peer.WireStatus(engine.ErrInvalid.Because("a step of a take-over cannot be read: %s", err))
 	}
@@ -68,7 +68,7 @@ func (s *Server) Status(_ context.Context, q *peerpb.StatusRequest) (*peerpb.Sta
 	}
 	reply := &peerpb.StatusReply{}
 	for i, id := range q.Groups {
-		u, err := others.GroupID(id)
+		u, err := peercalls.GroupID(id)
 		if err != nil {
 			return nil, peer.WireStatus(err)
 		}

@@ -4,11 +4,11 @@ import (
 	"context"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // AcceptState implements peerpb.PeerServer.
@@ -43,7 +43,7 @@ func (s *Server) Shrink(ctx context.Context, q *peerpb.ShrinkRequest) (*peerpb.R
 
 // Purge implements peerpb.PeerServer.
 func (s *Server) Purge(ctx context.Context, q *peerpb.PurgeRequest) (reply *peerpb.ReportReply, _ error) {
-	group, err := others.GroupID(q.Group)
+	group, err := peercalls.GroupID(q.Group)
 	if err == nil {
 		reply, err = reportReply(s.cfg.Purger.Serve(ctx, group, q.Step))
 	}

@@ -15,7 +15,8 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/links"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/purge"
 	"github.com/diarchy/diarchy/framework/internal/registration"
@@ -25,10 +26,9 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	grpcpeer "google.golang.org/grpc/peer"
 )
 
@@ -40,7 +40,7 @@ type Config struct {
 	Identity     *identity.Identity
 	Views        *view.Latest
 	Gossip       *gossip.Listener
-	Others       *others.Nodes
+	Others       *peercalls.Nodes
 	RollCall     *rollcall.Caller
 	Lineage      *lineage.Keeper
 	Links        *links.Monitor
@@ -73,7 +73,7 @@ func New(c Config) *Server { return &Server{cfg: c} }
 
 // group finds this node's running replica of a group.
 func (s *Server) group(id []byte) (*replica.Group, error) {
-	u, err := others.GroupID(id)
+	u, err := peercalls.GroupID(id)
 	if err != nil {
 		return nil, err
 	}

@@ -9,19 +9,19 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Config is what a Monitor needs of its node.
 type Config struct {
 	ID     engine.NodeID
 	Views  *view.Latest
-	Others *others.Nodes
+	Others *peercalls.Nodes
 	// Led returns the replicas that lead their groups, with or without those that are quiet.
 	Led func(quietToo bool) map[engine.UUID]*replica.Group
 	// GiveWay tries once to hand a group's leadership to one of the given voters. It is called concurrently.

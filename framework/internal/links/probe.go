@@ -8,10 +8,10 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 const (
@@ -131,7 +131,7 @@ func (m *Monitor) askOthers(ctx context.Context, nodes []engine.NodeID) (_ healt
 	defer cancel()
 	links, asked := health.Links{}, time.Now()
 	for from, reply := range gather(nodes, func(id engine.NodeID) (*peerpb.MeasureReply, error) {
-		return others.Call(ctx, m.cfg.Others, id, (*peer.Peer).Measure, q)
+		return peercalls.Call(ctx, m.cfg.Others, id, (*peer.Peer).Measure, q)
 	}) {
 		links[from] = map[engine.NodeID]health.Link{}
 		for _, l := range reply.Links {

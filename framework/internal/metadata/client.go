@@ -5,17 +5,17 @@ import (
 	"log/slog"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/identity"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/router"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -28,7 +28,7 @@ type Config struct {
 	Identity *identity.Identity
 	Views    *view.Latest
 	Gossip   *gossip.Listener
-	Others   *others.Nodes
+	Others   *peercalls.Nodes
 	Replicas *supervisor.Supervisor
 	Survey   *survey.Surveyor
 	Router   *router.Router

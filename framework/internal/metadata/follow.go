@@ -5,12 +5,12 @@ import (
 	"slices"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 const viewWait = 20 * time.Second
@@ -98,7 +98,7 @@ func (cc *Client) ask(ctx context.Context, id engine.NodeID, wait time.Duration)
 	ctx, end := peer.WaitUnless(ctx, func() bool { return cc.cfg.Gossip.Gone(id) })
 	defer end()
 	have := cc.cfg.Views.Get()
-	reply, err := others.Call(ctx, cc.cfg.Others, id, (*peer.Peer).Catalogue, &peerpb.CatalogueRequest{Incarnation: have.Incarnation, Number: have.State.Number, WaitNs: int64(wait)})
+	reply, err := peercalls.Call(ctx, cc.cfg.Others, id, (*peer.Peer).Catalogue, &peerpb.CatalogueRequest{Incarnation: have.Incarnation, Number: have.State.Number, WaitNs: int64(wait)})
 	if err != nil {
 		return false
 	}

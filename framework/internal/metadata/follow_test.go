@@ -4,8 +4,8 @@ import (
 	"encoding/json"
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 func TestCatalogueFromUnregisteredNodeIsIgnored(t *testing.T) {

@@ -7,14 +7,14 @@ import (
 	"strings"
 	"sync"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // The cluster's feature level (package level) rises in two steps:
@@ -162,6 +162,6 @@ func (lv *Levels) prepareNode(ctx context.Context, id engine.NodeID, to int) err
 	}
 	ctx, cancel := context.WithTimeout(ctx, lv.cfg.CallTimeout)
 	defer cancel()
-	_, err := others.Call(ctx, lv.cfg.Others, id, (*peer.Peer).PrepareLevel, &peerpb.PrepareLevelRequest{Level: uint32(to)})
+	_, err := peercalls.Call(ctx, lv.cfg.Others, id, (*peer.Peer).PrepareLevel, &peerpb.PrepareLevelRequest{Level: uint32(to)})
 	return err
 }

@@ -7,22 +7,22 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/links"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/placer"
 	"github.com/diarchy/diarchy/framework/internal/probation"
 	"github.com/diarchy/diarchy/framework/internal/registration"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
-	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
@@ -51,8 +51,8 @@ type Config struct {
 	Identity     *identity.Identity
 	Views        *view.Latest
 	Gossip       *gossip.Listener
-	Others       *others.Nodes
-	Room         *room.Watch
+	Others       *peercalls.Nodes
+	Room         *resources.Watch
 	RollCall     *rollcall.Caller
 	Lineage      *lineage.Keeper
 	Probation    *probation.Watch

@@ -9,24 +9,24 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
+	"github.com/diarchy/diarchy/framework/internal/plan"
 	"github.com/diarchy/diarchy/framework/internal/probation"
 	"github.com/diarchy/diarchy/framework/internal/router"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/plan"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Config is what a Mover needs of its node. framework.NodeConfig documents the settings.
@@ -36,7 +36,7 @@ type Config struct {
 
 	Views     *view.Latest
 	Gossip    *gossip.Listener
-	Others    *others.Nodes
+	Others    *peercalls.Nodes
 	Probation *probation.Watch
 	Replicas  *supervisor.Supervisor
 	Survey    *survey.Surveyor
@@ -159,7 +159,7 @@ func (mv *Mover) memberNamed(ctx context.Context, info *service.GroupInfo, name 
 		return id, err
 	}
 	v := mv.cfg.Views.Get()
-	for _, m := range slices.Concat(info.Placed, others.MemberIDs(mv.cfg.Replicas.Membership(info.ID))) {
+	for _, m := range slices.Concat(info.Placed, peercalls.MemberIDs(mv.cfg.Replicas.Membership(info.ID))) {
 		if hadName(v.Nodes[m], name) || string(m) == name {
 			return m, nil
 		}
@@ -346,7 +346,7 @@ func (mv *Mover) replaceIn(ctx context.Context, t router.Target, oldNode, newNod
 // node's name, both nodes have this name, and the old node's replica is returned.
 func (mv *Mover) replicaToReplace(ctx context.Context, t router.Target, name string, fresh engine.NodeID) (engine.NodeID, error) {
 	v := mv.cfg.Views.Get()
-	ids := slices.Concat(t.Info.Placed, others.MemberIDs(mv.cfg.Survey.GroupStatus(ctx, t.Info).Membership))
+	ids := slices.Concat(t.Info.Placed, peercalls.MemberIDs(mv.cfg.Survey.GroupStatus(ctx, t.Info).Membership))
 	for _, id := range service.SortedIDs(ids) {
 		c := v.Nodes[id]
 		if id != fresh && (string(id) == name || c != nil && c.Name == name || hadName(c, name)) {

@@ -6,8 +6,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // outageAfter is how long a node may be without a leader of the system group, before its counts start again. After an

@@ -6,10 +6,10 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/internal/plan"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 func TestDrainKeepsTheLastCopyForARevert(t *testing.T) {

@@ -3,11 +3,11 @@ package placer
 import (
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 func TestChooseExpiry(t *testing.T) {

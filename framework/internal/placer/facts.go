@@ -6,12 +6,12 @@ import (
 	"maps"
 	"slices"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/room"
-	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/internal/plan"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // facts are what the nodes have answered about some groups and about themselves, and what this node remembers.
@@ -54,7 +54,7 @@ func newFacts(s *catalogue.State, groups []*catalogue.Group, answers health.Surv
 func measure(g plan.Group, leader health.Report) (bytes int64, _ size) {
 	switch use := health.UsageOf(g.Status); {
 	case use.Counted:
-		ample := room.NeedOf(g.GroupSpec, use.Size, !leader.Durable)
+		ample := resources.NeedOf(g.GroupSpec, use.Size, !leader.Durable)
 		return use.Size, size{least: ample.OneCopy(), ample: ample}
 	case g.System:
 		encoded, _ := json.Marshal(g.State) // no field can fail
@@ -62,7 +62,7 @@ func measure(g plan.Group, leader health.Report) (bytes int64, _ size) {
 	default: // the files may hold a long log and several copies, so their size rules no node out
 		bytes = cmp.Or(leader.FileBytes, -1)
 	}
-	return bytes, size{ample: room.NeedOf(g.GroupSpec, max(0, bytes), false)}
+	return bytes, size{ample: resources.NeedOf(g.GroupSpec, max(0, bytes), false)}
 }
 
 // isUnmeasured reports whether a second question may bring the size of a group that could move.

@@ -5,12 +5,12 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/programs"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // A fitness says how well a node suits a replica. Lower is better.
@@ -37,12 +37,12 @@ type target struct {
 }
 
 func targetOf(s *catalogue.State, id engine.NodeID, a health.Answer) target {
-	a.Info = room.WithPlaced(a.Info, s)
+	a.Info = resources.WithPlaced(a.Info, s)
 	return target{id: id, Answer: a}
 }
 
 // A size is the room that a replica needs: at least, and with a margin. Either is zero if it is not known.
-type size struct{ least, ample room.Need }
+type size struct{ least, ample resources.Need }
 
 // judge says whether a node can take a replica of a group. If it has one already, the question is whether that can vote.
 func judge(s *catalogue.State, t target, g service.GroupSpec, need size, has *service.ReplicaStatus) verdict {
@@ -61,7 +61,7 @@ func judge(s *catalogue.State, t target, g service.GroupSpec, need size, has *se
 	if why := need.least.Exceeds(info); why != "" {
 		return is(unable, "%s", why)
 	}
-	if err := room.ForReplica(info, g); err != nil {
+	if err := resources.ForReplica(info, g); err != nil {
 		return verdict{full, err}
 	}
 	if need.least.Exceeds(t.incoming.least.TakenFrom(info)) != "" {

@@ -7,11 +7,11 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/internal/plan"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // Rebalance makes the next planned moves, including those that even out the nodes. If there are none, it first waits for those of

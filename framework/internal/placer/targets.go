@@ -6,10 +6,10 @@ import (
 	"slices"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/plan"
+	"github.com/diarchy/diarchy/framework/internal/plan"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // This file turns verdicts and past failures into the nodes that package plan may choose from.

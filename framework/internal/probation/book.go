@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // book has the outages that a node knows of. It reads no clock, and is safe for concurrent use.

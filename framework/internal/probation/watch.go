@@ -5,12 +5,12 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Config is what a Watch needs of its node.
@@ -73,7 +73,7 @@ func (w *Watch) Run(ctx context.Context) {
 		case <-news:
 			news = w.hearGossip()
 		case <-tick.C:
-			s = w.look(s, round%others.QuietPolls == 0)
+			s = w.look(s, round%peercalls.QuietPolls == 0)
 			w.book.observe(time.Now(), s)
 			w.book.sweep(w.isMember)
 			round++

@@ -8,7 +8,7 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // The names of the steps. The first two are for the leader.

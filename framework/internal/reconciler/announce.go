@@ -4,15 +4,15 @@ import (
 	"context"
 	"slices"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // reconcileLimits is like reconcileQuota.
@@ -79,7 +79,7 @@ func (rc *Reconciler) announceGroup(ctx context.Context, v *view.View, r *superv
 	if status.Role != engine.RoleLeader {
 		return
 	}
-	spec, members := info.GroupSpec, service.SortedIDs(others.MemberIDs(status.Membership))
+	spec, members := info.GroupSpec, service.SortedIDs(peercalls.MemberIDs(status.Membership))
 	spec.Machine, spec.Quota, spec.Limits, spec.Nodes = info.OriginalMachine(), info.OriginalQuota(), info.OriginalLimits(), nil
 	gone := slices.ContainsFunc(members, func(id engine.NodeID) bool {
 		return v.Nodes[id] == nil || !v.Nodes[id].MayVote()

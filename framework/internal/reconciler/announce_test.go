@@ -3,8 +3,8 @@ package reconciler
 import (
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 func TestUpgradeThatAGroupLacks(t *testing.T) {

@@ -5,9 +5,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/view"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // leftovers deletes the files of replicas that have moved away. It does so only while

@@ -9,7 +9,6 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
@@ -17,11 +16,12 @@ import (
 	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
 	"github.com/diarchy/diarchy/framework/internal/registration"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
@@ -35,7 +35,7 @@ type Config struct {
 	Identity     *identity.Identity
 	Views        *view.Latest
 	Gossip       *gossip.Listener
-	Room         *room.Watch
+	Room         *resources.Watch
 	Lineage      *lineage.Keeper
 	Replicas     *supervisor.Supervisor
 	Survey       *survey.Surveyor

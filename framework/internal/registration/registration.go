@@ -9,17 +9,17 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // Config is what a Registrar needs of its node. framework.NodeConfig documents the settings.
@@ -38,7 +38,7 @@ type Config struct {
 	Identity  *identity.Identity
 	Views     *view.Latest
 	Gossip    *gossip.Listener
-	Others    *others.Nodes
+	Others    *peercalls.Nodes
 	Catalogue *metadata.Client
 
 	Running context.Context // ends when the node begins to close
@@ -243,7 +243,7 @@ func (rg *Registrar) Dismiss(ctx context.Context, id engine.NodeID) error {
 	}
 	call, cancel := context.WithTimeout(ctx, 2*rg.cfg.CallTimeout)
 	defer cancel()
-	if _, err := others.Call(call, rg.cfg.Others, id, (*peer.Peer).Depart, &peerpb.Empty{}); !peer.IsUnreachable(err) {
+	if _, err := peercalls.Call(call, rg.cfg.Others, id, (*peer.Peer).Depart, &peerpb.Empty{}); !peer.IsUnreachable(err) {
 		return err // a node that departs removes its own record
 	}
 	return rg.cfg.Catalogue.ForgetNode(ctx, id)

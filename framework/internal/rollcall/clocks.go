@@ -3,7 +3,7 @@ package rollcall
 import (
 	"time"
 
-	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // A starved process can stop for seconds between any two statements. This file keeps that time out of the clocks' readings.

@@ -7,12 +7,12 @@ import (
 	"sync"
 	"sync/atomic"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // The members that a recovery has left behind may be a majority of the old group, and of the old system
@@ -71,7 +71,7 @@ var fingerprintSeed = maphash.MakeSeed()
 func (rs *recoveries) put(from engine.NodeID, said []*peerpb.Recovery) error {
 	groups := map[engine.UUID]uint32{}
 	for _, r := range said {
-		id, err := others.GroupID(r.Group)
+		id, err := peercalls.GroupID(r.Group)
 		if err != nil {
 			return err
 		}

@@ -6,7 +6,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // roll decides whom a roll call greets next, and when it has waited enough. It calls nobody and reads no clock.

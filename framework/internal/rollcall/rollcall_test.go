@@ -5,12 +5,12 @@ import (
 	"testing"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 func TestRollWaitsForThoseThatMayAnswer(t *testing.T) {

@@ -7,9 +7,9 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peerpb"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // A node that has left the cluster stops no replica, whatever it says. But if it has recovered the catalogue, as a standby

@@ -9,10 +9,10 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/builds"
 	"github.com/diarchy/diarchy/framework/internal/metadata"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/peer"
 	"github.com/diarchy/diarchy/framework/service"
 )
 
@@ -22,7 +22,7 @@ type Config struct {
 	Name string
 
 	Views     *view.Latest
-	Others    *others.Nodes
+	Others    *peercalls.Nodes
 	Survey    *survey.Surveyor
 	Catalogue *metadata.Client
 	Builds    *builds.Registry
@@ -60,7 +60,7 @@ func refusedBy(node, verb string, reason error) error {
 func (co *Coordinator) everyMember(ctx context.Context, id engine.UUID, members engine.Membership, f func(engine.NodeID) error) (late []engine.NodeID, refusal *memberError) {
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	reached := co.cfg.Survey.AskReplicas(ctx, id, others.MemberIDs(members))
+	reached := co.cfg.Survey.AskReplicas(ctx, id, peercalls.MemberIDs(members))
 	for _, m := range members.Members {
 		if m.ID == co.cfg.ID {
 			continue

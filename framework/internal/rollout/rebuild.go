@@ -6,7 +6,7 @@ import (
 	"fmt"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Accept runs on the leader. A replica that cannot be rebuilt does not keep the others waiting for another call.

@@ -8,12 +8,12 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Restore restores a backup on the leader. The backup is checked and stored (staged)
@@ -82,7 +82,7 @@ func (co *Coordinator) stageOnMembers(ctx context.Context, g *replica.Group, q *
 	late, refusal := co.everyMember(ctx, engine.UUID(q.Group), members, func(m engine.NodeID) error {
 		turns <- struct{}{}
 		defer func() { <-turns }()
-		_, err := others.Call(ctx, co.cfg.Others, m, (*peer.Peer).Stage, q)
+		_, err := peercalls.Call(ctx, co.cfg.Others, m, (*peer.Peer).Stage, q)
 		return err
 	})
 	if refusal != nil {
@@ -91,7 +91,7 @@ func (co *Coordinator) stageOnMembers(ctx context.Context, g *replica.Group, q *
 	if notTried == "" {
 		return "", nil
 	}
-	staged := slices.DeleteFunc(others.MemberIDs(members), func(id engine.NodeID) bool { return id == co.cfg.ID || slices.Contains(late, id) })
+	staged := slices.DeleteFunc(peercalls.MemberIDs(members), func(id engine.NodeID) bool { return id == co.cfg.ID || slices.Contains(late, id) })
 	ask := func(id engine.NodeID, suspend bool) error {
 		try := &peerpb.TryStagedRequest{Group: q.Group, Hash: q.Hash, Machine: cmp.Or(q.Machine, g.Status().Machine.Machine), Suspend: suspend}
 		return co.cfg.Others.Await(ctx, id, func(ctx context.Context, p *peer.Peer) error {
@@ -125,7 +125,7 @@ func (co *Coordinator) trySuspended(ctx context.Context, group engine.UUID, g *r
 	var tooLarge error
 	for _, id := range followers {
 		members := g.EngineStatus().Membership
-		if g.MustLead() != nil || !executesWithout(id, members, co.cfg.Survey.AskReplicas(ctx, group, others.MemberIDs(members))) {
+		if g.MustLead() != nil || !executesWithout(id, members, co.cfg.Survey.AskReplicas(ctx, group, peercalls.MemberIDs(members))) {
 			continue
 		}
 		member, _ := members.Find(id)

@@ -10,12 +10,12 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/donor"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/donor"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Revert runs on the leader. It takes the kept state from the first member that has a whole one, beginning with its own.
@@ -33,7 +33,7 @@ func (co *Coordinator) Revert(ctx context.Context, info *service.GroupInfo, g *r
 	if err := checkFrom(info.Name, m, o); err != nil {
 		return none, err
 	}
-	rest := slices.DeleteFunc(others.MemberIDs(s.Membership), func(id engine.NodeID) bool { return id == co.cfg.ID })
+	rest := slices.DeleteFunc(peercalls.MemberIDs(s.Membership), func(id engine.NodeID) bool { return id == co.cfg.ID })
 	sources := append([]engine.NodeID{co.cfg.ID}, rest...)
 	donor.SoundFirst(sources, g.Status().Digests)
 	var reasons []string

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/peerpb"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Upgrade runs on the leader. The machine is tried on the leader, then on every
@@ -144,7 +144,7 @@ func refusedUpgrade(node string, err error) error {
 // run now, are down.
 func (co *Coordinator) tryOnMembers(ctx context.Context, q *peerpb.MachineRequest, want *peerpb.MachineReply, members engine.Membership) ([]engine.NodeID, error) {
 	untried, err := co.everyMember(ctx, engine.UUID(q.Group), members, func(m engine.NodeID) error {
-		is, err := others.Call(ctx, co.cfg.Others, m, (*peer.Peer).TryMachine, q)
+		is, err := peercalls.Call(ctx, co.cfg.Others, m, (*peer.Peer).TryMachine, q)
 		if err != nil {
 			return err
 		}
@@ -200,7 +200,7 @@ func (co *Coordinator) expectUpgrade(ctx context.Context, id engine.UUID, g *rep
 	own.Go(func() { g.ExpectUpgrade(ctx, t.Machine) })
 	q := &peerpb.MachineRequest{Group: id[:], Machine: t.Machine}
 	co.everyMember(ctx, id, g.EngineStatus().Membership, func(m engine.NodeID) error {
-		_, err := others.Call(ctx, co.cfg.Others, m, (*peer.Peer).ExpectUpgrade, q)
+		_, err := peercalls.Call(ctx, co.cfg.Others, m, (*peer.Peer).ExpectUpgrade, q)
 		return err
 	})
 }

@@ -7,11 +7,11 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // This file takes the requests that any replica can serve to the other nodes, if this node's cannot.
@@ -46,7 +46,7 @@ func noNodeReached(group string) error {
 
 // anyReplica asks the nodes of a group that has no replica on this node, and returns the first
 // response. Nodes that gossip counts as gone come last. If a node cannot respond, or takes longer than
-// others.AskNextAfter, the next node is asked too. So several calls of the given function may run at once.
+// peercalls.AskNextAfter, the next node is asked too. So several calls of the given function may run at once.
 func anyReplica[T any](ctx context.Context, r *Router, t Target, ask func(context.Context, *peer.Peer) (T, error)) (out T, err error) {
 	type reply struct {
 		out T
@@ -70,7 +70,7 @@ func anyReplica[T any](ctx context.Context, r *Router, t Target, ask func(contex
 			}()
 			asked++
 			if nodes = nodes[1:]; len(nodes) > 0 {
-				late = time.After(others.AskNextAfter)
+				late = time.After(peercalls.AskNextAfter)
 			}
 		}
 		select {

@@ -4,9 +4,9 @@ import (
 	"context"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Propose executes a command on the group's leader.

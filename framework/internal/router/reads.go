@@ -5,10 +5,10 @@ import (
 	"errors"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // A ReadBatch has the reads of one message of a stream.

@@ -7,7 +7,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/peer"
+	"github.com/diarchy/diarchy/framework/internal/peer"
 )
 
 // failure is how an attempt to execute a request has ended. Its methods are the node's rule for

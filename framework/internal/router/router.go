@@ -10,17 +10,17 @@ import (
 	"sync"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/identity"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 	"golang.org/x/sync/singleflight"
 )
 
@@ -35,7 +35,7 @@ type Config struct {
 	Identity *identity.Identity
 	Views    *view.Latest
 	Gossip   *gossip.Listener
-	Others   *others.Nodes
+	Others   *peercalls.Nodes
 	Replicas *supervisor.Supervisor
 	Survey   *survey.Surveyor
 

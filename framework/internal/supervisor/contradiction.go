@@ -6,8 +6,8 @@ import (
 	"io/fs"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // A replica is contradicted if its group has lost an entry that the replica knows to be committed

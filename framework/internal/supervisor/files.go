@@ -6,9 +6,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/room"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Writes to a file that was deleted, replaced or unmounted succeed, and a restart does not find them. So the node checks
@@ -36,7 +36,7 @@ func isCheckDue(roundsAgo, replicas, perRound int) bool { return roundsAgo*perRo
 // CheckFiles stops the replicas whose files are gone, until ctx ends.
 func (sup *Supervisor) CheckFiles(ctx context.Context) {
 	for round := 1; sup.cfg.Dir.Presence.IsWatched() && notify.Sleep(ctx, checkFilesEvery); round++ {
-		room.AwaitDisk(ctx, func() { sup.checkFilesOnce(round) })
+		resources.AwaitDisk(ctx, func() { sup.checkFilesOnce(round) })
 	}
 }
 
@@ -89,7 +89,7 @@ func (r *Replica) FilesGone() error {
 // files are gone, it stops the engine, and returns true once the replica is stopping.
 func (r *Replica) holdIfFilesGone(g *replica.Group) bool {
 	if r.FilesGone() == nil && r.cfg.Dir.Presence.IsWatched() {
-		room.AwaitDisk(r.lifetime, func() { r.checkFiles(g) })
+		resources.AwaitDisk(r.lifetime, func() { r.checkFiles(g) })
 	}
 	err := r.FilesGone()
 	if err == nil {

@@ -6,9 +6,9 @@ import (
 	"strings"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/plan"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/plan"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Leaders returns the replicas that lead their groups, with or without those that are quiet.

@@ -6,9 +6,9 @@ import (
 	"sync/atomic"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/health"
 )
 
 // logGate stops a follower's log at the reserve of the disk. The engine asks it before each new file, because a
@@ -92,7 +92,7 @@ func (r *Replica) snapshotFits(receiver engine.NodeID, bytes int64) bool {
 	return fits
 }
 
-// LacksRoomFor implements room.Replicas.
+// LacksRoomFor implements resources.Replicas.
 func (sup *Supervisor) LacksRoomFor() (bytes int64) {
 	for _, r := range sup.All().ByID {
 		if g, refused := r.Live(), r.logGate.refused.Load(); refused > 0 && g != nil && g.EngineStatus().Warning == engine.WarningNoRoomForSnapshot {

@@ -3,7 +3,7 @@ package supervisor
 import (
 	"sync"
 
-	"github.com/diarchy/diarchy/framework/internal/collectors"
+	"github.com/diarchy/diarchy/internal/node/collectors"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

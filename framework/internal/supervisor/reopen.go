@@ -9,8 +9,8 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/storage"
 )
 
@@ -81,10 +81,10 @@ func (r *Replica) awaitFailure(g *replica.Group) error {
 	}
 	told := false
 	ctx, cancel := context.WithCancel(r.cfg.Running)
-	steering := r.helm.Steer(ctx, g)
+	switching := r.switcher.Start(ctx, g)
 	defer func() {
-		if cancel(); steering != nil {
-			<-steering
+		if cancel(); switching != nil {
+			<-switching
 		}
 	}()
 	for {
@@ -102,7 +102,7 @@ func (r *Replica) awaitFailure(g *replica.Group) error {
 			r.cfg.Log.Error("replica has stopped, and is not opened again", "group", r.Info().Name, "err", failureText(r.Info().Name, s.Err))
 		}
 		erasChanged, machineChanged := r.erasChanged, g.Changed()
-		if steering != nil {
+		if switching != nil {
 			erasChanged, machineChanged = nil, nil
 		}
 		select {
@@ -120,13 +120,13 @@ func (r *Replica) awaitFailure(g *replica.Group) error {
 			if r.dueRecovery() != nil {
 				return errRecovering
 			}
-		case <-steering:
-			steering = nil
+		case <-switching:
+			switching = nil
 		case <-erasChanged:
-			steering = r.helm.Steer(ctx, g)
+			switching = r.switcher.Start(ctx, g)
 		case <-machineChanged: // also at each of its attempts to start
 			if g.LacksState() { // the snapshots have turned out to be corrupt
-				steering = r.helm.Steer(ctx, g)
+				switching = r.switcher.Start(ctx, g)
 			}
 		case <-r.lifetime.Done():
 			return nil

@@ -7,12 +7,12 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
-	"github.com/diarchy/diarchy/framework/internal/helm"
-	"github.com/diarchy/diarchy/framework/replica"
+	"github.com/diarchy/diarchy/framework/internal/engineswitch"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/prometheus/client_golang/prometheus"
 )
 
@@ -41,7 +41,7 @@ type Replica struct {
 	closing  atomic.Pointer[replica.Group] // no longer live, but a lone voter still logs its last digest
 	logGate  logGate
 	recovery recoveryRequest
-	helm     *helm.Helm
+	switcher *engineswitch.Switcher
 
 	gone      atomic.Pointer[error] // set once, if the replica's files are gone (files.go)
 	goneFound chan struct{}         // buffers one signal of that
@@ -71,7 +71,7 @@ func (sup *Supervisor) newReplica(record datadir.Record) *Replica {
 		recovery: recoveryRequest{signal: make(chan struct{}, 1)}, goneFound: make(chan struct{}, 1),
 	}
 	r.lifetime, r.endLifetime = context.WithCancel(context.Background())
-	r.helm = helm.New(sup.cfg.Helm, r.GroupID, r)
+	r.switcher = engineswitch.New(sup.cfg.Switcher, r.GroupID, r)
 	if len(record.Founders) > 0 && !record.Started {
 		r.newUntil = time.Now().Add(health.NewFor)
 	}

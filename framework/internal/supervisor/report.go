@@ -7,9 +7,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // RunningMachine returns the machine of this node's replica; "" if that is unknown.
@@ -64,7 +64,7 @@ func (r *Replica) reportOf(g *replica.Group) health.Report {
 		rep.Status.Impaired, rep.Status.Warning = true, "it is being stopped"
 	}
 	rep.Status.Latency, rep.Stuck = g.Latency(), r.StuckFollowers()
-	rep.Status.Name, rep.Status.Era, rep.SwitchFor = r.cfg.Name, r.helm.Status(g), r.helm.SwitchFor()
+	rep.Status.Name, rep.Status.Era, rep.SwitchFor = r.cfg.Name, r.switcher.Status(g), r.switcher.SwitchFor()
 	if es.Err != nil {
 		rep.Status.Err = failureText(group, es.Err)
 	}

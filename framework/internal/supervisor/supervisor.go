@@ -10,19 +10,19 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
+	"github.com/diarchy/diarchy/framework/internal/engineswitch"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
-	"github.com/diarchy/diarchy/framework/internal/helm"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/probation"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
-	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/view"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 	"github.com/prometheus/client_golang/prometheus"
 )
@@ -46,14 +46,14 @@ type Config struct {
 	SharedLog                     *sharedlog.Log
 	Snapshots                     replica.SnapshotPolicy
 	Queues                        replica.QueueLimits
-	Helm                          *helm.Config
+	Switcher                      *engineswitch.Config
 
 	Dir       *datadir.Dir
 	Identity  *identity.Identity
 	Views     *view.Latest
 	Gossip    *gossip.Listener
-	Others    *others.Nodes
-	Room      *room.Watch
+	Others    *peercalls.Nodes
+	Room      *resources.Watch
 	RollCall  *rollcall.Caller
 	Lineage   *lineage.Keeper
 	Probation *probation.Watch
@@ -180,14 +180,14 @@ func (sup *Supervisor) FreeSpace(ctx context.Context) {
 		began, short := time.Now(), len(sup.cfg.Room.Lacking()) > 0
 		for _, h := range sup.All().ByID {
 			if g := h.Live(); g != nil && ctx.Err() == nil && (short || Leads(g)) {
-				room.AwaitDisk(ctx, func() { g.GiveUpRoom(ctx, sup.cfg.Room.DiskNow().Free) }) // the snapshot of the replica before may have changed it
+				resources.AwaitDisk(ctx, func() { g.GiveUpRoom(ctx, sup.cfg.Room.DiskNow().Free) }) // the snapshot of the replica before may have changed it
 			}
 		}
 		notify.Sleep(ctx, max(time.Second, 4*time.Since(began)))
 	}
 }
 
-// IDs implements room.Replicas.
+// IDs implements resources.Replicas.
 func (sup *Supervisor) IDs() iter.Seq[engine.UUID] { return maps.Keys(sup.All().ByID) }
 
 // Groups yields the replicas' groups, as their records have them.

@@ -9,7 +9,7 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
@@ -115,7 +115,7 @@ func (c *fileCount) get(count func() (open, limit int), replicas *supervisor.Tab
 	coming := 0
 	for _, r := range replicas.ByID {
 		if g := r.Live(); g == nil || g.EngineStatus().Leader == "" {
-			coming += room.FilesOf(r.Info().GroupSpec)
+			coming += resources.FilesOf(r.Info().GroupSpec)
 		}
 	}
 	open, limit := count()

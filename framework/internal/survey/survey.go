@@ -9,22 +9,22 @@ import (
 	"sync/atomic"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
 	"github.com/diarchy/diarchy/framework/internal/gossip"
 	"github.com/diarchy/diarchy/framework/internal/identity"
 	"github.com/diarchy/diarchy/framework/internal/lineage"
 	"github.com/diarchy/diarchy/framework/internal/links"
-	"github.com/diarchy/diarchy/framework/internal/others"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
 	"github.com/diarchy/diarchy/framework/internal/probation"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/rollcall"
-	"github.com/diarchy/diarchy/framework/internal/room"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/view"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/health"
 	"github.com/diarchy/diarchy/storage/sharedlog"
 )
 
@@ -49,8 +49,8 @@ type Config struct {
 	Identity  *identity.Identity
 	Views     *view.Latest
 	Gossip    *gossip.Listener
-	Others    *others.Nodes
-	Room      *room.Watch
+	Others    *peercalls.Nodes
+	Room      *resources.Watch
 	RollCall  *rollcall.Caller
 	Lineage   *lineage.Keeper
 	Probation *probation.Watch
@@ -81,10 +81,10 @@ func (sv *Surveyor) GroupStatus(ctx context.Context, info *service.GroupInfo) se
 
 // GroupReports asks all replicas of a group.
 func (sv *Surveyor) GroupReports(ctx context.Context, info *service.GroupInfo) health.Reports {
-	asked := service.SortedIDs(slices.Concat(info.Placed, others.MemberIDs(sv.cfg.Replicas.Membership(info.ID))))
+	asked := service.SortedIDs(slices.Concat(info.Placed, peercalls.MemberIDs(sv.cfg.Replicas.Membership(info.ID))))
 	reports := sv.AskReplicas(ctx, info.ID, asked)
 	// The leader may have members that neither the catalogue nor this node's replica knows.
-	more := slices.DeleteFunc(others.MemberIDs(reports.Best().Membership), func(id engine.NodeID) bool { return slices.Contains(asked, id) })
+	more := slices.DeleteFunc(peercalls.MemberIDs(reports.Best().Membership), func(id engine.NodeID) bool { return slices.Contains(asked, id) })
 	maps.Copy(reports, sv.AskReplicas(ctx, info.ID, more))
 	return reports
 }
@@ -182,7 +182,7 @@ func (sv *Surveyor) askNode(ctx context.Context, node engine.NodeID, groups []en
 
 // AskCapacity gets the nodes' reports. For a node that does not respond soon, its last one will do.
 func (sv *Surveyor) AskCapacity(ctx context.Context) health.Survey {
-	ctx, cancel := context.WithTimeout(ctx, others.AskNextAfter)
+	ctx, cancel := context.WithTimeout(ctx, peercalls.AskNextAfter)
 	defer cancel()
 	return sv.AskCluster(ctx, sv.cfg.Views.Get().State, nil)
 }
@@ -212,7 +212,7 @@ func (sv *Surveyor) FindsAnyLeader() bool {
 	var wg sync.WaitGroup
 	for id, groups := range ask {
 		wg.Go(func() {
-			if !slices.Contains(first, id) && !notify.Sleep(ctx, others.AskNextAfter) {
+			if !slices.Contains(first, id) && !notify.Sleep(ctx, peercalls.AskNextAfter) {
 				return
 			}
 			for _, r := range sv.askNode(ctx, id, groups).Reports {

@@ -10,18 +10,18 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/health"
 	"github.com/diarchy/diarchy/framework/internal/datadir"
-	"github.com/diarchy/diarchy/framework/internal/donor"
-	"github.com/diarchy/diarchy/framework/internal/others"
-	"github.com/diarchy/diarchy/framework/internal/room"
+	"github.com/diarchy/diarchy/framework/internal/peer"
+	"github.com/diarchy/diarchy/framework/internal/peercalls"
+	"github.com/diarchy/diarchy/framework/internal/resources"
 	"github.com/diarchy/diarchy/framework/internal/supervisor"
 	"github.com/diarchy/diarchy/framework/internal/survey"
-	"github.com/diarchy/diarchy/framework/peer"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/base/flow/notify"
 	"github.com/diarchy/diarchy/internal/base/flow/stall"
+	"github.com/diarchy/diarchy/internal/node/donor"
+	"github.com/diarchy/diarchy/internal/node/health"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Config is what a Suspender needs of its node. framework.NodeConfig documents the settings.
@@ -32,8 +32,8 @@ type Config struct {
 	CallTimeout time.Duration
 
 	Dir      *datadir.Dir
-	Others   *others.Nodes
-	Room     *room.Watch
+	Others   *peercalls.Nodes
+	Room     *resources.Watch
 	Replicas *supervisor.Supervisor
 	Survey   *survey.Surveyor
 	Log      *slog.Logger
@@ -203,7 +203,7 @@ func (a *Suspender) resumeOrCopy(ctx context.Context, replicas []*follower) {
 		own, leader := reports[r.cfg.ID], reports.Best()
 		durable, from := own.Durable || leader.Durable, &leader.Status
 		if health.Executes(from) {
-			r.size = room.MemoryToReturn(from, durable)
+			r.size = resources.MemoryToReturn(from, durable)
 		} else if durable {
 			r.size = 0
 		}
@@ -219,7 +219,7 @@ func (a *Suspender) resumeOrCopy(ctx context.Context, replicas []*follower) {
 			r.returns.Attempt(time.Now(), memory, r.size)
 			memory.Free -= r.size
 			r.returnedAt = time.Now()
-			isFromCopy := canCopy && room.ReturnsFromCopy(&own.Status, from, durable, r.hasFailed)
+			isFromCopy := canCopy && resources.ReturnsFromCopy(&own.Status, from, durable, r.hasFailed)
 			returns = append(returns, func() {
 				if isFromCopy {
 					r.copyState(ctx, from.Node)
@@ -236,7 +236,7 @@ func (a *Suspender) resumeOrCopy(ctx context.Context, replicas []*follower) {
 			began := time.Now()
 			for _, job := range jobs {
 				if ctx.Err() == nil {
-					room.AwaitDisk(ctx, job)
+					resources.AwaitDisk(ctx, job)
 				}
 			}
 			a.copyAt = time.Now().Add(time.Since(began))
@@ -249,7 +249,7 @@ func (a *Suspender) resumeOrCopy(ctx context.Context, replicas []*follower) {
 func (a *Suspender) ask(ctx context.Context, replicas []*follower) health.Survey {
 	ask := map[engine.NodeID][]engine.UUID{}
 	for _, r := range replicas {
-		for _, id := range service.SortedIDs(append(others.MemberIDs(r.g.EngineStatus().Membership), r.cfg.ID)) {
+		for _, id := range service.SortedIDs(append(peercalls.MemberIDs(r.g.EngineStatus().Membership), r.cfg.ID)) {
 			ask[id] = append(ask[id], r.GroupID)
 		}
 	}

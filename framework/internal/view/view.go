@@ -4,10 +4,10 @@ import (
 	"cmp"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // View is the catalogue as this node knows it. It may be out of date, and it is

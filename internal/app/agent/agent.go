@@ -21,7 +21,6 @@ import (
 
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/app/assembly"
 	"github.com/diarchy/diarchy/internal/app/backupjobs"
@@ -29,6 +28,7 @@ import (
 	"github.com/diarchy/diarchy/internal/app/member"
 	"github.com/diarchy/diarchy/internal/app/port"
 	"github.com/diarchy/diarchy/internal/app/tracing"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/diarchy/diarchy/internal/release"
 	"github.com/diarchy/diarchy/plugins"
 	"github.com/prometheus/client_golang/prometheus"

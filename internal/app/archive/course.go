@@ -7,9 +7,9 @@ import (
 	"slices"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // A course is the line that a leader writes, and what it has last read about it. A leader appends only to a line whose

@@ -11,8 +11,8 @@ import (
 	"slices"
 
 	"github.com/diarchy/diarchy/framework/programs"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // A part is an object of a plan.

@@ -12,9 +12,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // A cluster that is put back to an image has the same groups as before, in the same incarnations, and so has a copy of

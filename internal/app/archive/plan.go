@@ -10,8 +10,8 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // A Plan names the objects that lead to a point of a group. It is made from their names alone.

@@ -14,11 +14,11 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/app/backup"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 	"github.com/diarchy/diarchy/internal/testkit/memstore"
 	"github.com/diarchy/diarchy/internal/testkit/signed"
 )

@@ -16,11 +16,11 @@ import (
 	"github.com/diarchy/diarchy/discovery"
 	"github.com/diarchy/diarchy/framework"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/config"
 	"github.com/diarchy/diarchy/internal/app/member"
 	"github.com/diarchy/diarchy/internal/base/certs"
+	"github.com/diarchy/diarchy/internal/node/replica"
 	"github.com/prometheus/client_golang/prometheus"
 )
 

@@ -8,8 +8,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // ErrNoGroup is the error of [ReadOne] for a backup of a cluster without the name of a group.

@@ -11,12 +11,12 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // This file finds the archive of a cluster in a store, and the groups that the cluster had at a moment.

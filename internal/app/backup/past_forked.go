@@ -5,10 +5,10 @@ import (
 	"reflect"
 	"slices"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // When a cluster's archive forks, the catalogue's nearly always does too, and its lines may have different groups.

@@ -5,9 +5,9 @@ import (
 	"io"
 	"os"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // A LocalPlay turns a moment of the continuous backup into the backup of one group, without a cluster.

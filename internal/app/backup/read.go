@@ -13,8 +13,8 @@ import (
 
 	"filippo.io/age"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Reasons why a backup cannot be read.

@@ -7,10 +7,10 @@ import (
 	"slices"
 	"strings"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/app/archive"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
 )
 
 // A cluster is often restored to an earlier time because a token has leaked. That token was valid at the time, and has

@@ -14,10 +14,10 @@ import (
 
 	"github.com/robfig/cron/v3"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/internal/app/archive"
 	"github.com/diarchy/diarchy/internal/base/files/durable"
 	"github.com/diarchy/diarchy/internal/base/files/glob"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // Store is a place for backups. It ignores files that are not named like a backup.

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // scratchPrefix begins the names of the temporary groups that Verify creates.

@@ -11,10 +11,10 @@ import (
 	"fmt"
 	"io"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/framework/service"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // A Program returns what stands for one of the machines that the group has run.

@@ -7,9 +7,9 @@ import (
 	"os"
 	"time"
 
-	"github.com/diarchy/diarchy/framework/replica"
 	"github.com/diarchy/diarchy/fsm"
 	"github.com/diarchy/diarchy/internal/machine/script"
+	"github.com/diarchy/diarchy/internal/node/replica"
 )
 
 // A side is a playback of one program, and what its machines were given.

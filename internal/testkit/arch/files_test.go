@@ -19,7 +19,7 @@ func TestNodesUseOneFileSystem(t *testing.T) {
 		"framework/enginetest/",                            // damages the files of any engine
 		"framework/enginekit/explorer/",                    // saves the diagram of a failed test
 		"raftengine/raftimport/",                           // reads the files of another program
-		"vsrengine/vsrsim/soak.go",                         // a tool's own record
+		"internal/lab/vsrsim/soak.go",                      // a tool's own record
 	}
 	all, set := tree(t)
 	for dir, p := range all {

@@ -68,7 +68,7 @@ func TestLinksAreValid(t *testing.T) {
 			}
 		}
 		for _, m := range paths.FindAllStringSubmatch(text, -1) {
-			roots := []string{"../../..", filepath.Dir(from), "../../../plugins/scaffold/project"} // the last is a reader's project
+			roots := []string{"../../..", filepath.Dir(from), "../../../internal/app/scaffold/project"} // the last is a reader's project
 			if !slices.ContainsFunc(roots, func(root string) bool { return exists(filepath.Join(root, m[1])) }) {
 				t.Errorf("%s: the path %s does not exist", from, m[1])
 			}

@@ -14,7 +14,7 @@ import (
 
 // pure are the packages whose behaviour must depend only on their input: replicated state
 // machines, the protocol core, and the life of a replica's machine.
-var pure = []string{"framework/replica/internal/life", "fsm/kv", "vsrengine/vsr"}
+var pure = []string{"internal/node/replica/internal/life", "fsm/kv", "vsrengine/vsr"}
 
 // The function impure finds code whose result may depend on more than its input: on a clock, the
 // process's random source, the order of a map, or another goroutine.

@@ -24,7 +24,7 @@ func (p onlyPackage) Import(path string) (*types.Package, error) {
 // One file of package replica holds the engine. No other file has a value of an engine's
 // interfaces, or names one of them.
 func TestOneFileHoldsTheEngine(t *testing.T) {
-	const holder = "framework/replica/consensus.go"
+	const holder = "internal/node/replica/consensus.go"
 	all, set := tree(t)
 	typesOf := func(dir string, imported *types.Package) (*types.Package, *types.Info) {
 		info := &types.Info{Types: map[ast.Expr]types.TypeAndValue{}}
@@ -37,7 +37,7 @@ func TestOneFileHoldsTheEngine(t *testing.T) {
 	for _, name := range []string{"Engine", "AsyncReader", "Host", "Config"} {
 		guarded = append(guarded, engine.Scope().Lookup(name).Type())
 	}
-	_, info := typesOf("framework/replica", engine)
+	_, info := typesOf("internal/node/replica", engine)
 	held := false
 	for e, is := range info.Types {
 		if !slices.Contains(guarded, is.Type) {

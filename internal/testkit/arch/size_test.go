@@ -44,9 +44,9 @@ func TestEveryPublicPackageSaysWhomItIsFor(t *testing.T) {
 	overview := all["."].doc()
 	for dir, p := range all {
 		doc := p.doc()
-		example := strings.HasPrefix(dir, "examples/") || strings.HasPrefix(dir, "plugins/scaffold/project")
+		example := strings.HasPrefix(dir, "examples/")
 		public := !strings.Contains(dir, "internal") && !example && strings.Contains(doc, "Package ")
-		if !public || dir == "." || strings.Contains(doc, "\nDeprecated: ") {
+		if !public || dir == "." {
 			continue
 		}
 		if !strings.Contains(overview, "["+module+"/"+dir+"]") && !strings.Contains(doc, "\nAudience: ") {

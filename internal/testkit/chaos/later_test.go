@@ -25,18 +25,18 @@ type edit struct{ file, after, text string }
 var laterChanges = []edit{
 	{"internal/level/level.go", "	Max = ", "1 + "},
 
-	{"framework/replica/internal/codec/control.go", "type Control uint8\n\nconst (\n", "	ControlInvented Control = 99\n"},
-	{"framework/replica/control.go", "	a.divergence.voidCheckAt(kind, h)\n	switch kind {\n", `	case codec.ControlInvented:
+	{"internal/node/replica/internal/codec/control.go", "type Control uint8\n\nconst (\n", "	ControlInvented Control = 99\n"},
+	{"internal/node/replica/control.go", "	a.divergence.voidCheckAt(kind, h)\n	switch kind {\n", `	case codec.ControlInvented:
 		a.log.Info("invented entry", "at", at)
 		return nil, nil
 `},
-	{"framework/replica/leader.go", "	l.timers.handOvers.consider(ctx, l, s)\n", `	if l.level.Load() == LATER {
+	{"internal/node/replica/leader.go", "	l.timers.handOvers.consider(ctx, l, s)\n", `	if l.level.Load() == LATER {
 		l.propose(ctx, []byte{99})
 	}
 `},
 
-	{"framework/catalogue/state.go", "`json:\"number\"`\n", "	Invented int `json:\"invented,omitempty\"`\n"},
-	{"framework/catalogue/apply.go", "	switch c.Op {\n", `	case "invented":
+	{"internal/node/catalogue/state.go", "`json:\"number\"`\n", "	Invented int `json:\"invented,omitempty\"`\n"},
+	{"internal/node/catalogue/apply.go", "	switch c.Op {\n", `	case "invented":
 		s.Invented++
 		return nil, nil
 `},
@@ -47,11 +47,11 @@ var laterChanges = []edit{
 		}
 `},
 
-	{"framework/replica/internal/statefile/info.go", "		b = binary.AppendUvarint(b, uint64(p.Level))\n", `		if p.Level == LATER {
+	{"internal/node/replica/internal/statefile/info.go", "		b = binary.AppendUvarint(b, uint64(p.Level))\n", `		if p.Level == LATER {
 			b = append(b, 42)
 		}
 `},
-	{"framework/replica/internal/statefile/info.go", "		p.Level = int(min(d.Uvarint(), math.MaxInt32))\n", `		if p.Level == LATER && d.Byte() != 42 {
+	{"internal/node/replica/internal/statefile/info.go", "		p.Level = int(min(d.Uvarint(), math.MaxInt32))\n", `		if p.Level == LATER && d.Byte() != 42 {
 			d.Bad = true
 		}
 `},

@@ -17,9 +17,7 @@ import (
 const folders = `
 	client client/clientotel client/clientpb
 	clustertest
-	framework framework/catalogue framework/engine framework/enginekit framework/eras framework/health framework/internal/*
-	framework/nodetest framework/peer framework/peerpb framework/plan framework/programs framework/replica
-	framework/replica/internal/* framework/service framework/streamnet
+	framework framework/engine framework/enginekit framework/internal/* framework/nodetest framework/programs framework/service
 	fsm fsm/fsmtest fsm/kv fsm/sqlite fsm/sqlite/internal/conn fsm/sqlite/internal/format fsm/sqlite/internal/guard
 	fsm/sqlite/internal/store fsm/typed
 	internal/invariants internal/lab/inprocess internal/level internal/machine/* internal/protocol/*
@@ -27,15 +25,17 @@ const folders = `
 	internal/base/files/filelock internal/base/files/glob internal/base/files/textfile internal/base/flow/* internal/base/hlog
 	internal/base/system/loopback internal/base/system/memlimit internal/base/system/neterr internal/base/system/offspring
 	internal/base/system/race internal/base/text/bytesize internal/base/text/display internal/base/text/exception internal/base/text/rewind
+	internal/node/budget internal/node/catalogue internal/node/collectors internal/node/donor internal/node/eras internal/node/health
+	internal/node/operation internal/node/peerpb internal/node/replica internal/node/replica/internal/* internal/node/streamnet
 	internal/testkit/eventually internal/testkit/memnet internal/testkit/noderig internal/testkit/onethread
 	plugins/fsmpb plugins/internal/wire plugins/plugintest plugins/sdk
 	raftengine raftengine/internal/* raftengine/raftfsm
-	server server/internal/* server/page
+	server server/internal/* internal/node/page
 	storage storage/internal/* storage/journal storage/memfs storage/sharedlog
-	vsrengine vsrengine/journal vsrengine/journal/memfs vsrengine/vsr vsrengine/wire
+	vsrengine vsrengine/vsr
 `
 
-const otherFiles = "go.mod go.sum LICENSE server/page/*.html server/page/*.css server/page/*.js"
+const otherFiles = "go.mod go.sum LICENSE internal/node/page/*.html internal/node/page/*.css internal/node/page/*.js"
 
 var notTests = []string{"*[^t].go", "*[^s]t.go", "*[^e]st.go", "*[^t]est.go", "*[^_]test.go"}
 

@@ -9,8 +9,8 @@ import (
 	"sync"
 	"time"
 
+	"github.com/diarchy/diarchy/internal/testkit/servertest"
 	"github.com/diarchy/diarchy/server"
-	"github.com/diarchy/diarchy/server/servertest"
 )
 
 const whyTime = "only a bubble can wait exactly, and for minutes"

@@ -14,9 +14,9 @@ import (
 	"time"
 
 	"github.com/diarchy/diarchy/framework"
-	"github.com/diarchy/diarchy/framework/streamnet"
 	"github.com/diarchy/diarchy/internal/invariants"
 	"github.com/diarchy/diarchy/internal/lab/inprocess"
+	"github.com/diarchy/diarchy/internal/node/streamnet"
 	"github.com/diarchy/diarchy/internal/testkit/eventually"
 	"github.com/diarchy/diarchy/internal/testkit/memnet"
 	_ "github.com/diarchy/diarchy/internal/testkit/onethread" // for the bubbles

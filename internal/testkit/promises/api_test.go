@@ -15,17 +15,22 @@ import (
 
 const module = "github.com/diarchy/diarchy"
 
-// TestReleasedAPI compares the exported API of all public packages with lists of the
-// releases' API, as the Go project does. It does not use golang.org/x/exp/apidiff: a type
-// may move to another package if an alias remains, but apidiff would report the move as a
-// change.
+// TestReleasedAPI compares today's API with the part of the previous release's that its user docs, generated projects and
+// examples show. It does not use golang.org/x/exp/apidiff: a type may move to another package if an alias remains, but
+// apidiff would report the move as a change.
 //
 // It is not parallel, because two calls of load at once would compile each package twice.
 func TestReleasedAPI(t *testing.T) {
 	packages := load(t)
-	var lines []string
+	all := exported(t, packages)
+	keep(t, "api", all, func(line string) string { return current(packages, line) })
+	record(t, "api", promised(all, samples(t)))
+}
+
+// exported returns the lines of all public packages' API.
+func exported(t *testing.T, packages map[string]*types.Package) (lines []string) {
 	for dir, p := range packages {
-		if strings.Contains("/"+dir+"/", "/internal/") || strings.HasPrefix(dir, "examples/") || strings.HasPrefix(dir, "plugins/scaffold/project") {
+		if !isPublic(dir) {
 			continue
 		}
 		a := api{dir: dir}
@@ -41,7 +46,7 @@ func TestReleasedAPI(t *testing.T) {
 	if len(lines) < 1000 {
 		t.Fatalf("only %d lines of API were found", len(lines))
 	}
-	KeepRenamed(t, "api", lines, func(line string) string { return current(packages, line) })
+	return lines
 }
 
 // load reads the export data of the module's packages. It returns the packages by

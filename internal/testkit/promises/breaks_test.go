@@ -1,6 +1,8 @@
 package promises
 
 import (
+	"os"
+	"path/filepath"
 	"slices"
 	"strings"
 	"testing"
@@ -25,7 +27,7 @@ func TestOnlyANamedBreakIsAccepted(t *testing.T) {
 		{"api", "client: method (*Group) Propose([]byte) error", "client.Group.Propose", "client.Propose"},
 		{"api", "client: method (Group) Name() string", "client.Group", "client.Group.Propose"},
 		{"api", "framework/service: field Usage.Keys int", "framework/service.Usage.Keys", "framework/service.Usage.Key"},
-		{"api", "framework/plan: type Step struct", "framework/plan", "framework"},
+		{"api", "framework/internal/plan: type Step struct", "framework/internal/plan", "framework"},
 		{"commands", "diarchy kv get --token-file VALUE", "diarchy kv get --token-file", "diarchy kv get --token"},
 		{"commands", "diarchy kv put, arguments: 1", "diarchy kv put", "diarchy kv get"},
 		{"routes", "GET /v1/groups/{group}/events ?topic", "GET /v1/groups/{group}/events", "GET /v1/groups"},
@@ -86,4 +88,13 @@ func TestRecordingDropsOnlyWhatIsNamedAndGone(t *testing.T) {
 	if want := []string{"unnamed int"}; !slices.Equal(broken, want) {
 		t.Errorf("%q are refused; want %q", broken, want)
 	}
+}
+
+func readList(t *testing.T, name string) string {
+	t.Helper()
+	text, err := os.ReadFile(filepath.Join(dir(t), name))
+	if err != nil {
+		t.Fatal(err)
+	}
+	return string(text)
 }

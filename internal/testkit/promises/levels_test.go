@@ -11,9 +11,9 @@ import (
 	"strings"
 	"testing"
 
-	"github.com/diarchy/diarchy/framework/catalogue"
-	"github.com/diarchy/diarchy/framework/peerpb"
 	"github.com/diarchy/diarchy/internal/level"
+	"github.com/diarchy/diarchy/internal/node/catalogue"
+	"github.com/diarchy/diarchy/internal/node/peerpb"
 )
 
 // released has the feature levels that a release already uses, each with its number of lines in
@@ -56,8 +56,8 @@ func TestEveryFormatHasALevel(t *testing.T) {
 
 func sharedFormats(t *testing.T) (out []string) {
 	for _, c := range []struct{ what, file, typ string }{
-		{"control entry", "framework/replica/internal/codec/control.go", "Control"},
-		{"catalogue command", "framework/catalogue/apply.go", "Op"},
+		{"control entry", "internal/node/replica/internal/codec/control.go", "Control"},
+		{"catalogue command", "internal/node/catalogue/apply.go", "Op"},
 		{"VSR message", "vsrengine/vsr/message.go", "Kind"},
 	} {
 		values := constants(t, c.file, func(typ, name string) bool { return typ == c.typ && name != "kindCount" })
@@ -69,31 +69,31 @@ func sharedFormats(t *testing.T) (out []string) {
 		}
 	}
 	for _, c := range []struct{ what, file, name string }{
-		{"entry format", "framework/replica/internal/codec/entry.go", "entryFormat"},
-		{"entry flag", "framework/replica/internal/codec/entry.go", "flagSession"},
-		{"entry flag", "framework/replica/internal/codec/entry.go", "flagOwner"},
-		{"session flag", "framework/replica/internal/sessions/encoding.go", "sessionOwned"},
-		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatFirst"},
-		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatLevelled"},
-		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatRecovered"},
-		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatQuota"},
-		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatCallers"},
-		{"snapshot format", "framework/replica/internal/statefile/payload.go", "FormatWriters"},
-		{"session flag", "framework/replica/internal/sessions/encoding.go", "sessionCaller"},
-		{"entry of eras", "framework/eras/reports.go", "sealPrefix"},
-		{"entry of eras", "framework/eras/reports.go", "beginData"},
-		{"flag of a session's opening", "framework/replica/callers.go", "openExtended"},
-		{"terms of a successor", "framework/replica/internal/codec/successor.go", "termsMark"},
-		{"basis of a successor", "framework/replica/internal/codec/successor.go", "basisMark"},
-		{"subject of a decision", "framework/replica/internal/poison/guard.go", "aboutRestore"},
+		{"entry format", "internal/node/replica/internal/codec/entry.go", "entryFormat"},
+		{"entry flag", "internal/node/replica/internal/codec/entry.go", "flagSession"},
+		{"entry flag", "internal/node/replica/internal/codec/entry.go", "flagOwner"},
+		{"session flag", "internal/node/replica/internal/sessions/encoding.go", "sessionOwned"},
+		{"snapshot format", "internal/node/replica/internal/statefile/payload.go", "FormatFirst"},
+		{"snapshot format", "internal/node/replica/internal/statefile/payload.go", "FormatLevelled"},
+		{"snapshot format", "internal/node/replica/internal/statefile/payload.go", "FormatRecovered"},
+		{"snapshot format", "internal/node/replica/internal/statefile/payload.go", "FormatQuota"},
+		{"snapshot format", "internal/node/replica/internal/statefile/payload.go", "FormatCallers"},
+		{"snapshot format", "internal/node/replica/internal/statefile/payload.go", "FormatWriters"},
+		{"session flag", "internal/node/replica/internal/sessions/encoding.go", "sessionCaller"},
+		{"entry of eras", "internal/node/eras/reports.go", "sealPrefix"},
+		{"entry of eras", "internal/node/eras/reports.go", "beginData"},
+		{"flag of a session's opening", "internal/node/replica/callers.go", "openExtended"},
+		{"terms of a successor", "internal/node/replica/internal/codec/successor.go", "termsMark"},
+		{"basis of a successor", "internal/node/replica/internal/codec/successor.go", "basisMark"},
+		{"subject of a decision", "internal/node/replica/internal/poison/guard.go", "aboutRestore"},
 		{"kv snapshot format", "fsm/kv/snapshot.go", "snapshotWithOwners"},
 		{"kv command", "fsm/kv/command.go", "OpPutInSession"},
 		{"kv command", "fsm/kv/command.go", "OpLock"},
-		{"durable machine format", "framework/replica/internal/codec/host.go", "hostFormat"},
-		{"handshake version", "framework/streamnet/handshake.go", "handshakeVersion"},
-		{"handshake version", "framework/streamnet/handshake.go", "stampedVersion"},
+		{"durable machine format", "internal/node/replica/internal/codec/host.go", "hostFormat"},
+		{"handshake version", "internal/node/streamnet/handshake.go", "handshakeVersion"},
+		{"handshake version", "internal/node/streamnet/handshake.go", "stampedVersion"},
 		{"shared heartbeat version", "raftengine/internal/idle/heartbeat.go", "heartbeatVersion"},
-		{"VSR encoding version", "vsrengine/wire/encoder.go", "Version"},
+		{"VSR encoding version", "internal/protocol/vsrwire/encoder.go", "Version"},
 		{"journal version", "storage/journal/layout.go", "Version"},
 		{"gossip metadata version", "discovery/meta.go", "metaVersion"},
 	} {
@@ -105,7 +105,7 @@ func sharedFormats(t *testing.T) (out []string) {
 	}
 	fields(reflect.TypeFor[catalogue.State](), "catalogue", &out)
 	fields(reflect.TypeFor[catalogue.Command](), "catalogue command", &out)
-	methods := peerpb.File_framework_peerpb_peer_proto.Services().Get(0).Methods()
+	methods := peerpb.File_internal_node_peerpb_peer_proto.Services().Get(0).Methods()
 	for i := range methods.Len() {
 		out = append(out, "call between nodes "+string(methods.Get(i).Name()))
 	}

@@ -21,12 +21,12 @@ const recording = "RECORD_RELEASE"
 // failure, and `make released` adds them to the list.
 func Keep(t testing.TB, list string, today []string) {
 	t.Helper()
-	KeepRenamed(t, list, today, func(line string) string { return line })
+	record(t, list, keep(t, list, today, func(line string) string { return line }))
 }
 
-// KeepRenamed is Keep for lists with names that may change. The function "current"
+// keep does the comparison of Keep, and returns the list for the next release. The function "current"
 // replaces the names in a released line by today's names.
-func KeepRenamed(t testing.TB, list string, today []string, current func(string) string) {
+func keep(t testing.TB, list string, today []string, current func(string) string) (next []string) {
 	t.Helper()
 	path := filepath.Join(dir(t), list+".txt")
 	b, err := os.ReadFile(path)
@@ -46,10 +46,16 @@ func KeepRenamed(t testing.TB, list string, today []string, current func(string)
 		}
 		t.Errorf("%s: removed or changed since its release: %s\n%s", list, line, advice)
 	}
+	return next
+}
+
+// record replaces a list, if a release is being recorded.
+func record(t testing.TB, list string, lines []string) {
+	t.Helper()
 	if os.Getenv(recording) == "" {
 		return
 	}
-	if err := os.WriteFile(path, []byte(strings.Join(next, "\n")+"\n"), 0o644); err != nil {
+	if err := os.WriteFile(filepath.Join(dir(t), list+".txt"), []byte(strings.Join(lines, "\n")+"\n"), 0o644); err != nil {
 		t.Fatal(err)
 	}
 }

@@ -11,10 +11,10 @@ import (
 
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/framework/enginekit"
+	"github.com/diarchy/diarchy/internal/protocol/vsrwire"
 	"github.com/diarchy/diarchy/raftengine/internal/journallog"
 	"github.com/diarchy/diarchy/raftengine/internal/logstore"
 	"github.com/diarchy/diarchy/vsrengine/vsr"
-	"github.com/diarchy/diarchy/vsrengine/wire"
 	"github.com/hashicorp/raft"
 )
 
@@ -110,7 +110,7 @@ func (h *Healer) answerTo(q question) answer {
 			if h.Log.Read(i, entry) != nil {
 				break
 			}
-			a.entries, bytes = append(a.entries, entry), bytes+len(entry.Data)+wire.HeaderSize
+			a.entries, bytes = append(a.entries, entry), bytes+len(entry.Data)+vsrwire.HeaderSize
 		}
 	}
 	if len(a.entries) > 0 {
@@ -146,7 +146,7 @@ func (a *answer) encode(seed uint64) ([]byte, error) {
 		if err != nil {
 			return nil, err
 		}
-		b = append(wire.AppendHeader(b, &e.Header), e.Body...)
+		b = append(vsrwire.AppendHeader(b, &e.Header), e.Body...)
 	}
 	return b, nil
 }
@@ -172,7 +172,7 @@ func decodeAnswer(r io.Reader, seed, most uint64) (a answer, err error) {
 		if err != nil {
 			return a, err
 		}
-		bytes += len(e.Body) + wire.HeaderSize
+		bytes += len(e.Body) + vsrwire.HeaderSize
 		l := new(raft.Log)
 		journallog.LogOf(&e, l)
 		a.entries = append(a.entries, l)
@@ -181,11 +181,11 @@ func decodeAnswer(r io.Reader, seed, most uint64) (a answer, err error) {
 }
 
 func readEntry(r io.Reader, seed uint64) (e vsr.Entry, err error) {
-	b := make([]byte, wire.HeaderSize)
+	b := make([]byte, vsrwire.HeaderSize)
 	if _, err := io.ReadFull(r, b); err != nil {
 		return e, err
 	}
-	if e.Header, err = wire.DecodeHeader(b); err != nil {
+	if e.Header, err = vsrwire.DecodeHeader(b); err != nil {
 		return e, err
 	}
 	if e.Sum(seed) != e.Checksum || e.Size > logstore.EntryBytesMax {

@@ -29,8 +29,8 @@ import (
 	"github.com/diarchy/diarchy/framework/engine"
 	"github.com/diarchy/diarchy/internal/lab/dev"
 	"github.com/diarchy/diarchy/internal/manual"
+	"github.com/diarchy/diarchy/internal/node/page"
 	"github.com/diarchy/diarchy/internal/trace/diagram"
-	"github.com/diarchy/diarchy/server/page"
 )
 
 //go:embed panel.html

@@ -15,7 +15,7 @@ git -C "$here" worktree add --detach "$work/source" "$release"
 cd "$work/source"
 "$here/approve.sh"
 sdk='(fsm|internal/(base/flow/pipeline|machine/(exactjson|outcome|portion))|plugins/(fsmpb|internal/wire|sdk))/[^/]*\.go'
-programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|plugins/scaffold/project(/machine)?)/[^/]*\.go'
+programs='(examples/[^/]*|examples/engine-etcdraft/cmd/compare|examples/queue/[^/]*|internal/app/scaffold/project(/machine)?)/[^/]*\.go'
 git archive "$release^{tree}" $(git ls-files | grep -E "^$programs$"; git ls-files | grep -E "^$sdk$" | grep -v _test) |
   zstd -19 -qfo "$here/source-$release.tar.zst"
 git archive "$release^{tree}" examples/python-queue examples/typescript-queue sdks/python/src sdks/python/launcher.py sdks/python/tests/driver.py \
