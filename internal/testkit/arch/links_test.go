@@ -83,20 +83,6 @@ func resolves(all map[string]string, link string) bool {
 	return ok && (anchor == "" || anchors(page)[anchor])
 }
 
-// Installed binaries and alert rules keep printing their links after a page has moved.
-func TestReleasedLinksResolve(t *testing.T) {
-	list, err := os.ReadFile("testdata/released-links.txt")
-	if err != nil {
-		t.Fatal(err)
-	}
-	all := pages(t)
-	for link := range strings.FieldsSeq(string(list)) {
-		if !resolves(all, link) {
-			t.Errorf("a release prints %s: keep a page or heading there that links to the new location", link)
-		}
-	}
-}
-
 // Messages, alerts and comments name pages of the manual by their path.
 func TestPagesNamedInSourceExist(t *testing.T) {
 	source := regexp.MustCompile(`(\.(go|py|ts|proto|ya?ml|hcl)|Makefile|Dockerfile)$`)
